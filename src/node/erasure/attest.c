@@ -1,7 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Produces this node's part of a certificate of erasure. The node signs what its replicas have recorded (proof.c): that
  * all nodes have purged one delete, or all deletes of one job. It asks no other node, and every replica of a slot
- * states the same. src/certificate defines the statement. */
+ * states the same. src/certificate defines the statement.
+ *
+ * Terms:
+ *   slot       a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
+ *              slot
+ *   purge      to remove the bytes of deleted messages from all files of a node
+ *   job        deletes the selected messages in all slots, for example those of one user
+ *   proof      a slot's record of how far all nodes have applied and purged its deletes
+ *   statement  what this node signs: the delete or the job, and the slots in which its purge is proven
+ *   prefetch   reads rows on another thread, so that the node's event loop (the *loop*) need not wait for the disk */
 #include "certificate/certificate.h"
 #include "msg/jobs.h"
 #include "node/calls/calls.h"
@@ -20,8 +29,9 @@ struct recorded {
     struct msg_proof proof;          /* is_purged is also false if the slot does not know the delete or the job */
 };
 
-/* Reads the delete at this log index, and its proof. A delete that the slot does not know is no error: it counts as
- * not purged. */
+/* Reads the delete at this log index, and its proof. It is no error if the slot does not know the delete, has
+ * removed its record (ERR_COLLECTED), or has records of it that do not fit together (ERR_CONFLICT). The delete then
+ * counts as not purged. */
 static enum err read_delete(struct node *node, slot_id slot, raft_index index, struct arena *arena,
                             struct recorded *ret)
 {
@@ -53,15 +63,15 @@ static enum err read_job(struct node *node, slot_id slot, struct bytes id, struc
 
 /* ---- prefetches (disk/reads.h). They ignore errors, because attest repeats the reads ---------- */
 
-/* Prefetches the rows of one delete. A prefetch has only one argument, so `place` is the delete's log index *
- * SLOTS_MAX + its slot. */
-static void prefetch_delete(struct node *node, slot_id unused, uint64_t place)
+/* Prefetches the rows of one delete. A prefetch has only one argument, so attest_has_rows packs two numbers into it:
+ * index * SLOTS_MAX + slot. */
+static void prefetch_delete(struct node *node, slot_id unused, uint64_t packed)
 {
     struct arena arena;
     (void)unused;
     arena_init(&arena);
-    slot_id slot = (slot_id)(place % SLOTS_MAX);
-    raft_index index = place / SLOTS_MAX;
+    slot_id slot = (slot_id)(packed % SLOTS_MAX);
+    raft_index index = packed / SLOTS_MAX;
     enum err err = read_delete(node, slot, index, &arena, &(struct recorded){0});
     (void)err;
     arena_done(&arena);
@@ -74,7 +84,9 @@ static bool take_log_index(void *log_index, const struct job_entry *entry)
     return false;
 }
 
-/* Prefetches the rows of a job in all slots that this node holds. */
+/* Prefetches the rows of a job in all slots of which this node has a replica. The loop also calls this function,
+ * with waiting for the disk forbidden, to find out whether a prefetch is needed. It then stops at the first row that
+ * is not in memory. */
 static void prefetch_job(struct node *node, slot_id unused, uint64_t id_hash)
 {
     struct store_value value;
@@ -103,7 +115,8 @@ static void prefetch_job(struct node *node, slot_id unused, uint64_t id_hash)
     store_value_done(&value);
 }
 
-/* Returns whether id is that of a delete in a slot of this cluster. Any other id is taken for that of a job. */
+/* Parses the id of a delete, "<slot>-<log index>". Returns false if id has another form, or its slot does not exist.
+ * The callers then take it for the id of a job. */
 static bool parse_delete_id(const struct node *node, struct bytes id, slot_id *ret_slot, raft_index *ret_index)
 {
     uint64_t slot, index;
@@ -129,6 +142,8 @@ bool attest_has_rows(struct group *group, struct node_call *call, struct bytes i
 
 /* ---- the statement ---------------------------------------------------------------------------- */
 
+/* Returns the statement's item for one slot in which the purge is proven. For a single delete, the fields that come
+ * from the job are zero. */
 static struct certificate_slot describe_slot(const struct group *group, const struct recorded *recorded)
 {
     assert(recorded->proof.is_purged);
@@ -149,7 +164,8 @@ static struct certificate_slot describe_slot(const struct group *group, const st
                                      .ended_ms = recorded->job.ended_ms};
 }
 
-/* Sets what the statement is about, from the rows of its first slot. */
+/* Sets what the statement is about: a delete or a job. `recorded` is what the statement's first slot has recorded.
+ * The statement points to a copy in `arena`. */
 static void set_subject(const struct node *node, const struct recorded *recorded, bool is_delete, struct arena *arena,
                         struct certificate_statement *statement)
 {
@@ -171,7 +187,8 @@ static void set_subject(const struct node *node, const struct recorded *recorded
     statement->job = job;
 }
 
-/* Adds the slots in which the delete or the job is recorded as purged. */
+/* Adds to the statement each slot in which the delete or the job `id` is recorded as purged. Considers only the
+ * slots of which this node has a complete replica. */
 static enum err add_slots(struct node *node, struct bytes id, struct arena *arena,
                           struct certificate_statement *statement, struct why *why)
 {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes a node's signed statement (attest.c), for sending it to the node that assembles
- * the certificate. */
+/* Encodes and decodes a node's signed *statement* (attest.c): that all nodes have removed the messages of one delete,
+ * or of one delete job, from their files. It is sent to the node that assembles the certificate of erasure. Each
+ * function *_fields both writes and reads its value, depending on the direction of the codec (base/codec.h). */
 #include "base/codec.h"
 #include "certificate/certificate.h"
 #include "node/erasure/erasure.h"
@@ -15,6 +16,7 @@ struct attested {
     struct certificate_part part;
 };
 
+/* Encodes or decodes the statement's item for one slot. The last argument of codec_u32 is the highest valid value. */
 static void slot_fields(struct codec *codec, struct certificate_slot *slot)
 {
     codec_u32(codec, &slot->slot, SLOTS_MAX - 1);
@@ -46,6 +48,9 @@ static void attested_fields(struct codec *codec, struct attested *attested)
 void attested_encode(struct buf *buf, const struct certificate_part *part)
 {
     const struct certificate_statement *statement = &part->statement;
+
+    /* A statement about a delete has no job, and is sent with an empty one. A writing codec does not change the slots,
+     * so the cast is safe. */
     struct attested attested = {.cluster = bytes_of_string(statement->cluster),
                                 .build = bytes_of_string(statement->build),
                                 .job = statement->job == NULL ? (struct certificate_job){.slots_count = 0}
@@ -70,7 +75,7 @@ bool node_attested_decode(struct bytes answer, struct arena *arena, struct certi
     *ret = attested->part;
     ret->statement.cluster = arena_string(arena, attested->cluster);
     ret->statement.build = arena_string(arena, attested->build);
-    ret->statement.job = attested->job.id.len == 0 ? NULL : &attested->job;
+    ret->statement.job = attested->job.id.len == 0 ? NULL : &attested->job; /* a delete has an empty job */
     ret->statement.slots = attested->slots;
     ret->statement.slots_count = attested->slots_count;
     return true;

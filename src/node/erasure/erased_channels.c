@@ -7,7 +7,17 @@
  *
  * All of this is read from replicated rows, so it holds after a restart and after a delta too. If anything is
  * missing or cannot be read, the channels count as unknown, and the caller purges all deletes of the slot. Thread:
- * any. */
+ * any.
+ *
+ * Terms:
+ *   purge     to remove the bytes of deleted messages from all files of a node
+ *   erasure   a delete, an edit or a job with `erase`: its client has asked for a purge at once
+ *   job       deletes the messages of a *selection* of users and channels, in many steps
+ *   part      the range of log indexes (before.erased, target] whose erasures one run of the purge removes from a
+ *             slot
+ *   user row  says that a user has written in a channel. Its key has the user's name
+ *   forget    to remove an empty channel together with its name
+ *   search    struct channel_search. It *fails* when is_known becomes false: the channels then count as unknown */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -28,7 +38,7 @@ struct channel_search {
 /* ---- the set of channels ---------------------------------------------------------------------- */
 
 /* Returns the channel's key in the map `names`: its type, followed by its id. The key is built in `space`. */
-static struct bytes name_of(struct channel channel, uint8_t space[static 1 + CHANNEL_ID_MAX_BYTES])
+static struct bytes key_of(struct channel channel, uint8_t space[static 1 + CHANNEL_ID_MAX_BYTES])
 {
     assert(channel.id.len <= CHANNEL_ID_MAX_BYTES);
     space[0] = channel.type;
@@ -40,7 +50,7 @@ static struct bytes name_of(struct channel channel, uint8_t space[static 1 + CHA
 bool erased_channels_has(const struct erased_channels *channels, struct channel channel)
 {
     uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
-    return map_find(channels->names, name_of(channel, space)) != NULL;
+    return map_find(channels->names, key_of(channel, space)) != NULL;
 }
 
 /* Adds the channel, unless it was found before. The search fails if there are more than search->max. */
@@ -48,7 +58,9 @@ static void add_channel(struct channel_search *search, struct channel channel)
 {
     struct erased_channels *found = search->found;
     uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
-    if (map_put(found->names, name_of(channel, space), found) != NULL)
+
+    /* The map is used as a set. Its values only have to be other than NULL. */
+    if (map_put(found->names, key_of(channel, space), found) != NULL)
         return;
 
     found->items = alloc_grow(found->items, found->count, &found->capacity, sizeof(*found->items));
@@ -65,12 +77,13 @@ void erased_channels_done(struct erased_channels *channels)
 
 /* ---- deletes and edits ------------------------------------------------------------------------ */
 
-/* Adds the channels that the delete log names for the erasures of the part. */
-static void add_recorded(struct channel_search *search)
+/* Adds the channels of the single deletes and edits that are erasures, and that the part has to purge. Their delete
+ * records name them. */
+static void add_channels_of_records(struct channel_search *search)
 {
     const struct purge_part *part = search->part;
-    struct store_iter *iter =
-        store_iter_delete_log(search->store, NULL, part->slot, NULL, part->before.erased + 1, part->target);
+    struct store_iter *iter = store_iter_delete_log(search->store, NULL, part->slot, /* channel */ NULL,
+                                                    part->before.erased + 1, part->target);
     while (search->is_known && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         if (record->origin.erases)
@@ -81,14 +94,16 @@ static void add_recorded(struct channel_search *search)
 
 /* ---- jobs ------------------------------------------------------------------------------------- */
 
-/* Notes the channel numbers in `list` (each an le64), for add_numbered. */
+/* Notes the channel numbers in `list` (each an le64), so that add_numbered looks up their names. search->numbers is
+ * used as a set, so the value does not matter. */
 static void add_numbers(struct channel_search *search, struct bytes list)
 {
     for (struct reader numbers = reader_of(list); reader_left(&numbers) > 0;)
         map_put_u64(search->numbers, reader_le64(&numbers), search);
 }
 
-/* Adds the channels of a selection that still has its names. */
+/* Adds all channels of the slot that match the type and the prefix of a job's selection. The selection must not have
+ * lost its channel id or prefix (selection.withheld). */
 static void add_selected(struct channel_search *search, const struct selection *selection)
 {
     struct store_iter *iter =
@@ -99,8 +114,9 @@ static void add_selected(struct channel_search *search, const struct selection *
     search->is_known &= store_iter_done(iter) == OK;
 }
 
-/* Adds the channels that an ended job covers. If the job has lost the names in its selection, its row lists the
- * channels by their numbers instead. */
+/* Adds the channels that an ended job covers. Names can be personal data, so a job that ends removes the users and
+ * the channel id from its selection, and sometimes the prefix. Its row then lists the channels by their numbers
+ * instead. The search fails if that list is not complete. */
 static void add_channels_of_job(struct channel_search *search, const struct row_delete_job *job)
 {
     if (job_has_users(job)) {
@@ -125,6 +141,8 @@ static bool visit_job(void *arg, const struct job_entry *entry)
     if (!search->is_known)
         return false;
 
+    /* The job counts if it has ended in the range of log indexes that the part purges, and is an erasure or has
+     * removed user rows, without which a later erasure cannot find those channels. */
     bool has_ended_in_part = job.ended_index > part->before.erased && job.ended_index <= part->target;
     if (has_ended_in_part && job_concerns_erasures(&job))
         add_channels_of_job(search, &job);
@@ -147,7 +165,8 @@ static void add_numbered(struct channel_search *search)
     search->is_known &= store_iter_done(iter) == OK && map_count(search->numbers) == 0;
 }
 
-static void add_jobs(struct channel_search *search)
+/* Adds the channels of the delete jobs that have ended since the slot's erasures were last purged. */
+static void add_channels_of_jobs(struct channel_search *search)
 {
     const struct purge_part *part = search->part;
     enum err err =
@@ -164,11 +183,13 @@ bool erased_channels_are_complete(struct msg *msg, const struct purge_part *part
     if (msg_get_slot_state(msg, part->slot, &state, NULL) != OK)
         return false;
 
-    /* The records of erasures and the rows of jobs are removed up to this floor. */
+    /* Above requested_floor, the slot has all records of erasures and all rows of jobs. Below it, some may be
+     * removed. */
     if (state.requested_floor > part->before.erased)
         return false;
 
-    /* A forgotten channel has neither a name nor rows of users. It may have had messages of an erased person. */
+    /* A forgotten channel has neither a name nor user rows, but may have had messages of an erased person. So the
+     * last forgetting of a channel (state.forgotten is its log index) must be purged already. */
     return state.forgotten <= part->before.index;
 }
 
@@ -179,8 +200,8 @@ bool erased_channels_find(struct store *store, const struct purge_part *part, ui
 
     struct channel_search search = {store, part, max, ret, .numbers = map_new(), .is_known = true};
     store_value_init(&search.value);
-    add_recorded(&search);
-    add_jobs(&search);
+    add_channels_of_records(&search);
+    add_channels_of_jobs(&search);
     store_value_done(&search.value);
     map_free(search.numbers, NULL);
 

@@ -7,7 +7,18 @@
  *   proof.c          records in each slot how far all nodes have applied and purged its deletes
  *   attest.c         signs what the slots have recorded about a purge; attest_codec.c encodes the statement
  *
- * Thread: loop. */
+ * Thread: loop.
+ *
+ * Terms:
+ *   slot        a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
+ *               slot
+ *   purge       to remove the bytes of deleted messages from all files of a node
+ *   erasure     a delete, an edit or a delete job whose client has asked for a purge at once
+ *   delete log  the rows of a slot that have a *record* of each delete, ordered by the Raft log index of the delete
+ *   marker      a row that says that the files have bytes to purge to which no delete refers. They are gone once the
+ *               slot is purged up to the marker's log index
+ *   install     the copying of a slot's rows to a replica that cannot catch up from the Raft log. A *full* install
+ *               sends all rows, and a *delta* only the changed ones */
 #ifndef NODE_ERASURE_H
 #define NODE_ERASURE_H
 
@@ -19,11 +30,15 @@ struct group;
 /* ---- deleted messages in the files of this node ----------------------------------------------- */
 struct purge *purge_new(uint32_t slots);
 void purge_free(struct purge *purge); /* no background work may be open */
-/* Advances the purge by one step. The node loop calls it (turn.c). */
+/* Finds once a second what must be purged, and advances the purge by one step. The node loop calls it (turn.c). */
 void purge_tick(struct node *node);
-void purge_reread(struct group *group); /* makes the next scan reread the slot's delete log and purge marker */
-void purge_deleted(struct group *group, const struct msg_delete_result *deleted); /* counts an applied delete */
-void purge_dropped(struct group *group); /* call it when the next disk job removes the replica's rows */
+/* Makes the next periodic scan read the slot's delete log and purge marker again, to find what must be purged. */
+void purge_reread(struct group *group);
+/* Call it when a delete was applied. It purges nothing itself: it notes that a purge is needed, and counts the delete
+ * for the metrics. */
+void purge_deleted(struct group *group, const struct msg_delete_result *deleted);
+/* Notes that the whole slot must be purged again. Call it when the next disk job removes the replica's rows. */
+void purge_dropped(struct group *group);
 /* Called when an install begins that brings the rows to log index `index`. `index` can be lower than the index up to
  * which this node has purged: a replica that lost its log can receive older rows than it had, including messages that
  * were already purged here. */
@@ -44,14 +59,17 @@ void proofs_free(struct proofs *proofs);                           /* no call an
 void proofs_second(struct node *node);                             /* call it once a second */
 void proof_reread(struct group *group);                            /* the slot may have something new to prove */
 void proof_applied(struct group *group, struct msg_proven proven); /* a PROOF command was applied, with this result */
-/* Ends a NODE_CALL_REPLICAS call whose answers are in call->admin, and which began in the term call->priv.term. If the
- * answers prove something new, the call ends only when the slot has recorded that. */
+/* Ends a NODE_CALL_REPLICAS call, with which the leader has asked all nodes how far they have applied and purged the
+ * slot. The answers are in call->admin, and the call began in the term call->priv.term. If the answers prove
+ * something new, the call ends only when the slot has recorded that. */
 void proof_finish_call(struct group *group, struct node_call *call);
-/* For a slot that this node leads: reports to *ret if a job waits for a replica. */
+/* For a slot that this node leads: reports to *ret, as overdue work, a delete job whose last change is not yet
+ * proven to be applied by every replica. */
 void proof_get_overdue(const struct group *group, struct node_metrics *ret);
 
 /* ---- attest.c, attest_codec.c ----------------------------------------------------------------- */
-/* Returns whether the rows that attest needs are in memory. If not, they are prefetched and the call is restarted. */
+/* Returns whether the rows that attest needs for this id are in memory. If not, another thread reads them, and
+ * `call` is started again afterwards. */
 bool attest_has_rows(struct group *group, struct node_call *call, struct bytes id);
 /* Answers NODE_JOB_ASK_ATTEST. id names a delete ("3-17") or a delete job. The statement covers the slots whose
  * replicas on this node have recorded that all nodes have purged it; there may be none. Appends it to out, with its

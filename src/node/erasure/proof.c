@@ -6,8 +6,21 @@
  * It then commits a PROOF command. From then on, any replica can answer without asking another node, and the proof
  * stays valid even if a node goes down.
  *
- * The leader makes such a call once a second while its slot has something to prove, and the call can succeed. A
- * client that asks for the state of a delete makes the same call, and so need not wait for that second. */
+ * The leader makes such a call once a second (the *periodic call*) while its slot has something to prove, and the call
+ * can succeed. A client that asks for the state of a delete makes the same call, and so need not wait for that
+ * second.
+ *
+ * Terms:
+ *   slot            a shard of the channels, with its own Raft log and leader. struct group is this node's state for
+ *                   one slot
+ *   purge           to remove the bytes of deleted messages from all files of a node
+ *   erasure         a delete, an edit or a delete job whose client has asked for a purge at once
+ *   proof           three log indexes: up to which all nodes have applied the deletes, have purged the erasures
+ *                   (`erased`), and have purged all deletes (`purged`)
+ *   former replica  a node that no longer is a member of the slot, but may still have its bytes
+ *   call            an asynchronous operation (struct node_call), which may be carried out by another node
+ *   prefetch        reads rows on another thread, so that the node's event loop need not wait for the disk.
+ *                   reads_pass starts one if it is needed, and then returns false */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -22,14 +35,14 @@
 #include "node/upkeep/upkeep.h"
 #include "wire/command.h"
 
-/* Time for the nodes to answer the leader's own call, and for the command to be applied. */
+/* Time for the nodes to answer the periodic call, and for the command to be applied. */
 enum { CALL_MS = 5000 };
 
 struct slot_proof {
     struct msg_unproven known; /* as last read. Its `proven` may be lower than what the slot has recorded */
     raft_term read_term;       /* the term in which `known` was read; 0: it must be read again */
     struct reads_gate gate;
-    struct node_call call; /* the leader's own call */
+    struct node_call call; /* the periodic call */
     bool is_calling;
 };
 
@@ -78,9 +91,9 @@ static bool has_member(const struct node_admin *answers, node_id id)
     return false;
 }
 
-/* Whether the answers cover every node concerned. They do not if the list is full, so that former replicas may be
- * missing, or if the slot has got a new member since the call began. */
-static bool are_complete(const struct group *group, const struct node_admin *answers)
+/* Whether the answers cover every node concerned. They do not if the slot has got a new member since the call began,
+ * or if the array of answers is full, so that former replicas may have been left out. */
+static bool cover_all_nodes(const struct group *group, const struct node_admin *answers)
 {
     node_id members[GROUP_NODES_MAX];
     uint8_t count = group_list_nodes(group, members);
@@ -90,13 +103,15 @@ static bool are_complete(const struct group *group, const struct node_admin *ans
     return answers->items_count < ARRAY_LEN(answers->items);
 }
 
-/* Returns what the answers prove: the lowest index of each kind. They prove nothing above the index in question,
- * because they omit the former replicas that have reached it. */
+/* Returns what the answers prove: the lowest applied, erased and purged index of all nodes. in_question is the log
+ * index that the call has asked about. The answers prove nothing above it, because they omit the former replicas
+ * that have reached it. */
 static struct command_proof proof_from(const struct group *group, const struct node_admin *answers,
                                        raft_index in_question)
 {
     struct command_proof ret = {.applied = in_question, .erased = in_question, .purged = in_question};
 
+    /* The proof also names the slot's current members. */
     node_id members[GROUP_NODES_MAX];
     static_assert((int)GROUP_NODES_MAX <= (int)NODE_SET_MAX, "all members fit");
     for (uint8_t i = 0, count = group_list_nodes(group, members); i < count; i++)
@@ -114,22 +129,23 @@ static struct command_proof proof_from(const struct group *group, const struct n
     return ret;
 }
 
-/* Whether the log index `wanted` is covered by `proven`, but not yet by `recorded`. `wanted` is 0 if nothing is
- * wanted. */
+/* Whether a new proof up to the log index `proven` covers the index `wanted`, while the slot's proof so far
+ * (`recorded`) does not. `wanted` is 0 if nothing is wanted. */
 static bool newly_covers(raft_index proven, raft_index recorded, raft_index wanted)
 {
     return wanted > recorded && wanted <= proven;
 }
 
-/* Whether the proof is worth a log entry. For a client's call, it must cover the delete that the client has asked
- * about. For the leader's own call, it must cover the oldest unproven delete. */
-static bool is_news(const struct group *group, const struct node_call *call, struct command_proof proof)
+/* Whether the proof is worth a log entry. For a client's call, it must newly cover the delete that the client has
+ * asked about. For the periodic call, it must cover the oldest delete that is not yet proven to be applied, erased
+ * or purged. */
+static bool proves_something_new(const struct group *group, const struct node_call *call, struct command_proof proof)
 {
     const struct msg_unproven *known = &proof_of(group)->known;
-    bool is_own = call == &proof_of(group)->call;
-    raft_index to_apply = is_own ? known->unapplied : call->replicas.delete_index;
-    raft_index to_erase = is_own ? known->unerased : call->replicas.delete_index;
-    raft_index to_purge = is_own ? known->unpurged : call->replicas.delete_index;
+    bool is_periodic = call == &proof_of(group)->call;
+    raft_index to_apply = is_periodic ? known->unapplied : call->replicas.delete_index;
+    raft_index to_erase = is_periodic ? known->unerased : call->replicas.delete_index;
+    raft_index to_purge = is_periodic ? known->unpurged : call->replicas.delete_index;
 
     return newly_covers(proof.applied, known->proven.applied, to_apply) ||
            newly_covers(proof.erased, known->proven.erased, to_erase) ||
@@ -147,10 +163,11 @@ static bool should_record(const struct group *group, const struct node_call *cal
     if (!replica_is_complete(group) || replica_is_halted(group) || group->is_undecided)
         return false;
 
-    return are_complete(group, call->admin) && is_news(group, call, proof);
+    return cover_all_nodes(group, call->admin) && proves_something_new(group, call, proof);
 }
 
-/* Asserts that the proof claims no more than each node has answered, whatever the answers are. */
+/* Asserts that the proof claims no more than each node has answered. proof_from ensures that for any answers, so no
+ * peer can make an assertion fail. */
 static void assert_is_proven(struct command_proof proof, const struct node_call *call)
 {
     assert(proof.purged <= proof.erased);
@@ -172,6 +189,7 @@ void proof_finish_call(struct group *group, struct node_call *call)
                                     .proof = proof_from(group, call->admin, call->replicas.delete_index)};
     assert_is_proven(command.proof, call);
 
+    /* If nothing is proposed, the call ends at once. It has not failed: its result is the answers. */
     struct raft_pos pos;
     if (!should_record(group, call, command.proof) || route_propose_own(group, &command, &pos) != OK) {
         waiter_finish(group->node, call, OK, NULL);
@@ -184,23 +202,24 @@ void proof_finish_call(struct group *group, struct node_call *call)
     waiter_add_command(group, call);
 }
 
-/* ---- the leader's own calls ------------------------------------------------------------------- */
+/* ---- the periodic calls ----------------------------------------------------------------------- */
 
 /* Prefetches the rows that read_unproven needs. */
-static void read_ahead(struct node *node, slot_id slot, uint64_t unused)
+static void prefetch_unproven(struct node *node, slot_id slot, uint64_t unused)
 {
     (void)unused;
     enum err err = msg_find_unproven(node->msg, slot, &(struct msg_unproven){0});
     (void)err; /* this only fills the cache; read_unproven reports the error */
 }
 
-/* Brings proof->known up to date. Returns false if that is not possible now. */
+/* Brings proof->known up to date: what the slot has proven, and its oldest deletes that are not proven. They are
+ * read again in each new term, and after proof_reread. Returns false if that is not possible now. */
 static bool read_unproven(struct group *group, struct slot_proof *proof)
 {
     struct msg_unproven found;
     if (proof->read_term == group->term)
         return true;
-    if (!reads_pass(&proof->gate, group, read_ahead, 0))
+    if (!reads_pass(&proof->gate, group, prefetch_unproven, 0))
         return false;
 
     enum err err = msg_find_unproven(group->node->msg, group->slot, &found);
@@ -217,7 +236,8 @@ static bool read_unproven(struct group *group, struct slot_proof *proof)
     return true;
 }
 
-/* Whether a call would probably prove something, as far as the leader can tell without asking. */
+/* Whether a call would probably prove something, as far as the leader can tell without asking. known->unapplied,
+ * ->unerased and ->unpurged are the first log indexes that lack each kind of proof; 0: none does. */
 static bool is_promising(struct group *group, const struct msg_unproven *known)
 {
     /* No purge can be proven before this node has done its own. */
@@ -236,7 +256,7 @@ static bool is_promising(struct group *group, const struct msg_unproven *known)
     return may_be_applied || may_be_purged;
 }
 
-/* Ends the leader's own call. Errors are ignored, because proofs_second tries again. */
+/* Ends the periodic call. Errors are ignored, because proofs_second tries again. */
 static void call_done(struct node_call *call, void *arg)
 {
     struct slot_proof *proof = arg;
@@ -246,7 +266,7 @@ static void call_done(struct node_call *call, void *arg)
     proof->is_calling = false;
 }
 
-/* Starts the leader's own call if this node leads the slot, and the call would probably prove something. */
+/* Starts the periodic call if this node leads the slot, and the call would probably prove something. */
 static void prove_slot(struct group *group, struct slot_proof *proof)
 {
     if (group->role != RAFT_LEADER || !replica_is_complete(group) || proof->is_calling)
@@ -266,7 +286,7 @@ static void prove_slot(struct group *group, struct slot_proof *proof)
 
 void proofs_second(struct node *node)
 {
-    if (node->was_drained || node->is_ending)
+    if (node->was_drained || node->is_ending) /* the node is stopping */
         return;
     for (uint32_t i = 0; i < node->groups_count && !node->is_failed; i++)
         prove_slot(&node->groups[i], &node->proofs->slots[i]);
@@ -275,6 +295,8 @@ void proofs_second(struct node *node)
 void proof_get_overdue(const struct group *group, struct node_metrics *ret)
 {
     const struct slot_proof *proof = proof_of(group);
+
+    /* job_ms is the cluster time since which a job has waited for that proof; 0: none waits. */
     if (proof->known.job_ms != 0)
         overdue_offer(ret, NODE_WORK_JOB, (int32_t)group->slot,
                       (int64_t)(node_time_ms(group->node) - proof->known.job_ms), "replica_behind");

@@ -8,11 +8,25 @@
  *
  * There are two kinds of passes:
  *
- *   urgent    takes the channels of the erasures, and is usually done in a second or two
- *   routine   takes all deletes. Beside a retention rule it rewrites nearly every table, which can take hours
+ *   urgent    purges only the channels of the erasures, and is usually done in a second or two
+ *   routine   purges all deletes. If a retention rule deletes in most channels, that can take hours
  *
  * Only one pass works at a time. A routine pass pauses after each step of its rewrite, and an urgent pass can run in
- * any pause. After that, the routine pass gets as much time. So neither kind can hold up the other. */
+ * any pause. After that, the routine pass gets as much time. So neither kind can hold up the other.
+ *
+ * Terms:
+ *   slot      a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
+ *             slot
+ *   erasure   a delete, an edit or a delete job whose client has asked for a purge at once
+ *   part      what a pass does for one slot: it purges the deletes up to the log index `target`
+ *   install   the copying of a slot's rows to a replica that cannot catch up from the Raft log. A *full* install
+ *             sends all rows, and a *delta* only the changed ones
+ *   complete  said of a replica whose rows are the whole state at one log index: not during an install, and not
+ *             during or after its removal
+ *   dropped   said of a replica that was removed from this node, or replaced by an older copy, while its rows may
+ *             still be in the files
+ *   marker    a row that says that the files have bytes to purge to which no delete refers. They are gone once the
+ *             slot is purged up to the marker's log index */
 #include <stdlib.h>
 #include <string.h>
 
@@ -76,7 +90,7 @@ struct purge {
 
     uint64_t scanned_ms; /* when scan_slots last ran */
     slot_id next_reread; /* the first slot that the next scan rereads in rotation (scan_slots) */
-    bool has_new_scan;   /* take_turns has not used the last scan yet */
+    bool has_new_scan;   /* choose_working_pass has not used the last scan yet */
 
     uint64_t gathering_ms;     /* since when an urgent pass is due, but waits for running erasures; 0: it does not */
     uint64_t routine_until_ms; /* the routine pass keeps its turn until a step ends at this time or later */
@@ -87,6 +101,8 @@ static pass_tick retry_rewrite, shorten_logs, renew_log, check_log_files, start_
 
 #define BIT(state) (1u << PASS_##state)
 
+/* One row for each state: its name, the function that purge_tick calls in this state, and the states that may
+ * follow. */
 /* clang-format off */
 #define STATE_ROWS(X) \
     X(IDLE, NULL, BIT(PAUSED)) \
@@ -101,7 +117,7 @@ static pass_tick retry_rewrite, shorten_logs, renew_log, check_log_files, start_
 /* clang-format on */
 
 static const struct {
-    pass_tick *tick; /* NULL: take_turns, rewrite_done or save_done leaves the state */
+    pass_tick *tick; /* NULL: choose_working_pass, rewrite_done or save_done leaves the state */
     unsigned next;   /* the states that may follow */
 } states[PASS_STATES] = {
 #define X(state, tick, next) [PASS_##state] = {tick, next},
@@ -113,20 +129,24 @@ static const struct {
 static_assert((0 STATE_ROWS(X)) == BIT(STATES) - 1, "every state needs a row");
 #undef X
 
-/* Whether the pass waits for an older RocksDB snapshot to be closed. */
+/* Whether the pass waits for an older RocksDB snapshot to be closed. Such a snapshot keeps the deleted rows in the
+ * files. store_purge reports this obstacle as "snapshot". */
 static bool waits_for_snapshot(const struct pass *pass)
 {
     return pass->blocked_by != NULL && strcmp(pass->blocked_by, "snapshot") == 0;
 }
 
 /* Moves the pass to its next state. blocked_by says what that state waits for: a static string, or NULL. */
-static void enter(struct node *node, struct pass *pass, enum pass_state next, const char *blocked_by)
+static void enter_state(struct node *node, struct pass *pass, enum pass_state next, const char *blocked_by)
 {
     assert(states[pass->state].next & 1u << next);
     pass->state = next;
     pass->entered_ms = node->now_ms;
     pass->blocked_by = blocked_by;
-    atomic_store(&node->purge_waits, waits_for_snapshot(pass)); /* the other pass is not working */
+
+    /* A consistency check holds a snapshot, and runs at full speed while this flag is set. The pass of the other
+     * kind is not working, so it cannot need the flag. */
+    atomic_store(&node->purge_waits, waits_for_snapshot(pass));
 }
 
 static uint64_t ms_in_state(const struct node *node, const struct pass *pass)
@@ -151,14 +171,14 @@ static void end_pass(struct node *node, struct pass *pass)
     /* The routine pass gets as much time as the urgent one has taken, and at least one step. */
     if (pass->kind == PASS_URGENT)
         purge->routine_until_ms = node->now_ms + MIN(node->now_ms - pass->began_ms, (uint64_t)NODE_PURGE_TURN_MS);
-    enter(node, pass, PASS_IDLE, NULL);
+    enter_state(node, pass, PASS_IDLE, NULL);
 }
 
 /* ---- IDLE: choosing the slots of a pass ------------------------------------------------------- */
 
-/* Updates what each slot has to purge. A slot rereads its delete log and its purge marker after an event, such as a
- * delete (purge_reread). Each scan also makes a few slots reread them in rotation, so that a missed event cannot
- * prevent a purge. */
+/* Updates what each slot has to purge; called once a second. A slot rereads its delete log and its purge marker
+ * after an event, such as a delete (purge_reread). Each scan also makes a few slots reread both in rotation, so that
+ * a missed event cannot prevent a purge. */
 static void scan_slots(struct node *node)
 {
     struct purge *purge = node->purge;
@@ -170,6 +190,7 @@ static void scan_slots(struct node *node)
         purge->next_reread = (purge->next_reread + 1) % node->groups_count;
     }
 
+    /* All slots share this limit on the delete records that one scan counts for the metrics. */
     uint64_t max_records = NODE_PURGE_COUNT_MAX;
     for (struct group *group = node->groups; group < node->groups + node->groups_count && !node->is_failed; group++) {
         purged_index_load(group);
@@ -193,18 +214,19 @@ static bool has_unpurged_bytes(const struct purge_slot *slot)
 /* Whether a pass can purge the slot now. */
 static bool can_purge(const struct group *group)
 {
-    /* The deletes of an incomplete replica are not known. */
+    /* The deletes of an incomplete replica are not known. Only the rows of a dropped one can be purged without them. */
     if (!replica_is_complete(group) && purge_slot_of(group)->purged.state != PURGED_DROPPED)
         return false;
 
-    /* A log cannot be shortened during an install. And while the rows of a replica are being removed, rewritten tables
-     * would still have them. */
-    bool is_log_held = group->state == REPLICA_INSTALLING && group->applied > group->base.index;
-    return !is_log_held && group->state != REPLICA_REMOVING;
+    /* The applied entries of the Raft log cannot be removed during an install. And while the rows of a replica are
+     * being removed, rewritten tables would still have them. */
+    bool is_log_blocked = group->state == REPLICA_INSTALLING && group->applied > group->base.index;
+    return !is_log_blocked && group->state != REPLICA_REMOVING;
 }
 
-/* Whether a pass of this kind should begin. If no slot needs one, also forgets why the last one was postponed. */
-static bool is_due(struct node *node, struct pass *pass)
+/* Whether a pass of this kind should begin. If no slot needs one, also clears the reason why the last pass was
+ * postponed. */
+static bool is_pass_due(struct node *node, struct pass *pass)
 {
     if (pass->state != PASS_IDLE || node->now_ms < pass->resume_ms)
         return false;
@@ -216,9 +238,10 @@ static bool is_due(struct node *node, struct pass *pass)
     return false;
 }
 
-/* Whether a pass that begins now takes the slot. Each pass shortens all Raft logs, so a routine pass takes all slots
- * that have anything to purge, and an urgent one all dropped replicas. */
-static bool takes_slot(const struct pass *pass, const struct group *group)
+/* Whether a pass that begins now includes the slot, due or not. Each pass has the cost of shortening all Raft logs,
+ * so it includes as much as it can: a routine pass all slots that have anything to purge, and an urgent pass all
+ * slots with an erasure or a dropped replica. */
+static bool includes_slot(const struct pass *pass, const struct group *group)
 {
     const struct purge_slot *slot = purge_slot_of(group);
     bool is_urgent = slot->due.is_urgent || slot->purged.state == PURGED_DROPPED;
@@ -227,7 +250,7 @@ static bool takes_slot(const struct pass *pass, const struct group *group)
     return has_unpurged_bytes(slot) && can_purge(group);
 }
 
-/* Adds the slot to the pass that is being planned. */
+/* Adds the slot to the pass that is being planned. The part's target is the slot's applied index. */
 static void add_part(struct pass *pass, const struct group *group)
 {
     struct purge_slot *slot = purge_slot_of(group);
@@ -236,7 +259,8 @@ static void add_part(struct pass *pass, const struct group *group)
     assert(group->state != REPLICA_REMOVING); /* rewritten tables would still have its rows */
     assert(pass->parts_count < group->node->groups_count);
 
-    /* No delete of an incomplete replica counts as purged: its install can write messages after the rewrite. */
+    /* The target of an incomplete replica is 0, so that none of its deletes counts as purged: its install can write
+     * messages after the rewrite. */
     struct purge_part *part = &pass->parts[pass->parts_count++];
     *part = (struct purge_part){.slot = group->slot,
                                 .before = slot->purged,
@@ -247,29 +271,30 @@ static void add_part(struct pass *pass, const struct group *group)
     slot->parts[pass->kind] = part;
 }
 
-/* Begins a pass: chooses its slots. take_turns lets it work. */
-static void plan(struct node *node, struct pass *pass)
+/* Begins a pass: chooses its slots, and leaves it paused until choose_working_pass starts its rewrite. */
+static void plan_pass(struct node *node, struct pass *pass)
 {
     assert(!pass->has_keys); /* rewrite_run would use those of the last pass */
     pass->parts_count = 0;
     for (uint32_t i = 0; i < node->groups_count; i++)
-        if (takes_slot(pass, &node->groups[i]))
+        if (includes_slot(pass, &node->groups[i]))
             add_part(pass, &node->groups[i]);
 
+    /* Only a routine pass rewrites in steps, between which an urgent pass can run. */
     pass->files.takes_steps = pass->kind == PASS_ROUTINE;
     pass->began_ms = node->now_ms;
     pass->target_ms = node_time_ms(node);
     if (pass->kind == PASS_ROUTINE)
         log_info("node", "a routine purge begins", "slots=%" PRIu32, pass->parts_count);
-    enter(node, pass, PASS_PAUSED, NULL);
+    enter_state(node, pass, PASS_PAUSED, NULL);
 }
 
-/* Whether an urgent pass should begin. A job ends slot by slot, so the pass waits a little for running erasures, to
- * cover all slots at once. */
+/* Whether an urgent pass should begin. A delete job that erases ends in one slot after another. So while such a job
+ * runs, a due pass waits for up to NODE_PURGE_GATHER_MS, to cover all slots at once. */
 static bool is_urgent_pass_ready(struct node *node)
 {
     struct purge *purge = node->purge;
-    if (!is_due(node, &purge->passes[PASS_URGENT])) {
+    if (!is_pass_due(node, &purge->passes[PASS_URGENT])) {
         purge->gathering_ms = 0;
         return false;
     }
@@ -284,15 +309,17 @@ static bool is_urgent_pass_ready(struct node *node)
 
 /* ---- PAUSED, REWRITING, TABLES_KEPT: the tables ----------------------------------------------- */
 
+/* Runs rewrite_run on a background thread, to begin or continue the rewrite. The pass keeps its blocked_by until the
+ * result is known. */
 static void start_rewrite(struct node *node, struct pass *pass)
 {
     assert(pass->parts_count > 0);
-    enter(node, pass, PASS_REWRITING, pass->blocked_by);
+    enter_state(node, pass, PASS_REWRITING, pass->blocked_by);
     background_submit(node, &pass->rewrite);
 }
 
-/* Called while no pass works. Plans the passes that are due, and lets one of them work. */
-static void take_turns(struct node *node)
+/* Called while no pass works. Plans the passes that are due, and lets one of them work, the urgent one first. */
+static void choose_working_pass(struct node *node)
 {
     struct purge *purge = node->purge;
     struct pass *urgent = &purge->passes[PASS_URGENT], *routine = &purge->passes[PASS_ROUTINE];
@@ -302,10 +329,10 @@ static void take_turns(struct node *node)
 
     if (purge->has_new_scan && !has_routine_turn) {
         purge->has_new_scan = false;
-        if (is_due(node, routine))
-            plan(node, routine);
+        if (is_pass_due(node, routine))
+            plan_pass(node, routine);
         if (is_urgent_pass_ready(node))
-            plan(node, urgent);
+            plan_pass(node, urgent);
     }
 
     if (urgent->state == PASS_PAUSED)
@@ -314,6 +341,7 @@ static void take_turns(struct node *node)
         start_rewrite(node, routine);
 }
 
+/* Called in PASS_TABLES_KEPT. Calls store_purge again at intervals, until nothing keeps the old tables any more. */
 static void retry_rewrite(struct node *node, struct pass *pass)
 {
     uint64_t interval_ms = waits_for_snapshot(pass) ? NODE_PURGE_SNAPSHOT_MS : NODE_PURGE_RETRY_MS;
@@ -338,7 +366,8 @@ static void rewrite_run(struct node_background_job *job)
     pass->err = store_purge(node->store, &pass->files, &pass->kept_by, &pass->why);
 }
 
-/* Ends a pass that cannot rewrite the tables. After the pause, a new pass chooses its slots again. */
+/* Ends a pass that cannot rewrite the tables. After pause_ms, a new pass chooses its slots again. `cause` is a
+ * static string, and is logged only when it changes. */
 static void postpone(struct node *node, struct pass *pass, const char *cause, uint64_t pause_ms)
 {
     if (pass->postponed_by != cause)
@@ -352,7 +381,7 @@ static void postpone(struct node *node, struct pass *pass, const char *cause, ui
 static void rewrite_failed(struct node *node, struct pass *pass)
 {
     if (pass->err == ERR_CORRUPT) { /* the table must be repaired first */
-        postpone(node, pass, "damaged_table", 0);
+        postpone(node, pass, "damaged_table", /* pause_ms */ 0);
     } else if (pass->err == ERR_DISK_FULL) {
         /* Pause ten times as long as the attempt took, so that failed attempts use little of the time. */
         postpone(node, pass, "disk", 10 * MIN(ms_in_state(node, pass), NODE_PURGE_PAUSE_MS));
@@ -374,46 +403,49 @@ static void rewrite_done(struct node_background_job *job)
         return;
     }
 
+    /* kept_by says why files with the deleted bytes still exist; NULL: none does. */
     pass->postponed_by = NULL;
     if (pass->kept_by == NULL) {
         /* The tables are clean. The Raft logs are next, each up to the entry that is applied at this moment. */
         for (uint32_t i = 0; i < node->groups_count; i++)
             node->purge->slots[i].log_to = node->groups[i].applied;
-        enter(node, pass, PASS_SHORTENING, NULL);
+        enter_state(node, pass, PASS_SHORTENING, NULL);
     } else if (strcmp(pass->kept_by, STORE_PURGE_PAUSED) == 0) {
-        enter(node, pass, PASS_PAUSED, NULL);
+        enter_state(node, pass, PASS_PAUSED, NULL);
     } else {
-        enter(node, pass, PASS_TABLES_KEPT, pass->kept_by);
+        enter_state(node, pass, PASS_TABLES_KEPT, pass->kept_by);
     }
 }
 
 /* ---- SHORTENING, SHORTENED, RENEWING: the Raft log -------------------------------------------- */
 
-/* Shortens the Raft logs of all slots, also of those outside the pass, so that fewer entries must be copied when the
- * log's files are replaced. For up to NODE_PURGE_WAIT_MS, waits until the members that are up have received the
- * entries. After that, waits only until the logs of the pass's own slots are shortened. */
+/* Called in PASS_SHORTENING. Removes the entries up to log_to from the Raft logs of all slots, also of those outside
+ * the pass, so that fewer entries must be copied when the log's files are replaced. For up to NODE_PURGE_WAIT_MS,
+ * waits for all slots, and until the members that are up have received the entries. After that, waits only until the
+ * logs of the pass's own slots are shortened. */
 static void shorten_logs(struct node *node, struct pass *pass)
 {
-    bool is_patient = ms_in_state(node, pass) < NODE_PURGE_WAIT_MS;
+    bool waits_for_members = ms_in_state(node, pass) < NODE_PURGE_WAIT_MS;
     pass->blocked_by = NULL;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct purge_slot *slot = &node->purge->slots[i];
-        const char *blocked_by = group_log_shorten(&node->groups[i], slot->log_to, is_patient);
-        if (blocked_by != NULL && (is_patient || slot->parts[pass->kind] != NULL))
+        const char *blocked_by = group_log_shorten(&node->groups[i], slot->log_to, waits_for_members);
+        if (blocked_by != NULL && (waits_for_members || slot->parts[pass->kind] != NULL))
             pass->blocked_by = blocked_by;
     }
 
     if (pass->blocked_by == NULL)
-        enter(node, pass, PASS_SHORTENED, NULL);
+        enter_state(node, pass, PASS_SHORTENED, NULL);
 }
 
-/* Asks the disk thread to replace all current files of the Raft log. */
+/* Asks the disk thread to replace all current files of the Raft log. The files are numbered in ascending order, so
+ * the newest number tells check_log_files which ones must go. */
 static void renew_log(struct node *node, struct pass *pass)
 {
     uint32_t oldest;
     store_get_log_files(node->store, &oldest, &pass->last_old_log);
     disk_renew_log(node);
-    enter(node, pass, PASS_RENEWING, "raft_log");
+    enter_state(node, pass, PASS_RENEWING, "raft_log");
 }
 
 /* Ends PASS_RENEWING when all old files of the Raft log are gone. Repeats the request if that takes too long. */
@@ -423,10 +455,10 @@ static void check_log_files(struct node *node, struct pass *pass)
     store_get_log_files(node->store, &oldest, &newest);
     if (oldest > pass->last_old_log) {
         pass->clean_ms = node_time_ms(node);
-        enter(node, pass, PASS_CLEAN, NULL);
+        enter_state(node, pass, PASS_CLEAN, NULL);
     } else if (ms_in_state(node, pass) > NODE_PURGE_WAIT_MS) { /* the disk was full, or more entries must be copied */
         disk_renew_log(node);
-        enter(node, pass, PASS_RENEWING, "raft_log");
+        enter_state(node, pass, PASS_RENEWING, "raft_log");
     }
 }
 
@@ -445,7 +477,7 @@ static void assert_files_are_clean(const struct node *node, const struct pass *p
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct purge_part *part = node->purge->slots[i].parts[pass->kind];
         if (part != NULL)
-            assert_in_tests(node->groups[i].base.index >= part->target);
+            assert_in_tests(node->groups[i].base.index >= part->target); /* the Raft log begins after the target */
     }
 }
 
@@ -462,7 +494,7 @@ static void start_save(struct node *node, struct pass *pass)
 
     disk_add_task(node, NODE_DISK_WRITE, &pass->save);
     disk_want_sync(node);
-    enter(node, pass, PASS_SAVING, NULL);
+    enter_state(node, pass, PASS_SAVING, NULL);
 }
 
 /* Does nothing: start_save has already added the purged indexes to the disk job. The task exists so that save_done runs
@@ -480,13 +512,15 @@ static void end_part(const struct pass *pass, const struct group *group)
     const struct purge_part *part = slot->parts[pass->kind];
     purged_index_saved(&slot->purged, part);
 
-    /* Other deletes may still be pending. The next scan finds out, because it reads the delete log again. */
+    /* The part has purged only the erasures, so other deletes may still be pending. Clearing is_read makes the next
+     * scan read the delete log again, and find out. */
     if (part->scope == PURGE_ERASURES) {
         slot->due.is_urgent = slot->due.is_read = false;
         return;
     }
 
-    /* An install that has begun meanwhile can bring deletes of any age. */
+    /* All deletes up to the target are purged, so any other delete is newer than target_ms. That does not hold if an
+     * install has begun meanwhile, because it can bring deletes of any age. */
     slot->due = (struct purge_due){.clear_ms = replica_is_complete(group) ? pass->target_ms : 0};
     purge_counts_drop(&slot->counts, part);
     slot->parts[PASS_ROUTINE] = NULL; /* an urgent pass that took all deletes has done the routine one's work */
@@ -519,7 +553,7 @@ static void save_done(struct disk_task *task)
 void purge_tick(struct node *node)
 {
     struct purge *purge = node->purge;
-    if (node->is_failed || node->was_drained)
+    if (node->is_failed || node->was_drained) /* was_drained: the node is stopping */
         return;
 
     if (node->now_ms >= purge->scanned_ms + NODE_SECOND_MS)
@@ -533,7 +567,7 @@ void purge_tick(struct node *node)
         pass = &purge->passes[PASS_ROUTINE];
 
     if (!is_working(pass))
-        take_turns(node);
+        choose_working_pass(node);
     else if (states[pass->state].tick != NULL)
         states[pass->state].tick(node, pass);
 }
@@ -553,7 +587,8 @@ const char *purge_blocked_by(const struct group *group)
     if (!has_unpurged_bytes(purge_slot_of(group)))
         return NULL;
 
-    /* A pass that is held up also holds up the other, or would meet the same obstacle. */
+    /* Report the obstacle of either pass: a pass that is held up also holds up the other, or the other would meet
+     * the same obstacle. */
     for (enum pass_kind kind = 0; kind < PASS_KINDS; kind++) {
         const struct pass *pass = &group->node->purge->passes[kind];
         const char *cause = pass->postponed_by != NULL ? pass->postponed_by : pass->blocked_by;
@@ -563,12 +598,14 @@ const char *purge_blocked_by(const struct group *group)
     return NULL;
 }
 
-/* Work is cancelled only when the node stops. The pass stays in its state, and purge_free frees its memory. */
+/* Called instead of rewrite_done if the node stops first. There is nothing to do: purge_free frees the memory of the
+ * pass. */
 static void rewrite_forget(struct node_background_job *job)
 {
     (void)job;
 }
 
+/* Called instead of save_done if the node stops first. There is nothing to do, because the task owns no memory. */
 static void save_forget(struct disk_task *task)
 {
     (void)task;

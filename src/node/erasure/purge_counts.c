@@ -1,11 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Counts the deletes that are not purged yet, for the metrics only. New deletes are counted when they are applied.
- * Deletes that were applied before the counting began are read from the delete log, a few at a time. A delete
- * counts until the slot's purged index passes it, even if an erasure has removed its bytes before. */
+/* Counts the deletes that are not purged yet, for the metrics only. The *old* deletes, which were applied before the
+ * counting began (up to the log index old_end), are read from the delete log, a few at a time. The *later* ones are
+ * counted when they are applied. A delete counts until the slot's purged index passes it, even if an erasure has
+ * removed its bytes before.
+ *
+ * Terms:
+ *   slot          a shard of the channels, with its own Raft log and leader. struct group is this node's state for
+ *                 one slot
+ *   purge         to remove the bytes of deleted messages from all files of a node
+ *   erasure       a delete, an edit or a delete job whose client has asked for a purge at once
+ *   pass          one run of the purge. Its *part* for a slot purges the deletes up to the log index `target`
+ *   purged index  the log index up to which this node has purged all deletes of a slot
+ *   delete log    the rows of a slot that have a *record* of each delete, ordered by the Raft log index of the
+ *                 delete
+ *   prefetch      reads rows on another thread, so that the node's event loop need not wait for the disk. reads_pass
+ *                 starts one if it is needed, and then returns false */
 #include "node/erasure/purge_state.h"
 #include "node/limits.h"
 
-static void add(struct purge_count *sum, struct purge_count part)
+static void add_count(struct purge_count *sum, struct purge_count part)
 {
     sum->deletes += part.deletes;
     sum->messages += part.messages;
@@ -19,14 +32,15 @@ void purge_deleted(struct group *group, const struct msg_delete_result *deleted)
     if (!counts->is_counting)
         return;
 
-    add(&counts->later, (struct purge_count){1, deleted->deleted_count, deleted->deleted_bytes});
+    add_count(&counts->later,
+              (struct purge_count){.deletes = 1, .messages = deleted->deleted_count, .bytes = deleted->deleted_bytes});
     /* Record the delete's time now, not at the next scan, so that the metric unpurged_since_s agrees with the
      * counts. */
     purge_due_add(group->node, &purge_slot_of(group)->due, deleted->deleted_at_ms);
 }
 
 /* Prefetches the delete records that purge_counts_read counts next. */
-static void read_ahead(struct node *node, slot_id slot, uint64_t counted)
+static void prefetch_records(struct node *node, slot_id slot, uint64_t counted)
 {
     enum err err =
         msg_sum_deletes(node->msg, slot, counted, UINT64_MAX, NODE_PURGE_COUNT_MAX, &(struct msg_deletes_sum){0}, NULL);
@@ -44,7 +58,7 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
 
     if (counts->counted >= counts->old_end || *max == 0)
         return OK;
-    if (!reads_pass(&slot->counts_gate, group, read_ahead, counts->counted))
+    if (!reads_pass(&slot->counts_gate, group, prefetch_records, counts->counted))
         return OK;
 
     enum err err = msg_sum_deletes(group->node->msg, group->slot, counts->counted, counts->old_end, *max, &sum, NULL);
@@ -52,7 +66,7 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
         return err;
 
     assert(sum.count <= *max);
-    add(&counts->old, (struct purge_count){sum.count, sum.messages, 0});
+    add_count(&counts->old, (struct purge_count){.deletes = sum.count, .messages = sum.messages});
 
     /* If fewer records were found than allowed, there are no more. */
     counts->counted = sum.count == *max ? sum.last_index : counts->old_end;
@@ -62,11 +76,14 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
 
 void purge_counts_drop(struct purge_counts *counts, const struct purge_part *part)
 {
-    if (!counts->is_counting || counts->old_end > part->target) { /* the counting has begun after the pass: repeat it */
+    /* The pass has noted no counts that match the present ones, because the counting began after it. Start the
+     * counting again. */
+    if (!counts->is_counting || counts->old_end > part->target) {
         *counts = (struct purge_counts){0};
         return;
     }
 
+    /* The pass has purged all old deletes, and the later ones that were counted when it began. */
     assert(part->counts.deletes <= counts->later.deletes);
     counts->later.deletes -= part->counts.deletes;
     counts->later.messages -= part->counts.messages;
@@ -77,6 +94,7 @@ void purge_counts_drop(struct purge_counts *counts, const struct purge_part *par
 
 void purge_get_metrics(const struct node *node, struct node_metrics *ret)
 {
+    /* is_loaded: the purged indexes of all slots are read. is_counted: so are the records of all their old deletes. */
     struct purge_count sum = {0};
     bool is_loaded = true, is_counted = true, has_old = false;
     ret->unpurged_since_s = 0;
@@ -84,8 +102,8 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret)
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct purge_slot *slot = purge_slot_of(&node->groups[i]);
         uint64_t since_s = slot->due.since_ms / 1000;
-        add(&sum, slot->counts.old);
-        add(&sum, slot->counts.later);
+        add_count(&sum, slot->counts.old);
+        add_count(&sum, slot->counts.later);
         is_loaded &= slot->purged.state != PURGED_UNREAD;
         is_counted &= slot->purged.state != PURGED_UNREAD && slot->counts.counted >= slot->counts.old_end;
         has_old |= slot->counts.old.messages > 0;
@@ -95,10 +113,11 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret)
             ret->unpurged_since_s = since_s;
     }
 
+    /* A slot that is not loaded yet may have unpurged deletes. */
     if (!is_loaded && ret->unpurged_since_s == 0)
         ret->unpurged_since_s = NODE_UNKNOWN;
 
-    /* The size of old deletes is not known (struct purge_counts). */
+    /* The records of old deletes do not have the size of their messages. */
     ret->unpurged_deletes = is_counted ? sum.deletes : NODE_UNKNOWN;
     ret->unpurged_messages = is_counted ? sum.messages : NODE_UNKNOWN;
     ret->unpurged_bytes = is_counted && !has_old ? sum.bytes : NODE_UNKNOWN;

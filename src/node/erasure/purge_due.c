@@ -7,7 +7,28 @@
  * if the disk is nearly full. An urgent pass is due as soon as an erasure is applied.
  *
  * All of this is derived from the store, so a restart or an install cannot lose a due purge. Clients' reads have no
- * effect on it. */
+ * effect on it.
+ *
+ * Terms:
+ *   slot          a shard of the channels, with its own Raft log and leader. struct group is this node's state for
+ *                 one slot
+ *   purge         to remove the bytes of deleted messages from all files of a node
+ *   erasure       a delete, an edit or a delete job whose client has asked for a purge at once
+ *   pass          one run of the purge (purge.c). An *urgent* pass purges the erasures, and a *routine* pass all
+ *                 deletes
+ *   purged index  the log index up to which this node has purged all deletes of a slot. The *erased index* says the
+ *                 same for the erasures only
+ *   delete log    the rows of a slot that have a *record* of each delete, ordered by the Raft log index of the
+ *                 delete
+ *   floor         the log index above which the delete log is complete. Older records may have been removed
+ *   install       the copying of a slot's rows to a replica that cannot catch up from the Raft log. A *full* install
+ *                 sends all rows, and a *delta* only the changed ones
+ *   dropped       said of a replica that was removed from this node, or replaced by an older copy, while its rows
+ *                 may still be in the files
+ *   cluster time  the wall-clock time on which a majority of the nodes agrees (node_time_ms). node->now_ms is
+ *                 monotonic time
+ *   prefetch      reads rows on another thread, so that the node's event loop need not wait for the disk. reads_pass
+ *                 starts one if it is needed, and then returns false */
 #include "node/disk/space.h"
 #include "node/erasure/purge_state.h"
 #include "node/limits.h"
@@ -16,27 +37,31 @@
 void purge_reread(struct group *group)
 {
     purge_slot_of(group)->due.is_read = false;
-    proof_reread(group); /* what must be purged must also be proven */
+    proof_reread(group); /* the leader must also prove that all nodes have purged it (proof.c) */
 }
 
 void purge_due_add(const struct node *node, struct purge_due *due, uint64_t time_ms)
 {
+    /* since_ms is the time of the oldest thing to purge, and 0 only if there is none. known_ms is when this process
+     * learned that there is one. */
     if (due->since_ms == 0)
         due->known_ms = node->now_ms;
     if (due->since_ms == 0 || time_ms < due->since_ms)
         due->since_ms = MAX(time_ms, 1);
-    due->is_undated |= time_ms > node_time_ms(node) + NODE_PURGE_AHEAD_MS; /* a clock was wrong */
+
+    /* A time in the future comes from a wrong clock, so the real age is unknown. */
+    due->is_undated |= time_ms > node_time_ms(node) + NODE_PURGE_AHEAD_MS;
 }
 
-/* Reads the slot's state, and its first delete above both `purged` and the floor. A search below the floor would step
- * over all removed records. */
-static enum err read_first(struct node *node, slot_id slot, raft_index purged, struct msg_slot_state *ret_state,
-                           struct msg_deletes_sum *ret_first)
+/* Reads the slot's state, and its first delete record above both the purged index `purged` and the floor. A search
+ * below the floor would be slow, because it would step over all removed records. */
+static enum err read_first_unpurged(struct node *node, slot_id slot, raft_index purged,
+                                    struct msg_slot_state *ret_state, struct msg_deletes_sum *ret_first)
 {
     enum err err = msg_get_slot_state(node->msg, slot, ret_state, NULL);
     if (err != OK)
         return err;
-    return msg_sum_deletes(node->msg, slot, MAX(purged, ret_state->floor), UINT64_MAX, 1, ret_first, NULL);
+    return msg_sum_deletes(node->msg, slot, MAX(purged, ret_state->floor), UINT64_MAX, /* max */ 1, ret_first, NULL);
 }
 
 /* Updates slot->due from the delete log: the time of the oldest unpurged delete, and whether a purge is urgent. */
@@ -47,17 +72,18 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     raft_index purged = slot->purged.index;
     struct msg_slot_state state;
     struct msg_deletes_sum first = {0};
-    enum err err = read_first(node, group->slot, purged, &state, &first);
+    enum err err = read_first_unpurged(node, group->slot, purged, &state, &first);
     if (err != OK)
         return err;
 
     struct purge_due *due = &slot->due;
     due->is_read = true;
-    due->is_urgent = state.erase > slot->purged.erased;
+    due->is_urgent = state.erase > slot->purged.erased; /* state.erase: the log index of the latest erasure */
 
     /* Records up to the floor are gone, and their times with them: a busy slot removes its oldest records long
-     * before their purge is due. So clear_ms keeps a lower bound for these times while all unpurged records still
-     * exist. A node that has no such bound does not know their age. */
+     * before their purge is due. So while all unpurged records still exist, clear_ms notes a time before which none
+     * of their deletes was made. Once records are missing, that time stands in for theirs. Without it, their age is
+     * unknown (is_undated). */
     if (state.floor <= purged)
         due->clear_ms = first.count > 0 ? MAX(first.oldest_ms, 1) : node_time_ms(node);
     else if (due->clear_ms != 0)
@@ -65,6 +91,8 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     else
         due->is_undated = true;
 
+    /* The first record is the oldest. Even without a record there can be something to purge: an erasure that has
+     * found no message, or deletes whose records are gone. */
     if (first.count > 0)
         purge_due_add(node, due, first.oldest_ms);
     else if (state.erase > purged || state.floor > purged)
@@ -72,7 +100,8 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     return OK;
 }
 
-/* Updates slot->due from the slot's purge marker. */
+/* Updates slot->due from the slot's latest purge marker. A marker of any kind also writes the row
+ * STORE_SLOT_REMAINS, so that row is enough. */
 static enum err read_marker(struct group *group, struct purge_slot *slot)
 {
     struct row_purge_marker marker;
@@ -97,8 +126,8 @@ static enum err read_marker(struct group *group, struct purge_slot *slot)
     return OK;
 }
 
-/* Prefetches the row that read_marker needs. */
-static void read_marker_ahead(struct node *node, slot_id slot, uint64_t purged)
+/* Prefetches the row that read_marker needs. `purged` is there only to fit the type reads_function. */
+static void prefetch_marker(struct node *node, slot_id slot, uint64_t purged)
 {
     (void)purged;
     enum err err = store_get_purge_marker(node->store, slot, STORE_SLOT_REMAINS, &(struct row_purge_marker){0});
@@ -106,14 +135,15 @@ static void read_marker_ahead(struct node *node, slot_id slot, uint64_t purged)
 }
 
 /* Prefetches the rows that read_deletes and read_marker need. */
-static void read_all_ahead(struct node *node, slot_id slot, uint64_t purged)
+static void prefetch_deletes_and_marker(struct node *node, slot_id slot, uint64_t purged)
 {
-    if (read_first(node, slot, purged, &(struct msg_slot_state){0}, &(struct msg_deletes_sum){0}) == OK)
-        read_marker_ahead(node, slot, purged);
+    if (read_first_unpurged(node, slot, purged, &(struct msg_slot_state){0}, &(struct msg_deletes_sum){0}) == OK)
+        prefetch_marker(node, slot, purged);
 }
 
-/* Records that the purge waits for an install, because an incomplete replica cannot be purged. The delay is measured
- * in monotonic time, because cluster time can stand still without a majority. */
+/* Records in slot->install, for the report of overdue work, that the purge waits for an install: an incomplete
+ * replica cannot be purged. A removed replica waits for none. The delay includes the age of the oldest unpurged
+ * delete. It is measured in monotonic time, because cluster time can stand still without a majority. */
 static void wait_for_install(struct group *group, struct purge_slot *slot)
 {
     uint64_t time_ms = node_time_ms(group->node), since_ms = slot->due.since_ms;
@@ -135,13 +165,15 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
     }
     slot->install.blocked_by = NULL;
 
-    /* Any applied entry can leave a marker. That matters only if nothing else is waiting for a purge. */
+    /* Any applied entry can leave a marker. That matters only if nothing else is waiting for a purge (since_ms is
+     * 0). */
     bool may_have_new_marker = due->since_ms == 0 && due->read_at != group->applied;
     if (due->is_read && !may_have_new_marker)
         return OK;
 
-    reads_function *read_ahead = due->is_read ? read_marker_ahead : read_all_ahead;
-    if (!reads_pass(&slot->due_gate, group, read_ahead, slot->purged.index))
+    /* The delete log is read again only after purge_reread has cleared is_read. */
+    reads_function *prefetch = due->is_read ? prefetch_marker : prefetch_deletes_and_marker;
+    if (!reads_pass(&slot->due_gate, group, prefetch, slot->purged.index))
         return OK;
     if (!due->is_read) {
         enum err err = read_deletes(group, slot);
@@ -151,16 +183,17 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
     return read_marker(group, slot);
 }
 
-/* Returns the age of a delete at which a routine pass is due. Half of the deadline is left for the pass itself. The
- * row of a job is kept until it is purged, and so are all later delete records. So a short retention of the delete
- * log brings the pass forward. */
+/* Returns the age of a delete at which a routine pass is due. Half of the deadline is left for the pass itself.
+ *
+ * The age is lower if delete records are to be kept only for a short time (delete_log_retention_ms). The row of a
+ * delete job and all later records stay until the job is purged, so a late pass would keep them for too long. */
 static uint64_t routine_age_ms(const struct node *node)
 {
     return MIN(node->options.erase_deadline_ms / 2, node->options.delete_log_retention_ms + NODE_PURGE_UNDATED_MS);
 }
 
-/* The first comment of this file has the rules. The rows of a removed replica, and deletes of unknown age, are due
- * after a short delay, so that one pass covers many slots. */
+/* The first comment of this file has the rules. The rows of a dropped replica, and deletes of unknown age
+ * (is_undated), are due after a short delay, so that one pass covers many slots. */
 bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum pass_kind kind)
 {
     const struct purge_due *due = &slot->due;
@@ -190,6 +223,7 @@ void purge_offer_overdue(const struct group *group, struct node_metrics *ret)
     uint64_t deadline_ms = node->options.erase_deadline_ms;
     const char *blocked_by = purge_blocked_by(group);
 
+    /* Deletes or a marker wait for their purge. Each lateness below is negative until the deadline has passed. */
     if (slot->due.since_ms != 0) {
         /* As in purge_is_due, both clocks count, so that a wrong cluster time cannot hide the delay. */
         int64_t by_cluster_ms = (int64_t)(node_ago_ms(node, deadline_ms) - slot->due.since_ms);
@@ -197,11 +231,13 @@ void purge_offer_overdue(const struct group *group, struct node_metrics *ret)
         overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, MAX(by_cluster_ms, by_monotonic_ms), blocked_by);
     }
 
+    /* The purge waits for an install. */
     if (slot->install.blocked_by != NULL) {
         overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot,
                       (int64_t)(node->now_ms - deadline_ms) - slot->install.since_ms, slot->install.blocked_by);
     }
 
+    /* The rows of a dropped replica wait for their purge. */
     if (slot->purged.state == PURGED_DROPPED) {
         uint64_t due_ms = slot->purged.dropped_ms + NODE_PURGE_DROPPED_MS + deadline_ms;
         overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, (int64_t)(node->now_ms - due_ms), blocked_by);

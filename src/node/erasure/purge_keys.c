@@ -7,7 +7,24 @@
  *   3. all rows of the slot
  *
  * A delete is *pending* if it is above the slot's purged index. The node applies entries while these functions read. So
- * whatever says that records may be missing is read after the records. Thread: any. */
+ * the floor, which says whether records may be missing, is read after the records. Thread: any.
+ *
+ * Terms:
+ *   purge         to remove the bytes of deleted messages from all files of a node. A *pass* is one run of it
+ *   erasure       a delete, an edit or a delete job whose client has asked for a purge at once
+ *   part          what a pass does for one slot: it purges the deletes up to the log index `target`. `before` says
+ *                 how far the slot was purged when the pass began
+ *   purged index  before.index: all deletes up to this log index are purged. before.erased says the same for the
+ *                 erasures
+ *   delete log    the rows of a slot that have a *record* of each delete, ordered by the Raft log index of the
+ *                 delete
+ *   floor         the log index above which the delete log is complete. Older records may have been removed
+ *   marker        a row that says that the files have bytes to purge to which no delete refers. They are gone once
+ *                 the slot is purged up to the marker's log index
+ *   dropped       said of a replica that was removed from this node, or replaced by an older copy, while its rows
+ *                 may still be in the files
+ *   seq           the number of a message in its channel
+ *   dedup row     remembers the id of a message for some time, so that a retry is recognized */
 #include "node/erasure/purge_state.h"
 #include "store/jobs.h"
 
@@ -19,18 +36,18 @@ enum {
 };
 
 /* Adds the key ranges of the pending deletes to `files`: those of one channel, or of all channels if `channel` is
- * NULL. Returns false if some may be missing: there are `max` ranges or more, a record's channel was forgotten so
- * that its keys are unknown, or the delete log cannot be read. */
+ * NULL. Returns false if some may be missing: there are `max` ranges or more, a record's channel has lost its name
+ * so that its keys are unknown, or the delete log cannot be read. */
 static bool add_deletes(struct store *store, const struct purge_part *part, const struct channel *channel, uint32_t max,
                         struct store_purge *files)
 {
     uint32_t limit = files->ranges_count + max;
     struct store_iter *iter =
         store_iter_delete_log(store, NULL, part->slot, channel, part->before.index + 1, part->target);
-    bool is_named = true;
-    while (is_named && files->ranges_count < limit && store_iter_next(iter)) {
+    bool has_channel_name = true;
+    while (has_channel_name && files->ranges_count < limit && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        is_named = record->channel.id.len > 0;
+        has_channel_name = record->channel.id.len > 0;
 
         /* With too many ranges, the loop runs once, and adds one range that spans them all. */
         uint32_t step = record->ranges_count > RECORD_RANGES_MAX ? record->ranges_count : 1;
@@ -41,18 +58,18 @@ static bool add_deletes(struct store *store, const struct purge_part *part, cons
         }
     }
 
-    return store_iter_done(iter) == OK && is_named && files->ranges_count < limit;
+    return store_iter_done(iter) == OK && has_channel_name && files->ranges_count < limit;
 }
 
-/* Whether the slot has a purge marker of this kind above the log index `purged`. Also true if the marker cannot be
- * read. */
+/* Whether the slot has a purge marker of this kind above the log index `purged`, that is, bytes of that kind to
+ * purge. Also true if the marker cannot be read. */
 static bool is_marked(struct store *store, const struct purge_part *part, enum store_slot_key kind, raft_index purged)
 {
     struct row_purge_marker marker;
     return store_get_purge_marker(store, part->slot, kind, &marker) != OK || marker.log_index > purged;
 }
 
-/* Whether each pending delete still has its record. */
+/* Whether each pending delete still has its record in the delete log. False if that cannot be read. */
 static bool has_all_records(struct msg *msg, const struct purge_part *part)
 {
     struct msg_slot_state state;
@@ -68,8 +85,9 @@ static bool has_unrecorded_rows(struct store *store, const struct purge_part *pa
     return part->before.state == PURGED_DROPPED || is_marked(store, part, STORE_SLOT_REPLACED, part->before.index);
 }
 
-/* Adds the removed or replaced rows that contain names, for example of users. Nothing records whose names these are,
- * so every pass takes them all. Returns false if a row cannot be read (the node loop reports the damage). */
+/* Adds the removed or replaced rows that contain names: user rows and blocks of users, former rules and holds (the
+ * family STORE_SLOTS), and the old rows of ended jobs. Nothing records whose names these are, so even a pass for
+ * erasures takes them all. Returns false if a row cannot be read (the node's event loop reports the damage). */
 static bool add_names(struct store *store, const struct purge_part *part, struct store_purge *files)
 {
     raft_index erased = part->before.erased;
@@ -82,8 +100,9 @@ static bool add_names(struct store *store, const struct purge_part *part, struct
 
 /* ---- the channels of erasures ----------------------------------------------------------------- */
 
-/* Whether a purge of only these channels may leave other bytes to purge. The answer decides only what the pass
- * costs. */
+/* Whether the slot may have bytes to purge outside these channels: deletes of other channels, deletes without a
+ * record, or expired dedup rows. If it has none, the pass can purge all deletes at no extra cost. So a wrong answer
+ * changes only what the pass costs. */
 static bool has_other_deletes(struct store *store, struct msg *msg, const struct purge_part *part,
                               const struct erased_channels *channels)
 {
@@ -91,14 +110,15 @@ static bool has_other_deletes(struct store *store, struct msg *msg, const struct
         return true;
 
     struct store_iter *iter =
-        store_iter_delete_log(store, NULL, part->slot, NULL, part->before.index + 1, part->target);
+        store_iter_delete_log(store, NULL, part->slot, /* channel */ NULL, part->before.index + 1, part->target);
     bool has_other = false;
     while (!has_other && store_iter_next(iter))
         has_other = !erased_channels_has(channels, store_iter_delete_record(iter)->channel);
     return store_iter_done(iter) != OK || has_other;
 }
 
-/* Adds the pending deletes of these channels. A channel whose records may be incomplete is searched whole. */
+/* Adds the pending deletes of these channels, which share the limit of `max` ranges. If some ranges of a channel may
+ * be missing, adds all seqs of that channel. */
 static void add_channels(struct store *store, struct msg *msg, const struct purge_part *part,
                          const struct erased_channels *channels, uint32_t max, struct store_purge *files)
 {
@@ -108,14 +128,14 @@ static void add_channels(struct store *store, struct msg *msg, const struct purg
         if (!add_deletes(store, part, &channels->items[i], max_of_each, files))
             store_purge_add_messages(files, part->slot, channels->items[i], all_seqs);
 
-    /* The floor is read after the records, because records can be removed meanwhile. */
+    /* This check comes after the records were read, because records can be removed meanwhile. */
     if (!has_all_records(msg, part))
         for (uint32_t i = 0; i < channels->count; i++)
             store_purge_add_messages(files, part->slot, channels->items[i], all_seqs);
 }
 
-/* Adds the pending deletes of the channels that the part's erasures cover. Returns false if the part must take all
- * deletes instead, or can do so at no extra cost. */
+/* Adds the pending deletes of the channels that the part's erasures cover. Returns false if the part should take all
+ * deletes instead: these channels are not known for certain, or no other channel has anything to purge. */
 static bool add_erasures(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
                          struct store_purge *files)
 {
@@ -138,14 +158,16 @@ static bool add_all_deletes(struct store *store, struct msg *msg, const struct p
 {
     if (is_marked(store, part, STORE_SLOT_EXPIRED, part->before.index))
         store_purge_add_family(files, part->slot, STORE_DEDUP);
-    return add_deletes(store, part, NULL, max, files) && has_all_records(msg, part);
+    return add_deletes(store, part, /* channel */ NULL, max, files) && has_all_records(msg, part);
 }
 
 void purge_add_keys(struct store *store, struct msg *msg, struct purge_part *part, uint32_t max,
                     struct store_purge *files)
 {
+    /* is_enough stays true while the ranges are certain to cover all that must be purged. */
     bool is_enough = add_names(store, part, files);
 
+    /* Try the three choices of this file's first comment in turn. */
     if (part->scope == PURGE_ERASURES && !add_erasures(store, msg, part, max, files))
         part->scope = PURGE_ALL;
     if (part->scope == PURGE_ALL)

@@ -1,6 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The purge state of one slot, shared by the files of the purge. erasure.h says what each file does. A *pass* is one
- * run of the purge, over one or more slots. Thread: loop, unless a comment says otherwise. */
+/* The purge state of one slot, shared by the files of the purge. erasure.h says what each file does. Thread:
+ * loop, unless a comment says otherwise.
+ *
+ * Terms:
+ *   pass          one run of the purge (purge.c). An *urgent* pass purges the erasures, and a *routine* pass all
+ *                 deletes
+ *   part          what a pass does for one slot: it purges the deletes up to the log index `target`. `before` says
+ *                 how far the slot was purged when the pass began
+ *   purged index  the log index up to which this node has purged all deletes of a slot. The *erased index* says the
+ *                 same for the erasures only
+ *   marker        a row that says that the files have bytes to purge to which no delete refers. They are gone once
+ *                 the slot is purged up to the marker's log index
+ *   dropped       said of a replica that was removed from this node, or replaced by an older copy, while its rows
+ *                 may still be in the files */
 #ifndef NODE_PURGE_STATE_H
 #define NODE_PURGE_STATE_H
 
@@ -107,11 +119,12 @@ void erased_channels_done(struct erased_channels *channels);
 /* ---- purged_index.c --------------------------------------------------------------------------- */
 /* Returns the slot's purged index, and reads it from the store at the first call. */
 const struct purged_index *purged_index_load(struct group *group);
-/* Adds the slot's new purged or erased index to the disk's batch, with the time time_ms. */
+/* Adds the slot's new purged or erased index to the next write of the disk thread, with the time time_ms. */
 void purged_index_save(struct group *group, const struct purge_part *part, uint64_t time_ms);
-/* Raises the slot's indexes in memory. Call it when that batch is durable. */
+/* Raises the slot's purged and erased index in memory. Call it when the write of purged_index_save is durable. */
 void purged_index_saved(struct purged_index *purged, const struct purge_part *part);
-/* Adds a marker with the current time to the disk's batch; see store_put_purge_marker. */
+/* Adds a purge marker of this kind, with the log index `index` and the current time, to the next write of the disk
+ * thread; see store_put_purge_marker. */
 void purge_put_marker(struct group *group, enum store_slot_key kind, raft_index index);
 
 /* ---- purge_due.c ------------------------------------------------------------------------------ */
@@ -129,7 +142,7 @@ void purge_offer_overdue(const struct group *group, struct node_metrics *ret);
 /* Counts some of the deletes that were applied before the counting began. Reads at most *max records, and subtracts
  * their number from *max. Errors: as purge_due_read */
 MUST_USE enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_t *max);
-/* Drops the counts of the deletes that a part with the scope PURGE_ALL has purged. */
+/* Subtracts the deletes that the part has purged from the counts. The part must have the scope PURGE_ALL. */
 void purge_counts_drop(struct purge_counts *counts, const struct purge_part *part);
 
 #endif

@@ -7,7 +7,20 @@
  * Nor did any file have a log entry up to either index. Each run of the purge (a *pass*, see purge.c) raises the erased
  * index, and one that takes all deletes of the slot raises both. Later events cannot make these statements false. So
  * the indexes go back only when the replica loses its rows: when the replica is removed, or replaced by an older
- * copy. */
+ * copy.
+ *
+ * Terms:
+ *   slot     a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
+ *            slot
+ *   erasure  a delete, an edit or a delete job whose client has asked for a purge at once
+ *   part     what a pass does for one slot: it purges the deletes up to the log index `target`. `before` says how
+ *            far the slot was purged when the pass began
+ *   marker   a row that says that the files have bytes to purge to which no delete refers. They are gone once the
+ *            slot is purged up to the marker's log index
+ *   install  the copying of a slot's rows to a replica that cannot catch up from the Raft log. A *full* install
+ *            sends all rows, and a *delta* only the changed ones
+ *   dropped  said of a replica that was removed from this node, or replaced by an older copy, while its rows may
+ *            still be in the files */
 #include "node/disk/disk.h"
 #include "node/erasure/purge_state.h"
 #include "node/health/fail.h"
@@ -18,6 +31,7 @@
  * pass stores the index 0, and a missing row reads as all zeros. */
 static const struct row_purge_marker DROPPED_ROW = {.log_index = 0, .time_ms = 1};
 
+/* Returns the state of a replica that is dropped at this moment: nothing of it counts as purged. */
 static struct purged_index dropped_now(const struct node *node)
 {
     return (struct purged_index){.state = PURGED_DROPPED, .dropped_ms = node->now_ms};
@@ -29,6 +43,7 @@ const struct purged_index *purged_index_load(struct group *group)
     if (purged->state != PURGED_UNREAD)
         return purged;
 
+    /* The two indexes are stored in the same format as a purge marker. */
     struct row_purge_marker row = {0}, erased = {0};
     enum err err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_PURGED, &row);
     if (err == OK)
@@ -88,7 +103,8 @@ void purge_dropped(struct group *group)
     struct purge_slot *slot = purge_slot_of(group);
     struct store_batch *batch = disk_batch(group->node);
 
-    /* A running pass must not store its result for rows that are gone. */
+    /* Nothing counts as purged any more. Take the slot out of the running passes, which must not store their result
+     * for rows that are gone. */
     slot->purged = dropped_now(group->node);
     slot->parts[PASS_URGENT] = slot->parts[PASS_ROUTINE] = NULL;
     slot->counts = (struct purge_counts){0};
@@ -106,12 +122,14 @@ void purge_put_marker(struct group *group, enum store_slot_key kind, raft_index 
 
 void purge_discarded(struct group *group, raft_index from)
 {
-    assert_in_tests(from > group->applied); /* a lower marker might count as purged */
+    /* The slot may already be purged up to the applied index, so a marker at or below it might count as purged. */
+    assert_in_tests(from > group->applied);
     purge_put_marker(group, STORE_SLOT_REMAINS, from);
 }
 
-/* Returns the highest log index that the slot counts as purged, or will when its passes have ended. */
-static raft_index highest_claim(struct group *group)
+/* Returns the highest log index that the slot counts as purged, or will when its passes have ended. The erased index
+ * is the higher of its two indexes. */
+static raft_index highest_purged_index(struct group *group)
 {
     const struct purge_slot *slot = purge_slot_of(group);
     raft_index ret = purged_index_load(group)->erased;
@@ -121,9 +139,11 @@ static raft_index highest_claim(struct group *group)
     return ret;
 }
 
-/* Every install discards log entries, and stores its progress, which contains the key of a row. A full install also
- * removes all rows, and a delta can remove dedup rows and user rows. All of this must be purged, even on a replica
- * that has applied nothing: it can have the rows of an unfinished install. */
+/* Stores markers for the bytes that an install leaves in the files. Every install discards log entries, and stores
+ * its progress, which contains the key of a row (marker VALUES_REPLACED). A full install also removes all rows
+ * (REPLACED). A delta can remove rows that recognize retries (EXPIRED), and rows with the names of users
+ * (NAMES_REMOVED). All of this must be purged, even on a replica that has applied nothing: it can have the rows of
+ * an unfinished install. */
 void purge_replaced(struct group *group, raft_index index, bool is_full)
 {
     struct purge_slot *slot = purge_slot_of(group);
@@ -142,20 +162,22 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
 
     /* The stored progress is new even if the install brings the same rows again. So this marker must be above what
      * the slot counts as purged. */
-    raft_index claimed = MIN(highest_claim(group), index);
-    purge_put_marker(group, STORE_SLOT_VALUES_REPLACED, MAX(marked, claimed + 1));
+    raft_index counted_as_purged = MIN(highest_purged_index(group), index);
+    purge_put_marker(group, STORE_SLOT_VALUES_REPLACED, MAX(marked, counted_as_purged + 1));
 
-    /* The new rows may have messages that were deleted above `index`, and that already count as purged. */
-    if (highest_claim(group) > index)
+    /* The slot counts deletes above `index` as purged, but the new rows are older and may have their messages again.
+     * So everything must be purged anew. */
+    if (highest_purged_index(group) > index)
         purge_dropped(group);
 
-    /* Leave the running passes. Their other slots need not wait for the install, and store_purge proves nothing for a
-     * slot whose rows are all removed meanwhile. */
+    /* Take the slot out of the running passes, unless they are already saving their result. Their other slots need
+     * not wait for the install, and store_purge proves nothing for a slot whose rows are all removed meanwhile. */
     for (enum pass_kind kind = 0; kind < PASS_KINDS; kind++)
         if (!purge_is_saving(group->node, kind))
             slot->parts[kind] = NULL;
-    assert(highest_claim(group) <= index);
+    assert(highest_purged_index(group) <= index);
 
+    /* The install can bring deletes of any number and age. */
     slot->counts = (struct purge_counts){0};
     slot->due.clear_ms = 0;
     purge_reread(group); /* the install can end before the next scan notices it */
@@ -174,6 +196,7 @@ raft_index purge_get(struct group *group, enum purge_scope scope)
 
 const char *purge_find_leftover(struct group *group)
 {
+    /* The replica has had data, and its removal has not ended. */
     if (group->state != REPLICA_REMOVED && !replica_is_blank(group))
         return "removing a replica";
 
