@@ -5,7 +5,17 @@
  *
  * A node also starts this job periodically, when it leads a slot that has not been checked for check_interval_ms.
  * Each replica remembers its last check, so a change of leader skips no slot. The periodic job also includes the
- * node's other slots whose interval is half over, so that they are checked together and not in many small jobs. */
+ * node's other slots whose interval is half over, so that they are checked together and not in many small jobs.
+ *
+ * Terms:
+ *   slot           a shard of the channels, with its own Raft log and leader. struct group is this node's state for
+ *                  one slot
+ *   check          every replica of a slot reads all its rows back, and the results are compared. A replica that
+ *                  differs has *diverged*
+ *   checker        sends the call for one slot, waits for the result, and then takes the next slot
+ *   call           an asynchronous operation (struct node_call), which may be carried out by another node
+ *   table of jobs  where clients see and cancel the node's jobs (jobs.h). Any thread can queue a job there, and the
+ *                  node's event loop starts it */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -22,26 +32,26 @@
 struct slot_checker {
     struct node_call call;
     struct node *node;
-    bool is_used;    /* it has a slot: call.slot */
-    bool is_waiting; /* its call is pending */
+    bool has_slot; /* the slot is call.slot */
+    bool is_call_pending;
     uint32_t tries;
     uint64_t retry_ms; /* 0: no retry is due */
 };
 
 struct check_job {
     char id[NODE_JOB_ID_BYTES];
-    bool is_own;               /* a periodic job: only the slots that this node leads */
-    uint32_t next, end, ended; /* the next slot to check, the end of the range, the number finished */
+    bool is_periodic;               /* a periodic job: only the slots that this node leads */
+    uint32_t next, end, done_count; /* the next slot to check, the end of the range, the number finished */
     struct slot_checker checkers[NODE_CHECK_SLOTS];
 };
 
 struct check_jobs {
-    struct check_job *job; /* owned: the running job; NULL: none */
-    atomic_bool is_wanted; /* a job may be queued: the loop must look in the table of jobs. Thread: any */
-    bool is_own;           /* the queued job is the periodic one */
-    bool has_work;         /* the running job may have something to do */
-    uint64_t interval_ms;  /* the value of check_interval_ms that due_ms was computed from */
-    uint64_t due_ms;       /* no periodic job begins before this time */
+    struct check_job *job;     /* owned: the running job; NULL: none */
+    atomic_bool may_be_queued; /* a job may be queued: the loop must look in the table of jobs. Thread: any */
+    bool is_periodic;          /* the queued job is the periodic one */
+    bool has_work;             /* the running job may have something to do */
+    uint64_t interval_ms;      /* the value of check_interval_ms that due_ms was computed from */
+    uint64_t due_ms;           /* no periodic job begins before this time */
 };
 
 /* ---- one slot -------------------------------------------------------------------------------- */
@@ -49,22 +59,22 @@ struct check_jobs {
 static const char *const result_slugs[] = {
     [NODE_UNCHECKED] = "unchecked", [NODE_CHECKED_OK] = "ok", [NODE_DIVERGED] = "diverged"};
 
-/* Called when the checker's call has ended. The next turn processes the result (checker_ended). */
+/* Called when the checker's call has ended. The next turn processes the result (process_result). */
 static void checker_answered(struct node_call *call, void *arg)
 {
     struct slot_checker *checker = arg;
     (void)call;
-    assert(checker->is_waiting);
+    assert(checker->is_call_pending);
 
-    checker->is_waiting = false;
+    checker->is_call_pending = false;
     checker->node->check_jobs->has_work = true;
     checker->node->world.wake(checker->node->world.arg);
 }
 
-/* Starts the CHECK call for the checker's slot, or repeats it. */
-static void checker_call(struct node *node, struct slot_checker *checker)
+/* Starts the CHECK call for the checker's slot, or repeats it. checker_answered is called when it ends. */
+static void start_check_call(struct node *node, struct slot_checker *checker)
 {
-    assert(checker->is_used && !checker->is_waiting);
+    assert(checker->has_slot && !checker->is_call_pending);
     slot_id slot = checker->call.slot;
     checker->call =
         (struct node_call){.kind = NODE_CALL_CHECK,
@@ -74,36 +84,37 @@ static void checker_call(struct node *node, struct slot_checker *checker)
                            .arg = checker,
                            .priv.started_us = node_now_us(node)};
 
-    checker->is_waiting = true;
+    checker->is_call_pending = true;
     checker->tries++;
     route_call(node, &checker->call);
 }
 
-/* Adds the results to the job: one item for the slot, and one for each of its members. */
-static void checker_report(struct node *node, const struct check_job *job, struct slot_checker *checker)
+/* Adds the result of the checker's call to the job, as clients see it: one item for the slot, and one for each node
+ * that has a replica. */
+static void report_result(struct node *node, const struct check_job *job, struct slot_checker *checker)
 {
-    struct node_job_item whole = {.slot = checker->call.slot, .result = "ok"};
+    struct node_job_item slot_item = {.slot = checker->call.slot, .result = "ok"};
     if (checker->call.err != OK) {
-        whole.result = "unchecked";
-        (void)snprintf(whole.reason, sizeof(whole.reason), "%s", err_slug(checker->call.err));
-        jobs_add_item(node->job_table, job->id, &whole);
+        slot_item.result = "unchecked";
+        (void)snprintf(slot_item.reason, sizeof(slot_item.reason), "%s", err_slug(checker->call.err));
+        jobs_add_item(node->job_table, job->id, &slot_item);
         return;
     }
 
-    /* The slot gets the worst result of its members. */
+    /* The slot gets the worst result of its replicas. call.admin has their answers. */
     const struct node_admin *admin = checker->call.admin;
     uint32_t counts[ARRAY_LEN(result_slugs)] = {0};
     for (uint32_t i = 0; i < admin->items_count; i++)
         counts[admin->items[i].checked]++;
     if (counts[NODE_DIVERGED] > 0)
-        whole.result = "diverged";
+        slot_item.result = "diverged";
     else if (counts[NODE_UNCHECKED] > 0)
-        whole.result = "unchecked";
-    jobs_add_item(node->job_table, job->id, &whole);
+        slot_item.result = "unchecked";
+    jobs_add_item(node->job_table, job->id, &slot_item);
 
     for (uint32_t i = 0; i < admin->items_count; i++) {
         const struct node_admin_item *from = &admin->items[i];
-        struct node_job_item item = {.slot = whole.slot, .node = from->node, .result = result_slugs[from->checked]};
+        struct node_job_item item = {.slot = slot_item.slot, .node = from->node, .result = result_slugs[from->checked]};
         (void)snprintf(item.reason, sizeof(item.reason), "%s", from->skipped_reason);
         jobs_add_item(node->job_table, job->id, &item);
     }
@@ -118,20 +129,21 @@ static bool is_worth_a_retry(enum err err)
            err_kind(err) == ERR_KIND_REFUSED;
 }
 
-/* Processes the result of the checker's call: schedules a retry, or reports the slot and frees the checker. */
-static void checker_ended(struct node *node, struct check_job *job, struct slot_checker *checker)
+/* Processes the result of the checker's call: schedules a retry, or reports the slot and makes the checker available
+ * for the next one. */
+static void process_result(struct node *node, struct check_job *job, struct slot_checker *checker)
 {
-    assert(checker->is_used && !checker->is_waiting);
+    assert(checker->has_slot && !checker->is_call_pending);
     if (is_worth_a_retry(checker->call.err) && checker->tries < NODE_CHECK_TRIES) {
         checker->retry_ms = node->now_ms + NODE_SECOND_MS;
         return;
     }
 
-    checker_report(node, job, checker);
+    report_result(node, job, checker);
     free(checker->call.admin);
-    checker->is_used = false;
-    job->ended++;
-    jobs_report(node->job_table, job->id, job->ended);
+    checker->has_slot = false;
+    job->done_count++;
+    jobs_report(node->job_table, job->id, job->done_count);
 }
 
 /* ---- the job --------------------------------------------------------------------------------- */
@@ -145,22 +157,22 @@ static bool leads_unchecked(const struct group *group, uint64_t for_ms)
 }
 
 /* Assigns the next slot that needs a check to the checker. Returns false if there is none. */
-static bool take_slot(struct node *node, struct check_job *job, struct slot_checker *checker)
+static bool assign_next_slot(struct node *node, struct check_job *job, struct slot_checker *checker)
 {
     while (job->next < job->end) {
         slot_id slot = job->next++;
 
         /* A periodic job skips the slots that are not due. They count as done for its progress. */
-        if (job->is_own && !leads_unchecked(&node->groups[slot], node->options.check_interval_ms / 2)) {
-            job->ended++;
-            jobs_report(node->job_table, job->id, job->ended);
+        if (job->is_periodic && !leads_unchecked(&node->groups[slot], node->options.check_interval_ms / 2)) {
+            job->done_count++;
+            jobs_report(node->job_table, job->id, job->done_count);
             continue;
         }
 
-        if (job->is_own) /* counts as checked even if the check fails */
+        if (job->is_periodic) /* the slot counts as checked even if the check fails */
             node->groups[slot].last_check_ms = node->now_ms;
 
-        *checker = (struct slot_checker){.node = node, .is_used = true};
+        *checker = (struct slot_checker){.node = node, .has_slot = true};
         checker->call.slot = slot;
         return true;
     }
@@ -170,29 +182,30 @@ static bool take_slot(struct node *node, struct check_job *job, struct slot_chec
 /* Collects the checker's result if it has one, and starts its next call if one is due. */
 static void continue_checker(struct node *node, struct check_job *job, struct slot_checker *checker, bool is_cancelled)
 {
-    if (checker->is_waiting)
+    if (checker->is_call_pending)
         return;
 
-    bool has_result = checker->is_used && checker->retry_ms == 0;
+    /* The call has ended. If a retry is scheduled, its result has been processed already. */
+    bool has_result = checker->has_slot && checker->retry_ms == 0;
     if (has_result)
-        checker_ended(node, job, checker);
+        process_result(node, job, checker);
 
     if (is_cancelled) {
-        checker->is_used = false;
+        checker->has_slot = false;
         return;
     }
 
     /* A checker that still has its slot waits for a retry. */
-    if (checker->is_used) {
+    if (checker->has_slot) {
         if (checker->retry_ms <= node->now_ms) {
             checker->retry_ms = 0;
-            checker_call(node, checker);
+            start_check_call(node, checker);
         }
         return;
     }
 
-    if (take_slot(node, job, checker))
-        checker_call(node, checker);
+    if (assign_next_slot(node, job, checker))
+        start_check_call(node, checker);
 }
 
 /* Continues all checkers. Returns false when no slot is left and no call is pending. */
@@ -201,22 +214,23 @@ static bool continue_job(struct node *node, struct check_job *job, bool is_cance
     bool is_busy = false;
     for (uint32_t i = 0; i < NODE_CHECK_SLOTS; i++) {
         continue_checker(node, job, &job->checkers[i], is_cancelled);
-        is_busy |= job->checkers[i].is_used;
+        is_busy |= job->checkers[i].has_slot;
     }
     return is_busy;
 }
 
-/* Starts the check that is queued in the table of jobs, if there is one. */
+/* Starts the check that is queued in the table of jobs, if there is one. A job with a negative slot checks all
+ * slots. */
 static void start_queued(struct node *node)
 {
     struct check_jobs *checks = node->check_jobs;
     char id[NODE_JOB_ID_BYTES];
-    int64_t slot = -1;
-    if (!atomic_exchange(&checks->is_wanted, false))
+    int64_t slot = JOBS_NO_SLOT;
+    if (!atomic_exchange(&checks->may_be_queued, false))
         return;
 
-    bool is_own = checks->is_own;
-    checks->is_own = false;
+    bool is_periodic = checks->is_periodic;
+    checks->is_periodic = false;
     if (!jobs_begin(node->job_table, NODE_JOB_CHECK, node_time_ms(node), id, &slot))
         return;
 
@@ -224,11 +238,12 @@ static void start_queued(struct node *node)
     memcpy(job->id, id, sizeof(job->id));
     job->next = slot < 0 ? 0 : (uint32_t)slot;
     job->end = slot < 0 ? node->groups_count : (uint32_t)slot + 1;
-    job->is_own = is_own;
+    job->is_periodic = is_periodic;
 
     checks->job = job;
     checks->has_work = true;
-    log_info("node", "consistency check started", "job=%s slots=%u own=%d", job->id, job->end - job->next, job->is_own);
+    log_info("node", "consistency check started", "job=%s slots=%u own=%d", job->id, job->end - job->next,
+             job->is_periodic);
 }
 
 void check_job_turn(struct node *node)
@@ -248,13 +263,13 @@ void check_job_turn(struct node *node)
 
     /* jobs_end has no effect on a cancelled job, which has ended already. */
     jobs_end(node->job_table, job->id, NODE_JOB_DONE, NULL, node_time_ms(node));
-    log_info("node", "consistency check ended", "job=%s slots=%u cancelled=%d", job->id, job->ended, is_cancelled);
+    log_info("node", "consistency check ended", "job=%s slots=%u cancelled=%d", job->id, job->done_count, is_cancelled);
     free(job);
     checks->job = NULL;
 }
 
 /* Queues the periodic job when it is due. */
-static void queue_own(struct node *node)
+static void queue_periodic(struct node *node)
 {
     struct check_jobs *checks = node->check_jobs;
     uint64_t interval_ms = node->options.check_interval_ms;
@@ -264,7 +279,7 @@ static void queue_own(struct node *node)
         checks->interval_ms = interval_ms;
         checks->due_ms = 0;
     }
-    if (interval_ms == 0)
+    if (interval_ms == 0) /* periodic checks are turned off */
         return;
 
     /* Pause after the start, and between two periodic jobs. */
@@ -286,16 +301,18 @@ static void queue_own(struct node *node)
     char id[NODE_JOB_ID_BYTES];
     /* ERR_CONFLICT means that another check is queued or running. Slots that the other check omits are checked after
      * pause_ms. */
-    if (jobs_add(node->job_table, NODE_JOB_CHECK, -1, node->groups_count, node_time_ms(node), id, NULL) == OK) {
-        checks->is_own = true;
-        atomic_store(&checks->is_wanted, true);
+    enum err err =
+        jobs_add(node->job_table, NODE_JOB_CHECK, JOBS_NO_SLOT, node->groups_count, node_time_ms(node), id, NULL);
+    if (err == OK) {
+        checks->is_periodic = true;
+        atomic_store(&checks->may_be_queued, true);
     }
 }
 
 void check_job_second(struct node *node)
 {
     node->check_jobs->has_work = true; /* a retry may be due */
-    queue_own(node);
+    queue_periodic(node);
 }
 
 struct check_jobs *check_jobs_new(void)
@@ -307,8 +324,8 @@ void check_jobs_free(struct check_jobs *checks)
 {
     struct check_job *job = checks->job;
     for (uint32_t i = 0; job != NULL && i < NODE_CHECK_SLOTS; i++) {
-        if (job->checkers[i].is_used) {
-            assert(!job->checkers[i].is_waiting);
+        if (job->checkers[i].has_slot) {
+            assert(!job->checkers[i].is_call_pending);
             free(job->checkers[i].call.admin);
         }
     }
@@ -331,7 +348,7 @@ enum err node_start_check(struct node *node, int64_t slot, char *ret_id, struct 
     enum err err = jobs_add(node->job_table, NODE_JOB_CHECK, slot, slot < 0 ? node->groups_count : 1,
                             node_time_ms(node), ret_id, why);
     if (err == OK) {
-        atomic_store(&node->check_jobs->is_wanted, true);
+        atomic_store(&node->check_jobs->may_be_queued, true);
         node->world.wake(node->world.arg);
     }
     return err;

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The compaction job, which rewrites all of RocksDB's SST files, or those of one family of rows. RocksDB also compacts
- * continuously; the job is for operators who want the bytes of deleted messages removed now. It compacts one family
- * after another on its own background thread, because a family can take minutes. */
+/* The compaction job, with which an operator has RocksDB rewrite all its SST files, or those of one *family*: the
+ * rows of one kind, such as messages. RocksDB also compacts continuously by itself. A compaction does not ensure
+ * that the bytes of deleted messages leave the disk; only a purge does (erasure/purge.c).
+ *
+ * The job compacts one family after another on a background thread, because a family can take minutes. Its state and
+ * progress are kept in the node's table of jobs (jobs.h), where clients see and cancel it. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -14,12 +17,12 @@
 #include "sys/log.h"
 
 struct compaction {
-    atomic_bool is_wanted; /* the loop must look in the job table for a queued compaction. Thread: any */
-    atomic_int wanted;     /* the queued job's family; STORE_FAMILIES: all. Thread: any */
+    atomic_bool may_be_queued; /* the loop must look in the job table for a queued compaction. Thread: any */
+    atomic_int queued_family;  /* the queued job's family; STORE_FAMILIES: all. Thread: any */
 
     bool is_running;
     char job[NODE_JOB_ID_BYTES];
-    int first, at, end; /* enum store_family: the job covers [first, end), and has reached `at` */
+    int first, current, end; /* enum store_family: the job covers [first, end), and has reached `current` */
 
     bool is_busy; /* the background thread owns the fields below */
     struct node_background_job work;
@@ -40,17 +43,17 @@ void compaction_free(struct compaction *compaction)
     free(compaction);
 }
 
-/* Compacts the family `at`. Thread: background */
+/* Compacts the current family, and measures its size before and after. Thread: background */
 static void family_run(struct node_background_job *work)
 {
     struct compaction *compaction = work->node->compaction;
     struct store *store = work->node->store;
-    enum store_family family = (enum store_family)compaction->at;
+    enum store_family family = (enum store_family)compaction->current;
     compaction->err = OK;
 
     /* Measure all families before the first is compacted, because compacting one also changes the sizes of the
      * others. */
-    if (compaction->at == compaction->first) {
+    if (compaction->current == compaction->first) {
         compaction->err = store_flush(store, &compaction->why);
         for (int i = 0; i < STORE_FAMILIES; i++)
             compaction->before_bytes[i] = store_family_bytes(store, (enum store_family)i);
@@ -62,29 +65,32 @@ static void family_run(struct node_background_job *work)
     }
 }
 
-static void end(struct node *node, enum node_job_state state, const char *text)
+/* Ends the compaction job in this state. `text` says why it has failed, or is NULL. */
+static void end_job(struct node *node, enum node_job_state state, const char *text)
 {
     struct compaction *compaction = node->compaction;
     compaction->is_running = false;
     jobs_end(node->job_table, compaction->job, state, text, node_time_ms(node));
     log_info("node", "compaction ended", "job=%s families=%d state=%s", compaction->job,
-             compaction->at - compaction->first, node_job_state_slug(state));
+             compaction->current - compaction->first, node_job_state_slug(state));
 }
 
-/* Starts to compact the family `at`, or ends the job if it is cancelled or complete. */
-static void next_family(struct node *node)
+/* Starts to compact the current family, or ends the job if it is cancelled or complete. */
+static void continue_job(struct node *node)
 {
     struct compaction *compaction = node->compaction;
     if (jobs_is_cancelled(node->job_table, compaction->job)) {
-        end(node, NODE_JOB_CANCELLED, NULL);
-    } else if (compaction->at == compaction->end) {
-        end(node, NODE_JOB_DONE, NULL);
+        end_job(node, NODE_JOB_CANCELLED, NULL);
+    } else if (compaction->current == compaction->end) {
+        end_job(node, NODE_JOB_DONE, NULL);
     } else {
         compaction->is_busy = true;
         background_submit(node, &compaction->work);
     }
 }
 
+/* Called on the node's event loop after family_run. Reports the family's sizes and continues with the next family,
+ * or ends the job if the compaction has failed. */
 static void family_done(struct node_background_job *work)
 {
     struct node *node = work->node;
@@ -93,25 +99,26 @@ static void family_done(struct node_background_job *work)
     compaction->is_busy = false;
 
     if (compaction->err != OK) {
-        end(node, NODE_JOB_FAILED, compaction->why.text);
+        end_job(node, NODE_JOB_FAILED, compaction->why.text);
         return;
     }
     if (compaction->is_cut_short) {
-        end(node, NODE_JOB_FAILED, "the node stops");
+        end_job(node, NODE_JOB_FAILED, "the node stops");
         return;
     }
 
     struct node_job_item item = {.result = "ok",
-                                 .family = store_family_name((enum store_family)compaction->at),
-                                 .before_bytes = compaction->before_bytes[compaction->at],
+                                 .family = store_family_name((enum store_family)compaction->current),
+                                 .before_bytes = compaction->before_bytes[compaction->current],
                                  .after_bytes = compaction->after_bytes};
     jobs_add_item(node->job_table, compaction->job, &item);
 
-    compaction->at++;
-    jobs_report(node->job_table, compaction->job, (uint64_t)(compaction->at - compaction->first));
-    next_family(node);
+    compaction->current++;
+    jobs_report(node->job_table, compaction->job, (uint64_t)(compaction->current - compaction->first));
+    continue_job(node);
 }
 
+/* Called instead of family_done if the node stops first. */
 static void family_forget(struct node_background_job *work)
 {
     work->node->compaction->is_busy = false;
@@ -122,25 +129,25 @@ void compaction_turn(struct node *node)
     struct compaction *compaction = node->compaction;
     if (compaction->is_running)
         return;
-    if (!atomic_exchange(&compaction->is_wanted, false))
+    if (!atomic_exchange(&compaction->may_be_queued, false))
         return;
 
     /* The job may have been cancelled while it was queued. */
-    int64_t slot;
+    int64_t slot; /* not used: a compaction covers all slots */
     if (!jobs_begin(node->job_table, NODE_JOB_COMPACTION, node_time_ms(node), compaction->job, &slot))
         return;
 
-    int family = atomic_load(&compaction->wanted);
+    int family = atomic_load(&compaction->queued_family);
     bool is_all = family == STORE_FAMILIES;
     compaction->is_running = true;
-    compaction->first = compaction->at = is_all ? 0 : family;
+    compaction->first = compaction->current = is_all ? 0 : family;
     compaction->end = is_all ? STORE_FAMILIES : family + 1;
     compaction->work = (struct node_background_job){
         .lane = NODE_BACKGROUND_COMPACTION, .run = family_run, .done = family_done, .forget = family_forget};
 
     log_info("node", "compaction started", "job=%s family=%s", compaction->job,
              is_all ? "all" : store_family_name((enum store_family)family));
-    next_family(node);
+    continue_job(node);
 }
 
 /* ---- node.h: any thread ---------------------------------------------------------------------- */
@@ -167,18 +174,18 @@ static enum err find_family(const char *name, int *ret, struct why *why)
 
 enum err node_start_compaction(struct node *node, const char *family, char *ret_id, struct why *why)
 {
-    int wanted;
+    int wanted; /* an enum store_family, or STORE_FAMILIES for all */
     enum err err = find_family(family, &wanted, why);
     if (err != OK)
         return err;
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return why_set(why, ERR_STOPPING, "%s", err_sentence(ERR_STOPPING));
 
-    err = jobs_add(node->job_table, NODE_JOB_COMPACTION, -1, wanted == STORE_FAMILIES ? STORE_FAMILIES : 1,
+    err = jobs_add(node->job_table, NODE_JOB_COMPACTION, JOBS_NO_SLOT, wanted == STORE_FAMILIES ? STORE_FAMILIES : 1,
                    node_time_ms(node), ret_id, why);
-    if (err == OK) { /* no other compaction job is queued or running, so no other thread sets `wanted` */
-        atomic_store(&node->compaction->wanted, wanted);
-        atomic_store(&node->compaction->is_wanted, true);
+    if (err == OK) { /* no other compaction job is queued or running, so no other thread sets queued_family */
+        atomic_store(&node->compaction->queued_family, wanted);
+        atomic_store(&node->compaction->may_be_queued, true);
         node->world.wake(node->world.arg);
     }
     return err;

@@ -1,17 +1,29 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Carries out the jobs that delete the messages of a selection, in the slots that this node leads. In each slot, a job
- * begins and ends with a DELETE_JOB command (BEGIN and END).
+/* Carries out the jobs that delete the messages of a *selection*, such as all messages of a user, in the slots that
+ * this node leads. In each slot, a job begins and ends with a DELETE_JOB command (BEGIN and END).
  *
  * A *sweep* is one pass of a job over all channels of its slot. It consists of *steps*. In each step, a background
- * thread finds the next messages or channels, the loop proposes ordinary commands for them, and the slot waits until
- * these are applied. A job sweeps again and again until a sweep finds nothing, and then enters its next state (enum
- * job_state). What a legal hold covers does not count as found. If the last sweep of a state has passed any of it, the
+ * thread finds the next messages or channels (a *task*), the loop proposes ordinary commands for them, and the slot
+ * waits until these are applied. A job sweeps again and again until a sweep finds nothing, and then enters its next
+ * state: from DELETING to FORGETTING if it must also forget the emptied channels, then to CLEAN (its END is due) and
+ * ENDING. What a legal hold covers does not count as found. If the last sweep of a state has skipped any of it, the
  * job ends as held.
  *
- * The node runs one step at a time. The slots are served in rotation, and each works on its oldest job, so jobs
- * usually end in the order in which they began. A sweep skips damaged rows, and its job does not end until they are
- * repaired. All progress is kept in memory: a new leader lists the running jobs and begins each again, but finds
- * only what is left. */
+ * The node runs one step at a time. The slots are served in rotation. Within a slot the operators, who have started
+ * the jobs, take turns, each with its oldest job. A sweep skips damaged rows, and its job does not end until they
+ * are repaired. All progress is kept in memory: a new leader *lists* the running jobs, that is, reads them from the
+ * store, and begins each again, but finds only what is left.
+ *
+ * Terms:
+ *   slot        a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
+ *               slot
+ *   loop        the thread that runs the node's event loop. A *turn* is one iteration of it
+ *   propose     to append a command to the Raft log as the leader. Every replica *applies* it once it is committed
+ *   legal hold  protects channels from any delete. Such a channel is *held*
+ *   forget      to remove an empty channel together with its name
+ *   user row    says that a user has written in a channel. Its key has the user's name
+ *   halted      said of a replica that applies nothing more, because a committed entry needs a damaged row
+ *   undecided   said of a slot whose replicas differ, while no majority of them agrees */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -78,7 +90,7 @@ struct running_job {
     uint64_t began_ms;
 
     struct sweep sweep;
-    struct forget_plan *plan; /* FORGETTING: owned; NULL if all its commands are proposed, or while the task holds it */
+    struct forget_plan *plan; /* FORGETTING: owned; NULL if all its commands are proposed, or while the task owns it */
     uint64_t damage_retry_ms; /* if damaged rows hold the job up, its next step waits until this time; else 0 */
 
     uint64_t deletes, messages, last_index; /* after DELETING: the totals for its END */
@@ -87,15 +99,15 @@ struct running_job {
 
 /* The jobs of one slot, and the state of its steps. Valid while this node leads the slot. */
 struct led_slot {
-    struct list searching;  /* owned jobs that are DELETING or FORGETTING, oldest first */
-    struct list clean;      /* owned jobs that are CLEAN or ENDING */
-    raft_term listed_term;  /* the term in which this node last read the jobs from the store; 0: never */
-    bool must_list;         /* the two lists may be stale although listed_term is current: read them again */
-    bool has_more_ends;     /* more jobs are ready to end, but ENDS_MAX was reached */
-    uint64_t last_operator; /* the operator_hash of the job that has made the last step */
-    raft_index proposed;    /* the index of the last command that a step has proposed */
-    uint64_t proposed_ms;   /* and its time */
-    uint64_t retry_ms;      /* after an error or a refused command, no step begins before this time */
+    struct list searching;       /* owned jobs that are DELETING or FORGETTING, oldest first */
+    struct list clean;           /* owned jobs that are CLEAN or ENDING */
+    raft_term listed_term;       /* the term in which this node last read the jobs from the store; 0: never */
+    bool must_list;              /* the two lists may be stale although listed_term is current: read them again */
+    bool has_more_ends;          /* more jobs are ready to end, but ENDS_MAX was reached */
+    uint64_t last_operator_hash; /* the operator_hash of the job that has made the last step */
+    raft_index proposed;         /* the index of the last command that a step has proposed */
+    uint64_t proposed_ms;        /* and its time */
+    uint64_t retry_ms;           /* after an error or a refused command, no step begins before this time */
 };
 
 enum task_kind { TASK_NONE, TASK_LIST_JOBS, TASK_FIND_MESSAGES, TASK_FIND_CHANNELS, TASK_KINDS };
@@ -146,11 +158,14 @@ static struct running_job *job_at(struct list *link)
     return CONTAINER_OF(link, struct running_job, link);
 }
 
+/* Returns a copy on the heap, whose data the caller frees. */
 static struct bytes copy_of(struct bytes bytes)
 {
     return bytes.len == 0 ? BYTES_NONE : bytes_of(alloc_copy(bytes.data, bytes.len), bytes.len);
 }
 
+/* Returns a new job, which the caller adds to a list. log_index is that of its BEGIN. The names of its users are
+ * shared with the same job in the other slots. */
 static struct running_job *job_new(struct delete_jobs_work *work, struct bytes id, const struct selection *selection,
                                    const struct delete_origin *origin, raft_index log_index, uint64_t began_ms)
 {
@@ -173,6 +188,7 @@ static void plan_free(struct forget_plan **plan)
     *plan = NULL;
 }
 
+/* Takes the job out of its list, and frees it. If a task is running for the job, its result will be ignored. */
 static void job_free(struct delete_jobs_work *work, struct running_job *job)
 {
     if (work->task.job == job)
@@ -195,7 +211,8 @@ static void free_jobs(struct delete_jobs_work *work, struct list *jobs, raft_ind
     }
 }
 
-/* Frees the job with this id, and returns whether the list had it. Jobs end in order, so it is usually the first. */
+/* Frees the job with this id, and returns whether the list had it. Jobs tend to end in order, so the search is
+ * usually short. */
 static bool free_job_with_id(struct delete_jobs_work *work, struct list *jobs, struct bytes id)
 {
     for (struct list *at = jobs->next; at != jobs; at = at->next) {
@@ -224,8 +241,8 @@ static bool end_step(struct sweep *sweep, bool has_more, struct channel next, ui
     return is_empty;
 }
 
-/* Moves a job to its next state after an empty sweep. */
-static void advance(struct group *group, struct running_job *job)
+/* Moves a job to its next state, after a sweep that has found nothing. */
+static void enter_next_state(struct group *group, struct running_job *job)
 {
     assert(job->state == JOB_DELETING || job->state == JOB_FORGETTING);
     assert(job->damage_retry_ms == 0); /* the sweep has skipped no damaged row */
@@ -243,7 +260,8 @@ static void advance(struct group *group, struct running_job *job)
     group->node->delete_jobs->next = (group->slot + 1) % group->node->groups_count;
 }
 
-/* Proposes a command of a step. If that fails, pauses the slot and returns false; the next sweep finds the rest. */
+/* Proposes a command of a step, and notes its log index, for which the slot's next step waits. If that fails, pauses
+ * the slot and returns false; the next sweep finds the rest. */
 static bool propose(struct group *group, struct command *command)
 {
     assert(group->role == RAFT_LEADER);
@@ -269,7 +287,8 @@ static enum err list_jobs_run(const struct group *group, struct task *task)
     return msg_list_delete_jobs(group->node->msg, &query, &task->arena, &task->listed, &task->why);
 }
 
-/* Replaces the jobs in memory by those read from the store. Jobs that began after task->applied stay as they are. */
+/* Replaces the jobs in memory by those that list_jobs_run has read. Jobs that began after the task (after the log
+ * index task->applied) stay as they are: delete_job_changed has added them. */
 static void list_jobs_done(struct group *group, struct task *task)
 {
     struct delete_jobs_work *work = group->node->delete_jobs;
@@ -277,7 +296,8 @@ static void list_jobs_done(struct group *group, struct task *task)
     free_jobs(work, &slot->searching, task->applied);
     free_jobs(work, &slot->clean, task->applied);
 
-    /* The jobs that remain are newer than all listed ones. So the listed jobs are inserted before them. */
+    /* The jobs that remain are newer than all listed ones. So the listed jobs are inserted before them: the list is
+     * circular, and list_append inserts before the link that it is given. */
     struct list *later = slot->searching.next;
     for (uint32_t i = 0; i < task->listed.count; i++) {
         const struct msg_delete_job *row = &task->listed.items[i];
@@ -288,7 +308,9 @@ static void list_jobs_done(struct group *group, struct task *task)
     }
 }
 
-/* Reads the job's row into task->stored. Errors: ERR_NOT_FOUND if the job is not running, and those of the store */
+/* Reads the job's row into task->stored, and prepares the query and the origin of the job's commands from it.
+ * query.below_index is the log index of the job's BEGIN, and so the key of the row. With wants_totals, also counts
+ * what the job has deleted so far. Errors: ERR_NOT_FOUND if the job is not running, and those of the store */
 static enum err read_job(const struct group *group, struct task *task, bool wants_totals)
 {
     enum err err = msg_get_running_job(group->node->msg, task->slot, task->query.below_index, wants_totals,
@@ -305,7 +327,7 @@ static enum err read_job(const struct group *group, struct task *task, bool want
 static enum err skip_damaged(const struct group *group, struct task *task)
 {
     struct msg_selected *found = &task->found;
-    struct msg_selected_channel *kept = arena_alloc(&task->arena, found->channels_count * sizeof(*kept) + 1);
+    struct msg_selected_channel *kept = arena_alloc(&task->arena, found->channels_count * sizeof(*kept));
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < found->channels_count; i++) {
@@ -324,11 +346,11 @@ static enum err skip_damaged(const struct group *group, struct task *task)
     return OK;
 }
 
-/* Removes the held channels from task->found, and counts their messages. */
+/* Removes the channels that are under a legal hold from task->found, and counts their selected messages. */
 static void skip_held(struct task *task)
 {
     struct msg_selected *found = &task->found;
-    struct msg_selected_channel *kept = arena_alloc(&task->arena, found->channels_count * sizeof(*kept) + 1);
+    struct msg_selected_channel *kept = arena_alloc(&task->arena, found->channels_count * sizeof(*kept));
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < found->channels_count; i++)
@@ -347,7 +369,7 @@ static enum err find_messages_run(const struct group *group, struct task *task)
     task->found = (struct msg_selected){0};
     task->held_messages = 0;
 
-    enum err err = read_job(group, task, false);
+    enum err err = read_job(group, task, /* wants_totals */ false);
     if (err == OK)
         err = msg_get_selected(group->node->msg, &task->query, &task->arena, &task->found, &task->why);
     if (err != OK)
@@ -357,7 +379,7 @@ static enum err find_messages_run(const struct group *group, struct task *task)
     err = skip_damaged(group, task);
     /* This may be the job's last step, so read the totals for its END. */
     if (err == OK && task->found.channels_count == 0 && !task->found.more)
-        err = read_job(group, task, true);
+        err = read_job(group, task, /* wants_totals */ true);
     return err;
 }
 
@@ -373,8 +395,9 @@ static void find_messages_done(struct group *group, struct task *task)
         damage_found(group->node, group->slot);
     job->sweep.has_damage |= found->has_damage;
 
-    /* The END of a job that erases starts a purge. That END is far off if channels must be forgotten first, or rows
-     * repaired. The last DELETE of each sweep then starts a purge too. */
+    /* A job that erases has the deleted bytes purged from the files, which its END starts. That END is far off if
+     * channels must be forgotten first, or rows repaired. The last DELETE of each sweep then starts a purge too
+     * (COMMAND_ERASE). */
     bool purges_now = task->stored.erases && (job->wants_forget || job->sweep.has_damage);
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
@@ -390,6 +413,7 @@ static void find_messages_done(struct group *group, struct task *task)
             break;
     }
 
+    /* job->held keeps the count for the END, because end_step clears the sweep. */
     job->sweep.has_found |= found->channels_count > 0;
     job->sweep.held.messages += task->held_messages;
     job->held.messages = job->sweep.held.messages;
@@ -398,18 +422,21 @@ static void find_messages_done(struct group *group, struct task *task)
     if (!found->more)
         job->damage_retry_ms = job->sweep.has_damage ? group->node->now_ms + NODE_SECOND_MS : 0;
 
+    /* After a sweep that has found nothing, all messages are deleted, and the totals for the END are final. */
     if (end_step(&job->sweep, found->more, found->next, found->next_seq)) {
         job->deletes = task->stored.deletes;
         job->messages = task->stored.messages;
         job->last_index = task->stored.last_index;
-        advance(group, job);
+        enter_next_state(group, job);
     }
 }
 
-/* Makes a plan unless the job has one, and checks that the commands of this step meet no damaged row. */
+/* Prepares a step of a job that forgets channels. A *plan* is a list of FORGET commands for the next empty channels.
+ * Finding them is expensive, so one plan serves several steps. Makes a plan unless the job has one, takes its next
+ * commands for this step, and checks that they meet no damaged row. */
 static enum err find_channels_run(const struct group *group, struct task *task)
 {
-    enum err err = read_job(group, task, false);
+    enum err err = read_job(group, task, /* wants_totals */ false);
     if (err != OK)
         return err;
 
@@ -424,6 +451,7 @@ static enum err find_channels_run(const struct group *group, struct task *task)
         err = msg_plan_forgets(group->node->msg, &query, &plan->arena, &plan->forgets, &task->why);
     }
 
+    /* This step has the commands in [next, end). */
     plan->next = plan->end;
     plan->end = MIN(plan->next + NODE_JOB_STEP_FORGETS, plan->forgets.count);
     for (uint32_t i = plan->next; err == OK && i < plan->end; i++) {
@@ -433,8 +461,9 @@ static enum err find_channels_run(const struct group *group, struct task *task)
     return err;
 }
 
-/* Proposes the FORGET commands of this step. Keeps the plan for the next step if it has more, and otherwise ends the
- * step. */
+/* Proposes the FORGET commands that find_channels_run has chosen. If their plan has more commands, the job keeps it
+ * for its next step. Otherwise the sweep moves on. In a job that erases, the last command of the sweep starts a
+ * purge. */
 static void find_channels_done(struct group *group, struct task *task)
 {
     struct running_job *job = task->job;
@@ -449,7 +478,9 @@ static void find_channels_done(struct group *group, struct task *task)
                                   .flags = task->stored.erases && is_last ? COMMAND_ERASE : 0,
                                   .forget = forgets->commands[i]};
 
-        /* The plan has only what was found in the rows. The rest of the command comes from the job. */
+        /* The plan has only what was found in the rows. The job supplies the origin, and the two fields that delete
+         * records keep in place of the channel's name (struct channel_trace). name_key becomes the slot's key for
+         * pseudonyms, if this is its first FORGET. */
         command.forget.origin = task->stored.origin;
         if (command_may_keep_prefix(command.forget.channel, task->stored.selection.token_prefix))
             command.forget.token_prefix = task->stored.selection.token_prefix;
@@ -460,6 +491,7 @@ static void find_channels_done(struct group *group, struct task *task)
             break;
     }
 
+    /* job->held keeps the flag for the END, because end_step clears the sweep. */
     job->sweep.has_found |= forgets->count > 0;
     job->sweep.held.has_empty_channel |= forgets->has_held;
     job->held.has_empty_channel = job->sweep.held.has_empty_channel;
@@ -468,8 +500,8 @@ static void find_channels_done(struct group *group, struct task *task)
     if (task->plan->end < forgets->count) { /* the next step continues this plan */
         job->plan = task->plan;
         task->plan = NULL;
-    } else if (end_step(&job->sweep, forgets->more, forgets->last, 0)) {
-        advance(group, job);
+    } else if (end_step(&job->sweep, forgets->more, forgets->last, /* next_seq */ 0)) {
+        enter_next_state(group, job);
     }
 }
 
@@ -482,6 +514,7 @@ static const struct {
     [TASK_FIND_CHANNELS] = {find_channels_run, find_channels_done},
 };
 
+/* Runs the `run` function for the kind of the task. Thread: background */
 static void task_run(struct node_background_job *background)
 {
     struct task *task = CONTAINER_OF(background, struct task, background);
@@ -509,9 +542,12 @@ enum task_outcome {
     TASK_FAILED,       /* stops the node */
 };
 
+/* Decides what task_done does with a task that has run; see enum task_outcome. */
 static enum task_outcome outcome_of(const struct group *group, const struct task *task)
 {
     bool is_list = task->kind == TASK_LIST_JOBS;
+
+    /* During an install or a removal, the task may have read incomplete rows, whatever its error says. */
     if (!replica_is_complete(group))
         return TASK_SLOT_DAMAGED;
 
@@ -530,6 +566,7 @@ static enum task_outcome outcome_of(const struct group *group, const struct task
     return is_job_gone ? TASK_JOB_GONE : TASK_USABLE;
 }
 
+/* Called on the loop after task_run. Uses the task's result, or reacts to what has made it unusable. */
 static void task_done(struct node_background_job *background)
 {
     struct task *task = CONTAINER_OF(background, struct task, background);
@@ -568,6 +605,8 @@ static void task_done(struct node_background_job *background)
     task_clear(background);
 }
 
+/* Hands the task to a background thread, which calls task_run. Notes the term and the applied index, so that the
+ * loop can tell afterwards what has changed meanwhile. */
 static void start_task(struct group *group, struct task *task, enum task_kind kind)
 {
     assert(task->kind == TASK_NONE); /* one step at a time */
@@ -578,7 +617,8 @@ static void start_task(struct group *group, struct task *task, enum task_kind ki
     background_submit(group->node, &task->background);
 }
 
-/* Starts the task that finds the job's next messages or channels. The task holds the job's plan while it runs. */
+/* Starts the task that finds the job's next messages or channels. If the job has FORGET commands left from its last
+ * step (job->plan), the task owns them while it runs. */
 static void start_step(struct group *group, struct task *task, struct running_job *job)
 {
     assert(group->applied >= led_slot_of(group)->proposed); /* else it would find the same messages again */
@@ -613,12 +653,13 @@ static bool may_work(const struct group *group)
     return raft_term_at(group->raft, group->applied) == raft_current_term(group->raft);
 }
 
+/* Whether the slot's jobs must be read from the store: they were not read in this term, or may have changed unseen. */
 static bool needs_list(const struct group *group)
 {
     return led_slot_of(group)->must_list || led_slot_of(group)->listed_term != group->term;
 }
 
-/* Whether two values of from_uid have a name in common. Both are sorted. */
+/* Whether two lists of users (selection.from_uid) have a name in common. Both are sorted. */
 static bool share_a_user(struct bytes these, struct bytes those)
 {
     struct bytes one, other;
@@ -633,9 +674,9 @@ static bool share_a_user(struct bytes these, struct bytes those)
     return has_both;
 }
 
-/* The END of a job removes the user rows of the users that it selects. Returns whether another job still needs those
- * rows, to find the channels that it must forget. */
-static bool are_rows_needed(const struct led_slot *slot, const struct running_job *job)
+/* Whether the END of `job` must wait. An END removes the user rows of the job's users. Another job with one of these
+ * users may still need those rows, to find the channels that it must forget. */
+static bool are_user_rows_needed(const struct led_slot *slot, const struct running_job *job)
 {
     for (struct list *at = slot->searching.next; at != &slot->searching; at = at->next)
         if (job_at(at)->wants_forget && share_a_user(job->users->bytes, job_at(at)->users->bytes))
@@ -660,7 +701,8 @@ static enum err propose_end(struct group *group, const struct running_job *job)
     return route_propose_own(group, &command, &(struct raft_pos){0});
 }
 
-/* Proposes the ENDs that are due in the slot, as far as the slot's part of ENDS_MAX allows. */
+/* Proposes the END of each job in the slot that has nothing left to do, as far as the slot's part of ENDS_MAX
+ * allows. Does nothing while the slot's jobs must be, or are being, read from the store. */
 static void end_clean_jobs(struct group *group, const struct task *task)
 {
     struct led_slot *slot = led_slot_of(group);
@@ -679,7 +721,7 @@ static void end_clean_jobs(struct group *group, const struct task *task)
         }
 
         if (job->state == JOB_CLEAN) {
-            if (are_rows_needed(slot, job))
+            if (are_user_rows_needed(slot, job))
                 continue;
             if (propose_end(group, job) != OK)
                 return;
@@ -692,8 +734,9 @@ static void end_clean_jobs(struct group *group, const struct task *task)
 
 /* ---- entry points ------------------------------------------------------------------------------ */
 
-/* Returns the job that makes the next step, or NULL. Operators take turns, in the order of their hashes, each with its
- * oldest job. So the backlog of one tenant does not hold up the erasures of another. */
+/* Returns the job that makes the slot's next step, or NULL. Operators take turns, in the order of the hashes of
+ * their names, each with its oldest job. So the backlog of one operator does not hold up the jobs of another. A job
+ * that waits for the repair of damaged rows is skipped. */
 static struct running_job *choose_job(const struct led_slot *slot, uint64_t now_ms)
 {
     struct running_job *ret = NULL;
@@ -702,8 +745,8 @@ static struct running_job *choose_job(const struct led_slot *slot, uint64_t now_
         struct running_job *job = job_at(at);
 
         /* The distance wraps around: it is smallest for the next higher hash, and largest for the last operator
-         * itself. */
-        uint64_t distance = job->operator_hash - slot->last_operator - 1;
+         * itself. The list is oldest first, so of an operator's jobs the oldest wins. */
+        uint64_t distance = job->operator_hash - slot->last_operator_hash - 1;
         if (now_ms >= job->damage_retry_ms && (ret == NULL || distance < nearest)) {
             ret = job;
             nearest = distance;
@@ -715,12 +758,13 @@ static struct running_job *choose_job(const struct led_slot *slot, uint64_t now_
 /* Starts the slot's next task, if it has one. Returns false if the rotation should move on to the next slot. While
  * the slot's commands are not applied, the rotation stays here for up to a second, so that the node has few such
  * commands in flight. */
-static bool take_turn(struct group *group, struct task *task)
+static bool start_next_task(struct group *group, struct task *task)
 {
     struct led_slot *slot = led_slot_of(group);
     uint64_t now_ms = group->node->now_ms;
     if (slot->listed_term != group->term) {
-        /* This node has lost the slot since it listed these jobs. It does not see them end, so they must not stay. */
+        /* The term has changed since this node listed the jobs. It may not have seen them end, so they must not
+         * stay. */
         free_jobs(group->node->delete_jobs, &slot->searching, UINT64_MAX);
         free_jobs(group->node->delete_jobs, &slot->clean, UINT64_MAX);
     }
@@ -736,13 +780,14 @@ static bool take_turn(struct group *group, struct task *task)
         return true;
     }
 
+    /* The next step waits for the commands of the last one, or it would find the same messages again. */
     if (group->applied < slot->proposed)
         return now_ms - slot->proposed_ms < NODE_SECOND_MS;
 
     struct running_job *job = choose_job(slot, now_ms);
     if (job == NULL)
         return false;
-    slot->last_operator = job->operator_hash;
+    slot->last_operator_hash = job->operator_hash;
     start_step(group, task, job);
     return true;
 }
@@ -751,7 +796,7 @@ static bool take_turn(struct group *group, struct task *task)
 static bool serve_next_slot(struct node *node, struct delete_jobs_work *work)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
-        if (take_turn(&node->groups[work->next], &work->task))
+        if (start_next_task(&node->groups[work->next], &work->task))
             return true;
         work->next = (work->next + 1) % node->groups_count;
     }
@@ -777,7 +822,7 @@ void delete_jobs_second(struct node *node)
     node->delete_jobs->is_active = node->delete_jobs->is_time_to_end = true;
 }
 
-/* Returns what keeps a job from going on, or NULL. */
+/* Returns what keeps a job from going on, for the report of overdue work, or NULL. */
 static const char *blocker_of(const struct group *group, const struct running_job *job)
 {
     if (replica_is_halted(group) || job->damage_retry_ms != 0)
@@ -785,6 +830,7 @@ static const char *blocker_of(const struct group *group, const struct running_jo
     return group->is_undecided ? "undecided" : NULL;
 }
 
+/* Reports the age of each job in the list to *ret, which keeps the most overdue job. */
 static void offer_overdue(const struct group *group, const struct list *jobs, struct node_metrics *ret)
 {
     for (struct list *at = jobs->next; at != jobs; at = at->next) {
@@ -814,6 +860,7 @@ void delete_job_changed(struct group *group, raft_index index, const struct blob
     struct delete_jobs_work *work = group->node->delete_jobs;
     struct led_slot *slot = led_slot_of(group);
 
+    /* An END may have made room for further ones (ENDS_MAX), and may have left something to purge. */
     work->is_active = true;
     work->is_time_to_end |= slot->has_more_ends;
     purge_reread(group);

@@ -1,5 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes the requests of job_requests.c, and their responses. The functions have no side effects. */
+/* Encodes and decodes what one node asks another about its jobs (job_requests.c), and the responses. Also encodes
+ * and decodes a node's *report*: what only that node knows, such as its alarms and jobs. A job is work that outlasts
+ * a request, such as a consistency check. Its *items* are its results, for example one for each replica.
+ *
+ * Each function *_fields both writes and reads its value, depending on the direction of the codec (base/codec.h).
+ * The last argument of a codec_* function is usually the highest valid value or size. An invalid value makes the
+ * codec fail, which codec_is_done reports at the end. */
 #include <string.h>
 
 #include "base/codec.h"
@@ -31,13 +37,13 @@ node_id node_job_owner(struct bytes id)
     return owner <= WIRE_NODE_ID_MAX ? (node_id)owner : 0;
 }
 
-/* ---- responses: each function both writes and reads its value, see base/codec.h ------------------- */
+/* ---- responses ------------------------------------------------------------------------------- */
 
 /* All items of a job fit into one response: an item takes at most 32 bytes besides its reason. */
 static_assert(NODE_JOB_ITEMS_MAX * (sizeof(((struct node_job_item *)0)->reason) + 32) < COMMAND_MAX_BYTES + 512 * 1024,
               "a job is sent as one response");
 
-/* Writes or reads an optional string. An empty string is read as NULL. */
+/* Writes or reads an optional string. An empty string is read as NULL, and one that contains a NUL is invalid. */
 static void text_field(struct codec *codec, const char **text)
 {
     struct bytes block = *text == NULL ? BYTES_NONE : bytes_of_string(*text);
@@ -59,6 +65,7 @@ static void item_fields(struct codec *codec, struct node_job_item *item)
     CODEC_NUMBERS(codec, &item->before_bytes, &item->after_bytes);
 }
 
+/* Writes or reads a job without its items. */
 static void summary_fields(struct codec *codec, struct node_job *job)
 {
     codec_string(codec, job->id, sizeof(job->id));
@@ -100,6 +107,7 @@ bool node_job_answer_decode(struct bytes answer, struct arena *arena, struct nod
 
 /* ---- reports --------------------------------------------------------------------------------- */
 
+/* Writes or reads a job as a report lists it: with the number of its items, but without the items. */
 static void listed_job_fields(struct codec *codec, struct node_job *job)
 {
     summary_fields(codec, job);
@@ -117,6 +125,7 @@ static void alarm_fields(struct codec *codec, struct node_alarm *alarm)
     codec_string(codec, alarm->detail, sizeof(alarm->detail));
 }
 
+/* Writes or reads the most overdue item of one kind of background work. */
 static void overdue_fields(struct codec *codec, struct node_overdue *item)
 {
     codec_u64(codec, &item->ms, UINT64_MAX);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Gets, lists and cancels the jobs in this node's table, for its own clients and for other nodes. */
+/* Gets, lists and cancels the jobs in this node's table (jobs.h), for its own clients and for other nodes. A job is
+ * work that outlasts a request: a consistency check, or a compaction of the database files. */
 #include <string.h>
 
 #include "node/jobs/jobs.h"
@@ -27,7 +28,8 @@ enum err node_cancel_job(struct node *node, struct bytes id, struct why *why)
 
 /* ---- requests of other nodes: loop ----------------------------------------------------------- */
 
-/* Starts to compact the family named in `text`, or all if it is empty. Appends the id of the job to out. */
+/* Starts to compact the family of rows (enum store_family) that `text` names, or all rows if it is empty. Appends
+ * the id of the job to out. */
 static enum err start_compaction(struct node *node, struct bytes text, struct buf *out, struct why *why)
 {
     char family[JOBS_REQUEST_TEXT_MAX + 1] = "";

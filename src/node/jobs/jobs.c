@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The table of a node's jobs (jobs.h): an array of at most NODE_JOBS_MAX jobs, oldest first, under one lock. When
- * the array is full, a new job replaces the oldest job that has ended. A job is "open" while it is queued or
- * running. */
+/* The table of a node's jobs (jobs.h). A job is work that outlasts a request, such as a consistency check. It is
+ * *open* while it is queued or running. Its progress is counted in *parts*, such as slots, and its results are
+ * *items*. job->view is the job as clients see it.
+ *
+ * The table is an array of at most NODE_JOBS_MAX jobs, oldest first, under one lock. The static functions expect
+ * that their caller holds the lock. When the array is full, a new job replaces the oldest job that has ended. */
 #include "node/jobs/jobs.h"
 
 #include <inttypes.h>
@@ -24,7 +27,7 @@ struct job_record {
 struct jobs {
     struct mutex lock;
     _Atomic node_id self;
-    uint64_t boot, made; /* for ids: the node's start counter, and the number of jobs since this start */
+    uint64_t boot, created_count; /* for ids: the node's start counter, and the number of jobs since this start */
     struct job_record items[NODE_JOBS_MAX]; /* oldest first */
     uint32_t count;
 };
@@ -80,7 +83,7 @@ static bool is_open(const struct job_record *job)
     return job->view.state == NODE_JOB_QUEUED || job->view.state == NODE_JOB_RUNNING;
 }
 
-static struct job_record *find_open(struct jobs *jobs, enum node_job_kind kind)
+static struct job_record *find_open_of_kind(struct jobs *jobs, enum node_job_kind kind)
 {
     for (uint32_t i = 0; i < jobs->count; i++)
         if (jobs->items[i].view.kind == kind && is_open(&jobs->items[i]))
@@ -88,7 +91,7 @@ static struct job_record *find_open(struct jobs *jobs, enum node_job_kind kind)
     return NULL;
 }
 
-static struct job_record *find(struct jobs *jobs, struct bytes id)
+static struct job_record *find_by_id(struct jobs *jobs, struct bytes id)
 {
     for (uint32_t i = 0; i < jobs->count; i++)
         if (bytes_is_equal(bytes_of_string(jobs->items[i].view.id), id))
@@ -96,10 +99,9 @@ static struct job_record *find(struct jobs *jobs, struct bytes id)
     return NULL;
 }
 
-/* Returns the job with this id, or NULL if it is unknown or has ended. */
-static struct job_record *find_open_id(struct jobs *jobs, const char *id)
+static struct job_record *find_open_by_id(struct jobs *jobs, const char *id)
 {
-    struct job_record *job = find(jobs, bytes_of_string(id));
+    struct job_record *job = find_by_id(jobs, bytes_of_string(id));
     return job != NULL && is_open(job) ? job : NULL;
 }
 
@@ -124,7 +126,7 @@ enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t slot, uint
 {
     enum err err = OK;
     mutex_lock(&jobs->lock);
-    const struct job_record *same = find_open(jobs, kind);
+    const struct job_record *same = find_open_of_kind(jobs, kind);
     if (same != NULL) {
         err = why_set(why, ERR_CONFLICT, "job '%s' is of the same kind (%s) and has not ended", same->view.id,
                       node_job_kind_slug(kind));
@@ -138,7 +140,7 @@ enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t slot, uint
         job->view.created_ms = wall_ms;
 
         (void)snprintf(job->view.id, sizeof(job->view.id), "%" PRIu64 "-%" PRIu64 "-%" PRIu64, (uint64_t)jobs->self,
-                       jobs->boot, ++jobs->made);
+                       jobs->boot, ++jobs->created_count);
         memcpy(ret_id, job->view.id, NODE_JOB_ID_BYTES);
     }
     mutex_unlock(&jobs->lock);
@@ -148,22 +150,22 @@ enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t slot, uint
 bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_ms, char *ret_id, int64_t *ret_slot)
 {
     mutex_lock(&jobs->lock);
-    struct job_record *job = find_open(jobs, kind);
-    bool is_new = job != NULL && job->view.state == NODE_JOB_QUEUED;
-    if (is_new) {
+    struct job_record *job = find_open_of_kind(jobs, kind);
+    bool is_queued = job != NULL && job->view.state == NODE_JOB_QUEUED;
+    if (is_queued) {
         job->view.state = NODE_JOB_RUNNING;
         job->view.started_ms = wall_ms;
         memcpy(ret_id, job->view.id, NODE_JOB_ID_BYTES);
         *ret_slot = job->view.slot;
     }
     mutex_unlock(&jobs->lock);
-    return is_new;
+    return is_queued;
 }
 
 void jobs_report(struct jobs *jobs, const char *id, uint64_t done)
 {
     mutex_lock(&jobs->lock);
-    struct job_record *job = find_open_id(jobs, id);
+    struct job_record *job = find_open_by_id(jobs, id);
     if (job != NULL && done > job->done && done <= job->total)
         job->done = done;
     mutex_unlock(&jobs->lock);
@@ -189,7 +191,7 @@ void jobs_get_overdue(struct jobs *jobs, uint64_t now_ms, struct node_metrics *r
 void jobs_add_item(struct jobs *jobs, const char *id, const struct node_job_item *item)
 {
     mutex_lock(&jobs->lock);
-    struct job_record *job = find_open_id(jobs, id);
+    struct job_record *job = find_open_by_id(jobs, id);
     if (job != NULL && job->view.items_count == NODE_JOB_ITEMS_MAX) {
         job->view.items_left_out++;
     } else if (job != NULL) {
@@ -203,7 +205,7 @@ void jobs_add_item(struct jobs *jobs, const char *id, const struct node_job_item
 bool jobs_is_cancelled(struct jobs *jobs, const char *id)
 {
     mutex_lock(&jobs->lock);
-    const struct job_record *job = find(jobs, bytes_of_string(id));
+    const struct job_record *job = find_by_id(jobs, bytes_of_string(id));
 
     /* A job that is no longer in the table has ended, and its work must stop too. */
     bool ret = job == NULL || job->view.state == NODE_JOB_CANCELLED;
@@ -214,7 +216,7 @@ bool jobs_is_cancelled(struct jobs *jobs, const char *id)
 void jobs_end(struct jobs *jobs, const char *id, enum node_job_state state, const char *text, uint64_t wall_ms)
 {
     mutex_lock(&jobs->lock);
-    struct job_record *job = find_open_id(jobs, id);
+    struct job_record *job = find_open_by_id(jobs, id);
     if (job != NULL) {
         job->view.state = state;
         job->view.ended_ms = wall_ms;
@@ -227,7 +229,7 @@ void jobs_end(struct jobs *jobs, const char *id, enum node_job_state state, cons
 /* ---- what clients see ------------------------------------------------------------------------ */
 
 /* Fills *ret with the job as clients see it. The remaining time is extrapolated from the parts done so far. */
-static void show(const struct job_record *job, uint64_t wall_ms, struct node_job *ret)
+static void fill_view(const struct job_record *job, uint64_t wall_ms, struct node_job *ret)
 {
     *ret = job->view;
 
@@ -248,13 +250,13 @@ static void show(const struct job_record *job, uint64_t wall_ms, struct node_job
 bool jobs_get(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struct arena *arena, struct node_job *ret)
 {
     mutex_lock(&jobs->lock);
-    const struct job_record *job = find(jobs, id);
+    const struct job_record *job = find_by_id(jobs, id);
     if (job != NULL) {
-        show(job, wall_ms, ret);
+        fill_view(job, wall_ms, ret);
 
         /* Copy the items, because the job can change or be dropped once the lock is released. */
         size_t size = job->view.items_count * sizeof(struct node_job_item);
-        ret->items = arena_alloc(arena, size + 1);
+        ret->items = arena_alloc(arena, size);
         if (size > 0)
             memcpy(ret->items, job->view.items, size);
     }
@@ -266,12 +268,12 @@ uint32_t jobs_list(struct jobs *jobs, uint64_t wall_ms, struct arena *arena, str
 {
     mutex_lock(&jobs->lock);
     uint32_t count = jobs->count;
-    *ret = arena_alloc(arena, count * sizeof(struct node_job) + 1);
+    *ret = arena_alloc(arena, count * sizeof(struct node_job));
 
     /* The list has the newest job first, unlike the table. */
     for (uint32_t i = 0; i < count; i++) {
         struct node_job *job = &(*ret)[count - 1 - i];
-        show(&jobs->items[i], wall_ms, job);
+        fill_view(&jobs->items[i], wall_ms, job);
         job->items = NULL;
     }
     mutex_unlock(&jobs->lock);
@@ -310,7 +312,7 @@ enum err jobs_cancel(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struc
 {
     enum err err = OK;
     mutex_lock(&jobs->lock);
-    struct job_record *job = find(jobs, id);
+    struct job_record *job = find_by_id(jobs, id);
     if (job == NULL) {
         err = ERR_NOT_FOUND;
     } else if (!is_open(job)) {

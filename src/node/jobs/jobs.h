@@ -12,13 +12,19 @@
 
 struct jobs;
 
-/* Job ids are "<node>-<boot>-<number>", which is unique in the cluster, across restarts too. */
+enum { JOBS_NO_SLOT = -1 }; /* the slot of a job that is not about one single slot */
+
+/* boot counts the starts of this node. Job ids are "<node>-<boot>-<number>", which is unique in the cluster, across
+ * restarts too. */
 struct jobs *jobs_new(node_id self, uint64_t boot);
+
+/* Changes the node id in the ids of later jobs. A node that replaces another learns its id only after it has
+ * started. */
 void jobs_set_self(struct jobs *jobs, node_id self);
 void jobs_free(struct jobs *jobs);
 
-/* Queues a job that consists of `total` parts. Fills ret_id (NODE_JOB_ID_BYTES). slot: the only slot that the
- * job is about, or -1.
+/* Queues a job that consists of `total` parts. Fills ret_id (NODE_JOB_ID_BYTES). slot: the only slot that the job is
+ * about, or JOBS_NO_SLOT.
  * Errors: ERR_CONFLICT  a job of this kind is queued or running; why names it
  *         ERR_BUSY      NODE_JOBS_MAX jobs are queued or running */
 MUST_USE enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t slot, uint64_t total, uint64_t wall_ms,
@@ -26,23 +32,30 @@ MUST_USE enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t s
 /* Marks the queued job of this kind as running. Returns false if there is none. */
 bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_ms, char *ret_id, int64_t *ret_slot);
 
-/* These do nothing if the job has ended. */
-void jobs_report(struct jobs *jobs, const char *id, uint64_t done);                      /* parts that are done */
-void jobs_add_item(struct jobs *jobs, const char *id, const struct node_job_item *item); /* copied */
-/* state: DONE, FAILED (text says why) or CANCELLED */
+/* Records that `done` parts of the job are done. Does nothing if the job has ended. */
+void jobs_report(struct jobs *jobs, const char *id, uint64_t done);
+/* Adds a copy of one result to the job. Beyond NODE_JOB_ITEMS_MAX, results are only counted. Does nothing if the job
+ * has ended. */
+void jobs_add_item(struct jobs *jobs, const char *id, const struct node_job_item *item);
+/* Ends the job, unless it has ended already. state: DONE, FAILED (text says why) or CANCELLED */
 void jobs_end(struct jobs *jobs, const char *id, enum node_job_state state, const char *text, uint64_t wall_ms);
 
 /* Reports each queued or running job to the metrics of overdue work, as late since its last progress. now_ms is
  * monotonic time. */
 void jobs_get_overdue(struct jobs *jobs, uint64_t now_ms, struct node_metrics *ret);
 
+/* Returns whether the work for this job must stop: the job was cancelled, or is no longer in the table. */
 bool jobs_is_cancelled(struct jobs *jobs, const char *id);
 
-/* These implement node_get_job, node_list_jobs and node_cancel_job for the jobs in this table. */
+/* Copies the job with its items to *ret and `arena`. Returns false if the table has no such job. */
 bool jobs_get(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struct arena *arena, struct node_job *ret);
+/* Sets *ret to all jobs, newest first and without their items, and returns their number. */
 uint32_t jobs_list(struct jobs *jobs, uint64_t wall_ms, struct arena *arena, struct node_job **ret);
+/* Ends the job as cancelled. Its work stops when its module next calls jobs_is_cancelled.
+ * Errors: ERR_NOT_FOUND; ERR_CONFLICT  the job has ended */
 MUST_USE enum err jobs_cancel(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struct why *why);
-/* Sets why to ERR_NOT_FOUND, with a text that names the node that owns job `id`, or else the ids that this node has. */
+/* Explains why this table has no job `id`. Sets why to ERR_NOT_FOUND, with a text that names the node that owns the
+ * job, or else the ids that this node has. */
 void jobs_why_absent(struct jobs *jobs, struct bytes id, struct why *why);
 
 enum { JOBS_REQUEST_TEXT_MAX = 255 };
