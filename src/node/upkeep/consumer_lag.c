@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Measures consumer lag: the age of the oldest delete that a consumer has not confirmed, in the slots that this node
- * leads. It reads the consumers from slot 0, on another node if necessary, and then reads the delete logs in the
- * background. The result is only reported as a metric; the node never waits for a consumer. */
+/* Measures consumer lag. A *consumer* is a registered reader of the changes of all channels, and *confirms* how far
+ * it has read. Its lag is the age of the oldest delete that it has not confirmed. The result is only reported as a
+ * metric; the node never waits for a consumer.
+ *
+ * Each node measures the slots (shards) that it leads. It first reads the consumers, which are stored in slot 0,
+ * with a READ call, on another node if necessary. A background thread then reads the records of the slots' deletes. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -33,6 +36,8 @@ static void measure_slot(struct consumer_lag *lag, const struct consumers *consu
     struct consumer_progress progress[CONSUMERS_MAX];
     struct msg_answer answer;
     struct arena arena;
+
+    /* Ask the slot for the time of the first delete after each consumer's confirmed position. */
     for (uint32_t i = 0; i < consumers->count; i++)
         progress[i] = consumer_progress_in(&consumers->items[i], node_history(lag->node), slot);
 
@@ -49,7 +54,7 @@ static void measure_slot(struct consumer_lag *lag, const struct consumers *consu
 }
 
 /* Takes the consumers from the call's answer, and measures each slot that this node leads. Thread: background */
-static void measure(struct node_background_job *job)
+static void measure_slots(struct node_background_job *job)
 {
     struct consumer_lag *lag = CONTAINER_OF(job, struct consumer_lag, job);
     struct node *node = lag->node;
@@ -58,7 +63,7 @@ static void measure(struct node_background_job *job)
     arena_init(&arena);
 
     lag->found = (struct oldest){0};
-    lag->is_measured = node_answer(node, &lag->call, 0, &arena, &answer, NULL) == OK;
+    lag->is_measured = node_answer(node, &lag->call, /* query */ 0, &arena, &answer, NULL) == OK;
     if (lag->is_measured && answer.consumers.count > 0) {
         for (slot_id slot = 0; slot < node->groups_count; slot++)
             if (node->groups[slot].role == RAFT_LEADER)
@@ -68,6 +73,8 @@ static void measure(struct node_background_job *job)
     arena_done(&arena);
 }
 
+/* Frees the call's result, and allows the next measurement. Also called instead of publish_result if the node stops
+ * first. */
 static void end_measurement(struct node_background_job *job)
 {
     struct consumer_lag *lag = CONTAINER_OF(job, struct consumer_lag, job);
@@ -75,8 +82,9 @@ static void end_measurement(struct node_background_job *job)
     lag->is_busy = false;
 }
 
-/* Publishes the result. If slot 0 could not be read, the previous result stays. */
-static void measured(struct node_background_job *job)
+/* Called on the node's event loop after measure_slots. Makes the result the one that the metrics report. If slot 0
+ * could not be read, the previous result stays. */
+static void publish_result(struct node_background_job *job)
 {
     struct consumer_lag *lag = CONTAINER_OF(job, struct consumer_lag, job);
     if (lag->is_measured)
@@ -84,12 +92,13 @@ static void measured(struct node_background_job *job)
     end_measurement(job);
 }
 
-/* Called when slot 0, which has the consumers, may be read. Starts the measurement in the background. */
-static void may_read(struct node_call *call, void *arg)
+/* Called when the READ call for the consumers has ended. Unless it has failed, starts the measurement in the
+ * background. */
+static void on_consumers_read(struct node_call *call, void *arg)
 {
     struct consumer_lag *lag = arg;
     lag->job = (struct node_background_job){
-        .lane = NODE_BACKGROUND_CHECK, .run = measure, .done = measured, .forget = end_measurement};
+        .lane = NODE_BACKGROUND_CHECK, .run = measure_slots, .done = publish_result, .forget = end_measurement};
     if (call->err == OK)
         background_submit(lag->node, &lag->job);
     else
@@ -104,6 +113,7 @@ static bool leads_any(const struct node *node)
     return false;
 }
 
+/* Starts a measurement every NODE_CONSUMERS_INTERVAL_MS. */
 void consumer_lag_second(struct node *node)
 {
     struct consumer_lag *lag = node->upkeep->consumer_lag;
@@ -120,16 +130,19 @@ void consumer_lag_second(struct node *node)
     lag->is_busy = true;
     lag->call = (struct node_call){.kind = NODE_CALL_READ,
                                    .deadline_ms = node->now_ms + NODE_CONSUMERS_INTERVAL_MS,
-                                   .on_done = may_read,
+                                   .on_done = on_consumers_read,
                                    .arg = lag,
                                    .read = {.queries = &lag->query, .queries_count = 1}};
 
+    /* If this node can read slot 0, skip the call and act as if it had ended. The replica may be slightly stale,
+     * which is good enough for a metric. */
     if (replica_may(&node->groups[0], REPLICA_READ))
-        may_read(&lag->call, lag); /* read locally: slightly stale cursors are good enough */
+        on_consumers_read(&lag->call, lag);
     else if (node_submit(node, &lag->call, NULL) != OK)
         lag->is_busy = false;
 }
 
+/* Reports the lag of the last measurement to the metrics, also as overdue work. */
 void consumer_lag_offer(const struct node *node, struct node_metrics *ret)
 {
     const struct oldest *published = &node->upkeep->consumer_lag->published;

@@ -8,11 +8,14 @@
 
 enum { CURRENT_INTERVAL_MS = 10000 };
 
+/* Stores the replica's applied index and when it was last up to date, once in each CURRENT_INTERVAL_MS. time_ms is
+ * the wall-clock time of the cluster, and node->now_ms monotonic time. */
 void current_second(struct group *group, uint64_t time_ms)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
-    /* All slots are due together, so that they share one sync. */
+    /* A record is due when the monotonic time has entered a new interval. So all slots are due together, and share
+     * one fsync. */
     bool is_due =
         upkeep->current_ms == 0 || node->now_ms / CURRENT_INTERVAL_MS != upkeep->current_ms / CURRENT_INTERVAL_MS;
     if (!is_due || !time_is_known(node))
@@ -20,7 +23,8 @@ void current_second(struct group *group, uint64_t time_ms)
     if (replica_is_absent(group) || !replica_may(group, REPLICA_READ))
         return;
 
-    /* A replica that has been out of touch for long keeps its old record. */
+    /* stale_ticks counts the Raft ticks since the replica last had every committed entry. A replica that has been
+     * out of touch for long keeps its old record. */
     struct raft_status status;
     raft_status(group->raft, &status);
     if (status.stale_ticks > CURRENT_INTERVAL_MS / node->options.tick_ms)

@@ -16,18 +16,19 @@
 enum {
     CHECKS_PER_GENERATION = 8, /* how often the leader checks whether a new generation is due */
     INTERVAL_MAX_MS = 60000,   /* it also checks at least once in this time */
-    FUTURE_MS = 60000
+    FUTURE_MS = 60000          /* see the first comment of this file */
 };
 
-/* Loads the slot's state into the cache, for reads_pass. */
-static void read_state(struct node *node, slot_id slot, uint64_t unused)
+/* Prefetches the slot's state, so that dedup_generation_second need not wait for the disk (disk/reads.h). */
+static void prefetch_state(struct node *node, slot_id slot, uint64_t unused)
 {
     (void)unused;
     enum err err = msg_get_slot_state(node->msg, slot, &(struct msg_slot_state){0}, NULL);
     (void)err; /* this only fills the cache; the loop's own read reports the error */
 }
 
-/* Proposes a new generation if one is due. now_ms is the cluster time, and node->now_ms the monotonic time. */
+/* On the slot's leader, proposes a new generation if one is due. now_ms is the wall-clock time of the cluster, and
+ * node->now_ms the monotonic time. */
 void dedup_generation_second(struct group *group, uint64_t now_ms)
 {
     struct node *node = group->node;
@@ -45,7 +46,7 @@ void dedup_generation_second(struct group *group, uint64_t now_ms)
     uint64_t interval_ms = MIN(quarter_ms / CHECKS_PER_GENERATION, (uint64_t)INTERVAL_MAX_MS);
     if (node->now_ms - upkeep->generation_ms < interval_ms)
         return;
-    if (!reads_pass(&upkeep->generation_gate, group, read_state, 0))
+    if (!reads_pass(&upkeep->generation_gate, group, prefetch_state, 0))
         return;
     upkeep->generation_ms = node->now_ms;
 
@@ -59,13 +60,14 @@ void dedup_generation_second(struct group *group, uint64_t now_ms)
     if (err != OK)
         return;
 
-    /* Track how long the newest generation has been dated in the future. */
+    /* Track how long the newest generation has been dated in the future, by at least the length of a generation. */
     if (state.dedup_started_ms < now_ms + quarter_ms)
         upkeep->future_ms = 0;
     else if (upkeep->future_ms == 0)
         upkeep->future_ms = node->now_ms;
     bool is_future = upkeep->future_ms != 0 && node->now_ms - upkeep->future_ms >= FUTURE_MS;
 
+    /* A slot without records needs no new generation. */
     bool is_old = now_ms >= state.dedup_started_ms + quarter_ms;
     if (state.dedup_rows > 0 && (is_old || is_future)) {
         struct command command = {.kind = COMMAND_DEDUP_GENERATION, .dedup_generation = {.window_ms = window_ms}};

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Removes old records of the delete log, but only those that every member has applied (rule R13 in
- * src/raft/README.md). The *floor* is the log index above which the delete log is complete. Records of deletes that
- * a client has requested have a second floor, which can be lower. The leader proposes new floors, so that all
- * replicas remove the same records.
+ * src/raft/README.md). The *delete log* of a slot has a *record* of each delete, ordered by its Raft log index. The
+ * *floor* is the log index above which the delete log is complete. Records of deletes that a client has requested, as
+ * opposed to expiry, have a second floor, which can be lower. The leader computes new floors (a *plan*) and proposes
+ * them, so that all replicas remove the same records.
  *
  * A record may be removed when it is older than delete_log_retention_ms and every member has applied it. Each member
  * counts with the last index that it reported, even if it is down, is a learner, or is receiving an install: a delta
@@ -26,9 +27,21 @@
  * is old.
  *
  * Each removed record leaves a tombstone until RocksDB compacts it, and an iterator steps over these one by one. A full
- * delete log has many of them between the two floors. So the leader remembers up to where no record is left, and its
- * searches begin there. That stays true for its whole term: the state machine adds no record at or below the floor, and
- * only a follower receives an install. */
+ * delete log has many of them between the two floors. So the leader remembers the *front*, the log index up to which
+ * no record is left, and its searches begin there. That stays true for its whole term: the state machine adds no record
+ * at or below the floor, and only a follower receives an install.
+ *
+ * Terms:
+ *   old          older than delete_log_retention_ms, that is, from before the time young_ms
+ *   job          deletes the selected messages of a slot in many steps. It has a row of its own
+ *   purge        to remove the bytes of deleted messages from all files of a node
+ *   erasure      a delete, an edit or a delete job whose client has asked for a purge at once
+ *   certificate  a signed statement that all nodes have purged a job or an erasure. It needs the *proof* of that,
+ *                which the slot records
+ *   install      the copying of a slot's rows to a replica that cannot catch up from the Raft log. A *full* install
+ *                sends all rows, and a *delta* only the changed ones
+ *   prefetch     reads rows on another thread, so that the node's event loop (the *loop*) need not wait for the
+ *                disk. reads_pass starts one if it is needed, and then returns false */
 #include <string.h>
 
 #include "base/alloc.h"
@@ -58,21 +71,22 @@ struct collection_plan {
 
 /* What limits the removal of records. */
 struct bounds {
-    raft_index front;     /* no record is at or below this log index */
-    raft_index confirmed; /* applied by every member */
-    raft_index here;      /* applied by this node */
-    uint64_t young_ms;    /* records from this time on are still within the retention */
+    raft_index front;          /* no record is at or below this log index */
+    raft_index applied_by_all; /* the lowest applied index of the members */
+    raft_index applied_here;   /* this node's applied index */
+    uint64_t young_ms;         /* records from this time on are still within the retention */
 };
 
+/* Sets all bounds except `front`. status has the applied index that each member has last reported to this leader. */
 static void find_bounds(struct group *group, const struct raft_status *status, struct bounds *ret)
 {
     const struct node *node = group->node;
-    *ret = (struct bounds){.confirmed = group->applied, .here = group->applied};
+    *ret = (struct bounds){.applied_by_all = group->applied, .applied_here = group->applied};
     ret->young_ms = node_ago_ms(node, node->options.delete_log_retention_ms);
 
     for (uint32_t i = 0; i < status->peers_count; i++)
-        if (status->peers[i].applied < ret->confirmed)
-            ret->confirmed = status->peers[i].applied;
+        if (status->peers[i].applied < ret->applied_by_all)
+            ret->applied_by_all = status->peers[i].applied;
 }
 
 /* ---- the front of the delete log ------------------------------------------------------------- */
@@ -84,18 +98,18 @@ static raft_index known_front(const struct group *group)
     return front->term == group->term ? front->index : 0;
 }
 
-/* Finds the front of the delete log: the highest log index, at most `floor`, up to which no record is left. The
- * search begins after `known`, an earlier result or 0. Thread: any */
+/* Finds the front of the delete log: the index before its first record, or `floor` if no record is left up to there.
+ * The search begins after `known`, an earlier result or 0. Thread: any */
 static enum err find_front(struct node *node, slot_id slot, raft_index known, raft_index floor, raft_index *ret)
 {
     struct msg_deletes_sum first;
-    enum err err = msg_sum_deletes(node->msg, slot, known, floor, 1, &first, NULL);
+    enum err err = msg_sum_deletes(node->msg, slot, known, floor, /* max */ 1, &first, NULL);
     if (err == OK)
         *ret = first.count == 0 ? floor : first.last_index - 1;
     return err;
 }
 
-/* The first search of a term for the front. Thread: background */
+/* Does the first search of a term for the front, which prepare_front has started. Thread: background */
 static void search_run(struct node_background_job *job)
 {
     struct removed_front *front = CONTAINER_OF(job, struct removed_front, job);
@@ -103,10 +117,11 @@ static void search_run(struct node_background_job *job)
     front->found = 0;
     enum err err = msg_get_slot_state(job->node->msg, front->slot, &state, NULL);
     if (err == OK)
-        err = find_front(job->node, front->slot, 0, state.floor, &front->found);
+        err = find_front(job->node, front->slot, /* known */ 0, state.floor, &front->found);
     (void)err; /* make_plan repeats the read, and reports the error */
 }
 
+/* Called on the loop after search_run. From now on, known_front returns the result, if the term is still the same. */
 static void search_done(struct node_background_job *job)
 {
     struct removed_front *front = CONTAINER_OF(job, struct removed_front, job);
@@ -115,35 +130,38 @@ static void search_done(struct node_background_job *job)
     front->index = front->found;
 }
 
+/* Called instead of search_done if the node stops first. */
 static void search_forget(struct node_background_job *job)
 {
     CONTAINER_OF(job, struct removed_front, job)->is_searching = false;
 }
 
-/* Loads the slot's state into the cache, for reads_pass. */
-static void read_state(struct node *node, slot_id slot, uint64_t unused)
+/* Prefetches the slot's state, for prepare_front. */
+static void prefetch_state(struct node *node, slot_id slot, uint64_t unused)
 {
     (void)unused;
     enum err err = msg_get_slot_state(node->msg, slot, &(struct msg_slot_state){0}, NULL);
     (void)err; /* this only fills the cache; make_plan reports the error */
 }
 
-/* Returns whether the loop can search the delete log in this term. If records stay below the floor, the first search
- * may pass any number of tombstones, so this function starts it in the background. */
+/* Returns whether the loop can search the delete log now without a long delay. That needs the front, which a new
+ * leader does not know. If records stay below the floor, the first search of a term may pass any number of
+ * tombstones. This function then starts it in the background, and returns false until it has ended. */
 static bool prepare_front(struct group *group)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
     struct removed_front *front = &upkeep->front;
     if (front->term == group->term)
         return true;
-    if (front->is_searching || !reads_pass(&upkeep->collection_gate, group, read_state, 0))
+    if (front->is_searching || !reads_pass(&upkeep->collection_gate, group, prefetch_state, 0))
         return false;
 
     struct msg_slot_state state;
     enum err err = msg_get_slot_state(group->node->msg, group->slot, &state, NULL);
 
-    /* If no record is left below the floor, the background search is not needed. */
-    if (err != OK || state.delete_log_count == state.above_floor_count) { /* make_plan reports the error */
+    /* If no record is left below the floor, the background search is not needed. After an error it is skipped too,
+     * and make_plan reports the error. */
+    if (err != OK || state.delete_log_count == state.above_floor_count) {
         front->term = group->term;
         front->index = 0;
         return true;
@@ -162,7 +180,8 @@ static bool prepare_front(struct group *group)
 /* ---- the plan -------------------------------------------------------------------------------- */
 
 /* Finds the first record after `front` that is not dated in the future. Sets *ret to its log index if it is older
- * than young_ms, and otherwise to 0. The records before an old one count as old too, whatever their dates. */
+ * than young_ms, and otherwise to 0. The records before it were written earlier, so they are old too, whatever their
+ * dates say. */
 static enum err find_old_successor(struct node *node, slot_id slot, raft_index front, uint64_t young_ms,
                                    raft_index *ret)
 {
@@ -171,12 +190,13 @@ static enum err find_old_successor(struct node *node, slot_id slot, raft_index f
     uint64_t now_ms = node_time_ms(node);
     *ret = 0;
 
-    /* Bisect [low, high]. The first probe is at `low`, because usually no record is dated in the future. */
+    /* Bisect the log indexes [low, high]: move up past a record from the future, and down otherwise. The first probe
+     * is at `low`, because usually no record is dated in the future. */
     raft_index low = front + 1, high = applied.index;
     raft_index probe = low;
     while (low <= high) {
         /* Not every log index has a record, so take the first one from the probe on. */
-        struct store_iter *iter = store_iter_delete_log(node->store, NULL, slot, NULL, probe, high);
+        struct store_iter *iter = store_iter_delete_log(node->store, NULL, slot, /* channel */ NULL, probe, high);
         const struct row_delete_record *record = store_iter_next(iter) ? store_iter_delete_record(iter) : NULL;
         if (record == NULL) {
             high = probe - 1;
@@ -196,24 +216,29 @@ static enum err find_old_successor(struct node *node, slot_id slot, raft_index f
     return OK;
 }
 
-/* Moves both floors of the plan past the old records and jobs that no member needs for a delta. Sets *ret_by_age to the
- * log index of the last old record. */
-static enum err pass_old(struct group *group, const struct bounds *bounds, struct collection_plan *plan,
-                         raft_index *ret_by_age)
+/* Raises both floors of the plan past the old records and jobs that no member needs any more: every member has
+ * applied them, or they are already below the floor. Sets *ret_by_age to the log index of the last old record, even
+ * if a member still needs it. */
+static enum err raise_past_old(struct group *group, const struct bounds *bounds, struct collection_plan *plan,
+                               raft_index *ret_by_age)
 {
-    raft_index old_to;
-    enum err err = find_old_successor(group->node, group->slot, bounds->front, bounds->young_ms, &old_to);
+    /* The records before old_before are old, even if they are dated in the future. */
+    raft_index old_before;
+    enum err err = find_old_successor(group->node, group->slot, bounds->front, bounds->young_ms, &old_before);
 
-    struct store_iter *iter =
-        store_iter_delete_log(group->node->store, NULL, group->slot, NULL, bounds->front + 1, bounds->here);
-    raft_index must_stay = bounds->here + 1; /* the log index from which records are young, or have not been read */
-    raft_index unneeded = MAX(bounds->confirmed, plan->floor_before); /* no member needs a record up to this index */
+    struct store_iter *iter = store_iter_delete_log(group->node->store, NULL, group->slot, /* channel */ NULL,
+                                                    bounds->front + 1, bounds->applied_here);
+
+    /* From the log index must_stay on, records are young or have not been read. Up to `unneeded`, no member needs a
+     * record. */
+    raft_index must_stay = bounds->applied_here + 1;
+    raft_index unneeded = MAX(bounds->applied_by_all, plan->floor_before);
     *ret_by_age = 0;
 
     for (uint32_t seen = 1; seen <= NODE_COLLECT_MAX_RECORDS && store_iter_next(iter); seen++) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         bool is_dated_old = record->deleted_at_ms < bounds->young_ms;
-        if (!is_dated_old && record->log_index >= old_to) {
+        if (!is_dated_old && record->log_index >= old_before) {
             must_stay = record->log_index;
             break;
         }
@@ -221,6 +246,8 @@ static enum err pass_old(struct group *group, const struct bounds *bounds, struc
         /* The scan ends at its limit, and the records after this one have not been read. */
         if (seen == NODE_COLLECT_MAX_RECORDS)
             must_stay = record->log_index + 1;
+
+        /* The first old record tells how long the removal has been due. */
         if (is_dated_old && plan->due_ms == 0)
             plan->due_ms = bounds->young_ms - record->deleted_at_ms;
 
@@ -243,29 +270,32 @@ static enum err pass_old(struct group *group, const struct bounds *bounds, struc
     return err == OK ? done : err;
 }
 
-/* Moves the floor until at most delete_log_max_records of `count` records are above it. */
-static enum err pass_excess(struct group *group, const struct bounds *bounds, uint64_t count,
-                            struct collection_plan *plan)
+/* Raises the plan's floor until at most delete_log_max_records records are above it, even if a member lacks the
+ * records that this passes. `count` records are above the floor now. The floor of requested deletes stays as it is. */
+static enum err raise_past_excess(struct group *group, const struct bounds *bounds, uint64_t count,
+                                  struct collection_plan *plan)
 {
     uint64_t max_records = group->node->options.delete_log_max_records;
     if (max_records == 0 || count <= max_records)
         return OK;
 
     struct msg_deletes_sum excess = {0};
-    enum err err = msg_sum_deletes(group->node->msg, group->slot, plan->floor_before, bounds->here,
+    enum err err = msg_sum_deletes(group->node->msg, group->slot, plan->floor_before, bounds->applied_here,
                                    MIN(count - max_records, (uint64_t)NODE_COLLECT_MAX_RECORDS), &excess, NULL);
 
     plan->floor_after = MAX(plan->floor_after, excess.last_index);
-    plan->is_forced = excess.last_index > bounds->confirmed;
+    plan->is_forced = excess.last_index > bounds->applied_by_all;
     plan->has_more |= excess.count == NODE_COLLECT_MAX_RECORDS;
     return err;
 }
 
-/* Finds the first job or erasure in (floor, max_index] that must stay for its certificate. Thread: any */
+/* Finds the first job or erasure with a log index in (floor, max_index] that must stay, because its client may still
+ * fetch its certificate: its purge is not proven yet, or was proven less than keep_ms ago. Thread: any */
 static enum err find_awaited(struct node *node, slot_id slot, raft_index floor, raft_index front, raft_index max_index,
                              struct msg_awaited *ret)
 {
-    /* The clock of an earlier leader may have been a little ahead. A proof from the far future keeps nothing. */
+    /* A proof counts as recent from from_ms to to_ms. to_ms lies in the future, because the clock of an earlier
+     * leader may have been a little ahead. A proof from the far future keeps nothing. */
     uint64_t keep_ms = MIN(TUNED(node, delete_log_retention_ms), (uint64_t)NODE_PROVEN_KEEP_MS);
     const struct msg_awaited_query query = {.slot = slot,
                                             .floor = floor,
@@ -276,7 +306,8 @@ static enum err find_awaited(struct node *node, slot_id slot, raft_index floor, 
     return msg_find_awaited(node->msg, &query, ret);
 }
 
-/* Takes the floor of requested deletes back to below the first job or erasure that must stay. */
+/* Lowers the plan's floor of requested deletes again, to below the first job or erasure that must stay for its
+ * certificate. Records that entry in plan->awaited. */
 static enum err keep_awaited(struct group *group, const struct bounds *bounds, bool force, struct collection_plan *plan)
 {
     struct node *node = group->node;
@@ -302,8 +333,8 @@ static bool check_read(struct group *group, enum err err, const char *text)
     return err == OK;
 }
 
-/* Computes the new floors. With force, both become this node's applied index, whatever the records' age. Returns
- * false if the store cannot be read. */
+/* Computes the new floors. With force, both become this node's applied index, whatever the records' age, except for
+ * jobs that must stay. Returns false if the store cannot be read. */
 static bool make_plan(struct group *group, bool force, struct collection_plan *ret)
 {
     struct node *node = group->node;
@@ -327,18 +358,19 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
     raft_index by_age = 0;
     err = find_front(node, group->slot, known_front(group), state.floor, &bounds.front);
     if (err == OK)
-        err = pass_old(group, &bounds, ret, &by_age);
+        err = raise_past_old(group, &bounds, ret, &by_age);
     if (err == OK)
-        err = pass_excess(group, &bounds, state.above_floor_count, ret);
+        err = raise_past_excess(group, &bounds, state.above_floor_count, ret);
     if (force) {
         ret->is_forced = true;
-        ret->requested_after = ret->floor_after = MAX(bounds.here, state.floor);
+        ret->requested_after = ret->floor_after = MAX(bounds.applied_here, state.floor);
     }
     if (err == OK)
         err = keep_awaited(group, &bounds, force, ret);
     if (!check_read(group, err, "cannot read the delete log"))
         return false;
 
+    /* The next search in this term begins at this front. */
     upkeep_of(group)->front.term = group->term;
     upkeep_of(group)->front.index = bounds.front;
 
@@ -349,18 +381,22 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
     return true;
 }
 
-/* Returns what the removal of old records waits for, or NULL if none is due. */
-static const char *blocked_by(const struct group *group, const struct collection_plan *plan)
+/* Returns what the removal of old records waits for, for the report of overdue work. Returns NULL if no record is
+ * past its retention, or if the wait is intended. */
+static const char *find_blocker(const struct group *group, const struct collection_plan *plan)
 {
     if (plan->due_ms == 0)
         return NULL;
     if (replica_is_halted(group))
         return "damaged";
+
+    /* A job or erasure that is kept for its certificate lacks its proof until every node has purged it. */
     bool lacks_proof = plan->awaited.index != 0 && !plan->awaited.is_proven;
     if (plan->held_by_count > 0 || lacks_proof)
         return "replica_behind";
 
-    /* The wait after a proof ends by itself, and no operator needs to act. */
+    /* Once its purge is proven, it is kept for a fixed time, and no operator needs to act. If nothing is kept, the
+     * removal is under way. */
     return plan->awaited.is_proven ? NULL : "running";
 }
 
@@ -369,9 +405,9 @@ static bool has_work(const struct collection_plan *plan)
     return plan->floor_after > plan->floor_before || plan->requested_after > plan->requested_before;
 }
 
-/* Proposes the new floors. is_ordered: an operator has requested it. */
-static enum err propose(struct group *group, const struct collection_plan *plan, bool is_ordered,
-                        struct raft_pos *ret_pos)
+/* Proposes the plan's floors with a RAISE_FLOOR command, and logs that. is_ordered: an operator has requested it. */
+static enum err propose_floors(struct group *group, const struct collection_plan *plan, bool is_ordered,
+                               struct raft_pos *ret_pos)
 {
     struct command command = {.kind = COMMAND_RAISE_FLOOR,
                               .raise_floor = {.floor = plan->floor_after, .keeps_from = plan->requested_after + 1}};
@@ -380,8 +416,8 @@ static enum err propose(struct group *group, const struct collection_plan *plan,
     if (err != OK)
         return err;
 
-    /* Each slot with a full or old delete log gets here every few seconds. That is news only if it costs a member its
-     * delta, or if an operator has asked for it. */
+    /* Each slot with a full or old delete log gets here every few seconds. That is worth a line in the node's log
+     * only if an operator has asked for it, or if a member will need a full install because of it (is_forced). */
     if (is_ordered) {
         log_info("node", "removing old records of the delete log on request",
                  "slot=%u from=%" PRIu64 " to=%" PRIu64 " forced=%d", group->slot, plan->floor_before,
@@ -396,36 +432,38 @@ static enum err propose(struct group *group, const struct collection_plan *plan,
     return OK;
 }
 
-/* Loads into the cache the rows that make_plan will read, except records that are removed only because of
- * delete_log_max_records. `front` is the result of known_front. */
-static void read_old_records(struct node *node, slot_id slot, uint64_t front)
+/* Prefetches the rows that make_plan will read, by making the same reads. Leaves out the records that are removed
+ * only because of delete_log_max_records. `front` is the result of known_front. */
+static void prefetch_plan(struct node *node, slot_id slot, uint64_t front)
 {
     struct msg_slot_state state;
-    raft_index old_to;
+    raft_index old_before;
     uint64_t young_ms = node_ago_ms(node, TUNED(node, delete_log_retention_ms));
     if (msg_get_slot_state(node->msg, slot, &state, NULL) != OK ||
         find_front(node, slot, front, state.floor, &front) != OK ||
-        find_old_successor(node, slot, front, young_ms, &old_to) != OK)
+        find_old_successor(node, slot, front, young_ms, &old_before) != OK)
         return;
 
-    struct store_iter *iter = store_iter_delete_log(node->store, NULL, slot, NULL, front + 1, UINT64_MAX);
+    struct store_iter *iter = store_iter_delete_log(node->store, NULL, slot, /* channel */ NULL, front + 1, UINT64_MAX);
     raft_index last_record = 0;
     for (uint32_t seen = 0; seen < NODE_COLLECT_MAX_RECORDS && store_iter_next(iter); seen++) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        if (record->deleted_at_ms >= young_ms && record->log_index >= old_to)
+        if (record->deleted_at_ms >= young_ms && record->log_index >= old_before)
             break;
         last_record = record->log_index;
     }
     enum err err = store_iter_done(iter);
 
+    raft_index job_end = 0;
     if (err == OK)
-        err = msg_find_old_jobs(node->msg, slot, state.requested_floor, UINT64_MAX, young_ms, UINT64_MAX, &old_to);
+        err = msg_find_old_jobs(node->msg, slot, state.requested_floor, UINT64_MAX, young_ms, UINT64_MAX, &job_end);
     if (err == OK)
         err =
-            find_awaited(node, slot, state.requested_floor, front, MAX(last_record, old_to), &(struct msg_awaited){0});
+            find_awaited(node, slot, state.requested_floor, front, MAX(last_record, job_end), &(struct msg_awaited){0});
     (void)err; /* make_plan repeats the read, and reports the error */
 }
 
+/* On the slot's leader, proposes to remove old records every NODE_COLLECT_INTERVAL_MS. */
 void delete_log_second(struct group *group)
 {
     struct node *node = group->node;
@@ -441,23 +479,24 @@ void delete_log_second(struct group *group)
     /* make_plan runs on the loop, so other threads do its slow reads first. */
     if (!prepare_front(group))
         return;
-    if (!reads_pass(&upkeep->collection_gate, group, read_old_records, known_front(group)))
+    if (!reads_pass(&upkeep->collection_gate, group, prefetch_plan, known_front(group)))
         return;
 
     upkeep->collected_ms = node->now_ms;
     struct collection_plan plan;
-    if (!make_plan(group, false, &plan)) {
+    if (!make_plan(group, /* force */ false, &plan)) {
         owed_set(&upkeep->delete_log, node->now_ms, "damaged");
         return;
     }
 
+    /* Note for the metrics since when the removal has been due, and what it waits for. */
     upkeep->delete_log =
-        (struct owed){.blocked_by = blocked_by(group, &plan), .since_ms = (int64_t)(node->now_ms - plan.due_ms)};
+        (struct owed){.blocked_by = find_blocker(group, &plan), .since_ms = (int64_t)(node->now_ms - plan.due_ms)};
 
     if (!has_work(&plan) || replica_is_halted(group))
         return;
     struct raft_pos pos;
-    if (propose(group, &plan, false, &pos) != OK)
+    if (propose_floors(group, &plan, /* is_ordered */ false, &pos) != OK)
         return; /* the next check retries */
 
     if (plan.has_more)
@@ -476,6 +515,7 @@ void delete_log_collect(struct group *group, struct node_call *call)
         return;
     }
 
+    /* The call's result for the operator. */
     struct node_admin *admin = alloc_zero(sizeof(*admin));
     call->admin = admin;
     admin->floor_before = admin->floor_after = plan.floor_before;
@@ -487,12 +527,13 @@ void delete_log_collect(struct group *group, struct node_call *call)
     }
 
     struct raft_pos pos;
-    enum err err = propose(group, &plan, true, &pos);
+    enum err err = propose_floors(group, &plan, /* is_ordered */ true, &pos);
     if (err != OK) {
         waiter_finish(node, call, err, NULL);
         return;
     }
 
+    /* The call ends when the command is applied. */
     call->priv.index = pos.index;
     call->priv.term = pos.term;
     waiter_add_command(group, call);

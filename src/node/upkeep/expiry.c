@@ -16,7 +16,20 @@
  * sets the pace. After STEP_CHANNELS proposals, all slots wait for the latest slot's commands, for at most a second.
  *
  * A channel is checked at most once a second, however busy it is. Exception: if a check leaves work undone, the channel
- * keeps its old due time. So it is checked again at once, and the metrics show how late the work is. */
+ * keeps its old due time. So it is checked again at once, and the metrics show how late the work is.
+ *
+ * Terms:
+ *   slot          a shard of the channels, with its own Raft log and leader. struct group is this node's state for
+ *                 one slot
+ *   loop          the thread that runs the node's event loop. A *turn* is one iteration of it
+ *   propose       to append a command to the Raft log as the leader. Every replica *applies* it once it is committed
+ *   due           said of a channel that may have expired messages by now. MSG_NEVER is the due time of one that
+ *                 never will
+ *   ttl           the time to live of a single message
+ *   cluster time  the wall-clock time on which a majority of the nodes agrees (node_time_ms). node->now_ms is
+ *                 monotonic time
+ *   halted        said of a replica that applies nothing more, because a committed entry needs a damaged row
+ *   undecided     said of a slot whose replicas differ, while no majority of them agrees */
 #include <stdlib.h>
 #include <string.h>
 
@@ -47,7 +60,7 @@ enum {
 /* A channel in the schedule. While a step checks the channel, the item is in the map but not in the heap. */
 struct scheduled_channel {
     struct heap_node node;
-    bool is_due;          /* the item is in the heap */
+    bool is_in_heap;
     uint64_t ttl_from_ms; /* no row in the channel's ttl index expires earlier */
     uint32_t key_len;
     uint8_t key[]; /* type and id */
@@ -97,8 +110,8 @@ static struct schedule *schedule_of(const struct group *group)
     return &group->node->upkeep->expiry->slots[group->slot];
 }
 
-/* Discards the schedule. Keeps only the record of damage, so that overdue work is still reported. */
-static void schedule_end(struct schedule *schedule)
+/* Discards the schedule. Keeps only the note of what blocks expiry, so that overdue work is still reported. */
+static void schedule_discard(struct schedule *schedule)
 {
     heap_done(&schedule->due);
     map_free(schedule->items, free);
@@ -115,21 +128,25 @@ static struct bytes key_of(struct channel channel, uint8_t space[static 1 + CHAN
 }
 
 /* Takes the item out of the heap, if it is there. It stays in the map. */
-static void item_leave(struct schedule *schedule, struct scheduled_channel *item)
+static void remove_from_heap(struct schedule *schedule, struct scheduled_channel *item)
 {
-    if (item->is_due)
+    if (item->is_in_heap)
         heap_remove(&schedule->due, &item->node);
-    item->is_due = false;
+    item->is_in_heap = false;
 }
 
-/* Schedules the channel for MAX(due->due_ms, from_ms). If it is already scheduled earlier, it keeps that time. A
- * time more than AHEAD_MS ahead is not scheduled: it only lowers scan_ms, so that a later scan finds the channel. */
+/* Schedules the channel for due->due_ms, but not before from_ms. If it is already scheduled earlier, it keeps that
+ * time. A time more than AHEAD_MS ahead is not scheduled: it only lowers scan_ms, so that a later scan finds the
+ * channel. */
 static void schedule_add(struct schedule *schedule, const struct msg_due *due, uint64_t from_ms, uint64_t now_ms)
 {
     uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
     struct bytes key = key_of(due->channel, space);
     struct scheduled_channel *item = map_find(schedule->items, key);
     uint64_t due_ms = MAX(due->due_ms, from_ms);
+
+    /* ttl_from_ms is a time before which no message of the channel expires by its ttl. A new item has 0, which is
+     * always true. */
     if (item != NULL)
         item->ttl_from_ms = MIN(item->ttl_from_ms, due->ttl_from_ms);
 
@@ -145,37 +162,40 @@ static void schedule_add(struct schedule *schedule, const struct msg_due *due, u
         map_put(schedule->items, key, item);
     }
 
-    if (item->is_due && item->node.key <= due_ms)
+    if (item->is_in_heap && item->node.key <= due_ms)
         return;
-    item_leave(schedule, item);
-    item->is_due = true;
+    remove_from_heap(schedule, item);
+    item->is_in_heap = true;
     heap_push(&schedule->due, &item->node, due_ms);
 }
 
-/* Removes a checked channel from the schedule, unless it has a new due time. */
+/* Frees the item of a channel that a step has checked, unless the channel has a new due time, and so is in the heap
+ * again. */
 static void schedule_release(struct schedule *schedule, struct channel channel)
 {
     uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
     struct bytes key = key_of(channel, space);
     const struct scheduled_channel *item = map_find(schedule->items, key);
-    if (item != NULL && !item->is_due)
+    if (item != NULL && !item->is_in_heap)
         free(map_remove(schedule->items, key));
 }
 
 /* Returns the earliest due time in the heap, or MSG_NEVER if the heap is empty. */
-static uint64_t first_ms(const struct heap *heap)
+static uint64_t heap_first_ms(const struct heap *heap)
 {
     return heap_peek(heap) == NULL ? MSG_NEVER : heap_peek(heap)->key;
 }
 
-/* Returns the earliest time at which a channel or a scan is due. */
+/* Returns the earliest time at which a channel is due. That includes the channels that only the next scan (scan_ms)
+ * or the running one (scanning_ms) will find. */
 static uint64_t first_due_ms(const struct schedule *schedule)
 {
-    return MIN(first_ms(&schedule->due), MIN(schedule->scan_ms, schedule->scanning_ms));
+    return MIN(heap_first_ms(&schedule->due), MIN(schedule->scan_ms, schedule->scanning_ms));
 }
 
-/* Callback for msg_take_due: schedules a channel whose due time has moved forward. */
-static void take_due(void *arg, uint32_t slot, const struct msg_due *due)
+/* Callback for msg_take_due: schedules a channel that an applied command has made due earlier. A slot without a
+ * schedule (term 0) ignores that, because its first scan will find the channel. */
+static void on_due_earlier(void *arg, uint32_t slot, const struct msg_due *due)
 {
     struct expiry *expiry = arg;
     struct schedule *schedule = &expiry->slots[slot];
@@ -183,7 +203,8 @@ static void take_due(void *arg, uint32_t slot, const struct msg_due *due)
     if (schedule->term == 0)
         return;
 
-    /* An empty id means that the rules have changed, which needs a scan. */
+    /* An empty id means that the rules have changed, which needs a scan. MSG_AGAIN_MS keeps a busy channel from
+     * being checked more than once a second. */
     if (due->channel.id.len > 0)
         schedule_add(schedule, due, now_ms + MSG_AGAIN_MS, now_ms);
     else
@@ -192,7 +213,8 @@ static void take_due(void *arg, uint32_t slot, const struct msg_due *due)
 
 /* ---- background thread ----------------------------------------------------------------------- */
 
-/* Drops the commands that need a damaged row and would halt the slot, and marks the channel as damaged. */
+/* Drops those commands of a checked channel that need a damaged row and would halt the slot. If there are any, marks
+ * the channel as damaged. */
 static enum err check_commands(const struct group *group, struct msg_expired_channel *item, struct why *why)
 {
     uint32_t kept = 0;
@@ -221,6 +243,7 @@ static void step_run(struct node_background_job *job)
 
 /* ---- the result of a step -------------------------------------------------------------------- */
 
+/* Whether this node can propose the slot's expiry: it leads the slot, and the slot's rows can be relied on. */
 static bool may_work(const struct group *group)
 {
     return group->role == RAFT_LEADER && !group->is_undecided && !replica_is_halted(group);
@@ -259,9 +282,10 @@ static void note_damage(struct group *group)
         damage_found(group->node, group->slot);
 }
 
-/* Proposes the commands for one checked channel, and schedules it again. since_ms is the time at which it was due. */
-static void take_channel(struct group *group, const struct msg_expired_channel *item, uint64_t since_ms,
-                         uint64_t now_ms)
+/* Proposes the commands that a step has found for one channel, and schedules the channel again. since_ms is the time
+ * at which it was due. */
+static void propose_and_reschedule(struct group *group, const struct msg_expired_channel *item, uint64_t since_ms,
+                                   uint64_t now_ms)
 {
     struct schedule *schedule = schedule_of(group);
     struct msg_due due = item->due;
@@ -282,13 +306,14 @@ static void take_channel(struct group *group, const struct msg_expired_channel *
     schedule_release(schedule, due.channel);
 }
 
-/* Records where the scan continues, or that it has ended. */
-static void take_scan(struct group *group, const struct msg_expired *found, uint64_t now_ms)
+/* After a step of a scan, records after which channel the scan continues, or that it has ended. */
+static void advance_scan(struct group *group, const struct msg_expired *found, uint64_t now_ms)
 {
     struct schedule *schedule = schedule_of(group);
     struct bytes id = found->next.id;
 
-    /* The scan has skipped damaged rows. Begin another one after DAMAGED_MS. */
+    /* The scan has skipped damaged rows. Begin another one after DAMAGED_MS. SCAN_EARLY_MS is added because a scan
+     * begins that long before scan_ms. */
     if (found->has_damage) {
         note_damage(group);
         schedule->scan_ms = MIN(schedule->scan_ms, now_ms + SCAN_EARLY_MS + DAMAGED_MS);
@@ -305,7 +330,7 @@ static void take_scan(struct group *group, const struct msg_expired *found, uint
 }
 
 /* Acts on the result of a step: proposes its commands, and schedules its channels again. */
-static void take_found(struct group *group)
+static void use_step_result(struct group *group)
 {
     struct node *node = group->node;
     struct expiry *expiry = node->upkeep->expiry;
@@ -313,10 +338,12 @@ static void take_found(struct group *group)
     const struct msg_expired *found = &expiry->found;
     uint64_t now_ms = expiry->now_ms;
 
-    /* Each step also reads the slot's rules. Those of slot 0 are the ones that all slots must have. */
+    /* Each step also reads the slot's retention rules. Slot 0 has the authoritative ones, which rule_copies.c copies
+     * to the other slots. */
     if (group->slot == 0)
         rule_copies_set(node, &found->rules);
 
+    /* The ttl index lists the messages that have a ttl. Remove its stale rows, which the step has found. */
     bool has_dropped = true;
     if (found->drops.count > 0)
         has_dropped = propose(group, &(struct command){.kind = COMMAND_DROP_TTLS, .drop_ttls = found->drops});
@@ -324,19 +351,19 @@ static void take_found(struct group *group)
     /* The channels of the query come first in the result. The others were found by the scan. */
     for (uint32_t i = 0; i < found->count; i++) {
         bool was_due = i < expiry->query.count;
-        take_channel(group, &found->channels[i], was_due ? expiry->query.channels[i].due_ms : now_ms, now_ms);
+        propose_and_reschedule(group, &found->channels[i], was_due ? expiry->query.channels[i].due_ms : now_ms, now_ms);
     }
 
     /* If the stale rows of the ttl index could not be dropped, check their channels again. */
     for (uint32_t i = 0; !has_dropped && i < found->drops.count; i++)
-        schedule_add(schedule, &(struct msg_due){found->drops.rows[i].channel, 0, 0}, now_ms, now_ms);
+        schedule_add(schedule, &(struct msg_due){.channel = found->drops.rows[i].channel}, now_ms, now_ms);
 
     if (expiry->query.scans)
-        take_scan(group, found, now_ms);
+        advance_scan(group, found, now_ms);
 }
 
 /* Returns whether the error of a step must stop the node. Damaged rows do not. An error other than a disk failure
- * counts only on a healthy leader: elsewhere, an install may have replaced the rows while the step read them. */
+ * counts only on a healthy leader: any other replica may have got a new copy of its rows while the step read them. */
 static bool is_fatal(const struct group *group, enum err err)
 {
     if (err == OK || err == ERR_CORRUPT)
@@ -344,6 +371,7 @@ static bool is_fatal(const struct group *group, enum err err)
     return err == ERR_DISK_FAILED || may_work(group);
 }
 
+/* Called on the loop after step_run. Acts on the step's result, if it still applies. */
 static void step_done(struct node_background_job *job)
 {
     struct expiry *expiry = CONTAINER_OF(job, struct expiry, job);
@@ -356,19 +384,20 @@ static void step_done(struct node_background_job *job)
         node_fail(node, expiry->err, expiry->why.text);
     } else if (expiry->is_obsolete || schedule->term != group->term || !may_work(group)) {
         /* Drop the result: the schedule was discarded during the step, or this node no longer leads a healthy slot. */
-        schedule_end(schedule);
+        schedule_discard(schedule);
     } else if (expiry->err == OK) {
-        take_found(group);
+        use_step_result(group);
     } else {
         /* Rows that every step needs are damaged. Begin again after a pause. */
         note_damage(group);
-        schedule_end(schedule);
+        schedule_discard(schedule);
         schedule->retry_ms = node->now_ms + DAMAGED_MS;
     }
 
     arena_clear(&expiry->arena);
 }
 
+/* Called instead of step_done if the node stops first. */
 static void step_forget(struct node_background_job *job)
 {
     CONTAINER_OF(job, struct expiry, job)->is_busy = false;
@@ -377,15 +406,15 @@ static void step_forget(struct node_background_job *job)
 /* ---- the next step --------------------------------------------------------------------------- */
 
 /* Returns whether the slot waits for the commands of its last step to be applied. */
-static bool is_waiting(const struct group *group)
+static bool waits_for_apply(const struct group *group)
 {
     const struct schedule *schedule = schedule_of(group);
     return may_work(group) && schedule->term == group->term && group->applied < schedule->proposed.index;
 }
 
-/* After a restore, reads of a slot wait until the messages that expired since the backup are deleted. This function
- * ends that wait. */
-static void end_restore(struct group *group)
+/* After a restore from a backup, reads of a slot wait until the messages that expired since the backup are deleted.
+ * This function ends that wait, also for later starts of the node. */
+static void end_restore_wait(struct group *group)
 {
     if (!group->is_restored)
         return;
@@ -393,27 +422,29 @@ static void end_restore(struct group *group)
     group->is_restored = false;
     store_put_slot_value(disk_batch(group->node), group->slot, STORE_SLOT_RESTORED, BYTES_NONE);
 
+    /* Publish the change to other threads, and answer the reads that have waited. */
     group_touch(group);
     group->node->view_due = true;
     read_applied(group);
 }
 
-/* Moves the channels that are due from the heap into the query. */
-static void ask_for(struct expiry *expiry, struct schedule *schedule)
+/* Moves up to STEP_CHANNELS channels that are due from the heap into the query of the next step. An item's key is
+ * the channel's type in one byte, followed by its id. */
+static void move_due_to_query(struct expiry *expiry, struct schedule *schedule)
 {
     struct heap *heap = &schedule->due;
     struct msg_expired_query *query = &expiry->query;
-    struct msg_due *channels = arena_alloc(&expiry->arena, (MIN(heap->count, STEP_CHANNELS) + 1) * sizeof(*channels));
+    struct msg_due *channels = arena_alloc(&expiry->arena, MIN(heap->count, STEP_CHANNELS) * sizeof(*channels));
     query->channels = channels;
 
-    while (query->count < STEP_CHANNELS && first_ms(heap) <= query->now_ms) {
+    while (query->count < STEP_CHANNELS && heap_first_ms(heap) <= query->now_ms) {
         struct scheduled_channel *item = CONTAINER_OF(heap_peek(heap), struct scheduled_channel, node);
         struct bytes id = arena_copy(&expiry->arena, bytes_of(item->key + 1, item->key_len - 1));
         channels[query->count++] = (struct msg_due){{item->key[0], id}, item->node.key, item->ttl_from_ms};
 
         /* ttl_from_ms of the item now collects the changes that are reported while the step runs. */
         item->ttl_from_ms = MSG_NEVER;
-        item_leave(schedule, item);
+        remove_from_heap(schedule, item);
     }
 }
 
@@ -424,36 +455,38 @@ static bool begin_step(struct group *group)
     struct expiry *expiry = node->upkeep->expiry;
     struct schedule *schedule = schedule_of(group);
     uint64_t now_ms = expiry->now_ms;
-    if (!may_work(group) || node->now_ms < schedule->retry_ms || is_waiting(group))
+    if (!may_work(group) || node->now_ms < schedule->retry_ms || waits_for_apply(group))
         return false;
 
     /* A new leader has no schedule, and begins with a scan. */
     if (schedule->term != group->term) {
-        schedule_end(schedule);
+        schedule_discard(schedule);
         schedule->term = group->term;
         schedule->items = map_new();
         schedule->scan_ms = now_ms;
         schedule->scanning_ms = MSG_NEVER;
     }
 
+    /* Begin a scan if none is running, and a channel outside the schedule will soon be due. */
     if (schedule->scanning_ms == MSG_NEVER && schedule->scan_ms <= now_ms + SCAN_EARLY_MS) {
         schedule->scanning_ms = schedule->scan_ms;
         schedule->scan_ms = MSG_NEVER;
     }
     bool scans = schedule->scanning_ms != MSG_NEVER;
-    /* After a restore, release the reads once all channels that were due at the end of the scan are done. Do not
-     * wait until no channel is due: with new messages arriving, that may never happen. */
+    /* After a restore, release the reads once all channels that were due at the end of the scan are done, and the
+     * log that existed at the start is applied. Do not wait until no channel is due: with new messages arriving,
+     * that may never happen. */
     uint64_t restored_ms = schedule->scanned_ms;
-    bool has_caught_up = !scans && first_ms(&schedule->due) > restored_ms;
+    bool has_caught_up = !scans && heap_first_ms(&schedule->due) > restored_ms;
     if (has_caught_up && group->applied >= group->last_at_start)
-        end_restore(group);
+        end_restore_wait(group);
 
-    if (!scans && first_ms(&schedule->due) > now_ms)
+    if (!scans && heap_first_ms(&schedule->due) > now_ms)
         return false;
 
     expiry->query = (struct msg_expired_query){.slot = group->slot, .now_ms = now_ms, .scans = scans};
     expiry->query.after = (struct channel){schedule->after.type, arena_copy(&expiry->arena, schedule->after.id)};
-    ask_for(expiry, schedule);
+    move_due_to_query(expiry, schedule);
 
     expiry->is_busy = true;
     expiry->is_obsolete = false;
@@ -462,36 +495,36 @@ static bool begin_step(struct group *group)
 }
 
 /* Discards the slot's schedule, and the result of its step if one is running. */
-static void end_slot(struct expiry *expiry, slot_id slot)
+static void discard_slot(struct expiry *expiry, slot_id slot)
 {
-    schedule_end(&expiry->slots[slot]);
+    schedule_discard(&expiry->slots[slot]);
     if (expiry->is_busy && expiry->query.slot == slot)
         expiry->is_obsolete = true;
 }
 
 /* Reads the cluster time. If it has gone back, discards all schedules, because their due times now lie too far
  * ahead. */
-static void take_time(struct node *node)
+static void update_time(struct node *node)
 {
     struct expiry *expiry = node->upkeep->expiry;
     uint64_t now_ms = node_time_ms(node);
     if (now_ms + BACK_MS < expiry->now_ms)
         for (uint32_t i = 0; i < node->groups_count; i++)
-            end_slot(expiry, i);
+            discard_slot(expiry, i);
     expiry->now_ms = now_ms;
 }
 
 /* Returns whether the slot waits for commands that it has proposed within the last second. */
-static bool is_waiting_briefly(const struct group *group)
+static bool waits_for_recent_apply(const struct group *group)
 {
-    return is_waiting(group) && group->node->now_ms - schedule_of(group)->proposed_ms < NODE_SECOND_MS;
+    return waits_for_apply(group) && group->node->now_ms - schedule_of(group)->proposed_ms < NODE_SECOND_MS;
 }
 
 void expiry_turn(struct node *node)
 {
     struct expiry *expiry = node->upkeep->expiry;
-    take_time(node);
-    msg_take_due(node->msg, take_due, expiry);
+    update_time(node);
+    msg_take_due(node->msg, on_due_earlier, expiry);
 
     if (!expiry->is_active || expiry->is_busy)
         return;
@@ -500,7 +533,7 @@ void expiry_turn(struct node *node)
 
     /* After many proposals, wait up to a second for them to be applied. This limits the commands in flight. */
     if (expiry->unawaited >= STEP_CHANNELS) {
-        if (is_waiting_briefly(&node->groups[expiry->slot]))
+        if (waits_for_recent_apply(&node->groups[expiry->slot]))
             return;
         expiry->unawaited = 0;
     }
@@ -512,11 +545,13 @@ void expiry_turn(struct node *node)
         struct group *group = &node->groups[expiry->slot];
         if (begin_step(group))
             return;
-        will_continue |= is_waiting_briefly(group);
+        will_continue |= waits_for_recent_apply(group);
     }
     expiry->is_active = will_continue; /* if false, expiry pauses until the next second */
 }
 
+/* Once a second: discards the schedules that this node can no longer carry out, notes what blocks expiry, and lets
+ * expiry_turn look for work again. */
 void expiry_second(struct node *node)
 {
     struct expiry *expiry = node->upkeep->expiry;
@@ -526,7 +561,7 @@ void expiry_second(struct node *node)
         bool is_leader = group->role == RAFT_LEADER;
 
         if (schedule->term != 0 && (!may_work(group) || schedule->term != group->term))
-            end_slot(expiry, i);
+            discard_slot(expiry, i);
 
         /* Record what blocks expiry. Damage that no step has met again for some time counts as repaired. */
         if (is_leader && !may_work(group))
@@ -536,12 +571,13 @@ void expiry_second(struct node *node)
         /* After a restore, reads wait for expiry only while this node is the slot's only voter and expiry is not
          * blocked. Otherwise they could wait forever: another voter may become leader, and damaged rows stop expiry. */
         if (!group_is_only_voter(group) || schedule->damage.blocked_by != NULL)
-            end_restore(group);
+            end_restore_wait(group);
     }
 
     expiry->is_active = true;
 }
 
+/* For a slot that this node leads: reports to *ret how late its expiry is, and what it waits for. */
 void expiry_offer(const struct group *group, struct node_metrics *ret)
 {
     const struct schedule *schedule = schedule_of(group);
@@ -567,7 +603,7 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
 
     if (due_ms < now_ms)
         overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)(now_ms - due_ms),
-                      is_waiting(group) ? "not_applied" : NULL);
+                      waits_for_apply(group) ? "not_applied" : NULL);
 }
 
 struct expiry *expiry_new(uint32_t slots)
@@ -584,7 +620,7 @@ struct expiry *expiry_new(uint32_t slots)
 void expiry_free(struct expiry *expiry, uint32_t slots)
 {
     for (uint32_t i = 0; i < slots; i++)
-        schedule_end(&expiry->slots[i]);
+        schedule_discard(&expiry->slots[i]);
     arena_done(&expiry->arena);
     free(expiry->slots);
     free(expiry);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes the rows in memory to tables (SST files), on a background thread, when there are enough for a table. That
- * keeps the write-ahead log short.
+/* Writes the rows that RocksDB has in memory to tables (SST files), on a background thread, when there are enough for a
+ * table. This is called a *flush*. It keeps RocksDB's write-ahead log short.
  *
  * RocksDB would flush by itself a little later. But it would flush only one column family, which frees no file of
  * the write-ahead log. And it would not check that the table fits on the disk: after a failed flush, all writes
@@ -36,6 +36,7 @@ void flush_free(struct flush *flush)
     free(flush);
 }
 
+/* Does the flush. Thread: background */
 static void flush_run(struct node_background_job *job)
 {
     struct flush *flush = CONTAINER_OF(job, struct flush, job);
@@ -44,6 +45,8 @@ static void flush_run(struct node_background_job *job)
     FAILPOINT("flush.end");
 }
 
+/* Called on the node's event loop after flush_run. Schedules a retry if the disk was full. Any other error stops the
+ * node. */
 static void flush_done(struct node_background_job *job)
 {
     struct flush *flush = CONTAINER_OF(job, struct flush, job);
@@ -60,6 +63,7 @@ static void flush_done(struct node_background_job *job)
     }
 }
 
+/* Called instead of flush_done if the node stops first. */
 static void flush_forget(struct node_background_job *job)
 {
     CONTAINER_OF(job, struct flush, job)->is_busy = false;

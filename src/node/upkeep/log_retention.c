@@ -12,7 +12,16 @@
  * Ages and sizes come from samples: now and then the applied index is recorded with the time and the log's size. A
  * compaction by age or size ends at a sample. After a start, samples for the existing log are estimated from a few
  * of its entries. One compaction removes at most NODE_COMPACT_MAX_ENTRIES, as part of a batch that is written
- * anyway. */
+ * anyway.
+ *
+ * Terms:
+ *   slot        a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
+ *               slot
+ *   compaction  here, the removal of the oldest entries of a Raft log
+ *   base        group->base, the entry before the first one that the log still has
+ *   install     the copying of a slot's rows to a replica that cannot catch up from the Raft log. The sender keeps
+ *               the entries that the receiver will need afterwards
+ *   Raft core   the Raft algorithm of one slot (group->raft). It does no I/O */
 #include <stdio.h>
 
 #include "base/alloc.h"
@@ -38,7 +47,7 @@ enum { SAMPLING_MS = 100 };
 
 /* ---- samples --------------------------------------------------------------------------------- */
 
-/* Records the log's current size as a sample for `index` and time_ms. */
+/* Adds a sample for the log index `index` and the time time_ms, with the log's current size. */
 static void add_sample(struct slot_upkeep *upkeep, raft_index index, uint64_t time_ms)
 {
     if (upkeep->samples == NULL)
@@ -62,31 +71,36 @@ void group_log_reset(struct group *group)
     struct slot_upkeep *upkeep = upkeep_of(group);
     upkeep->samples_count = 0;
     upkeep->raft_log.blocked_by = NULL;
-    upkeep->log_bytes = upkeep->commit = upkeep->damaged = 0;
+    upkeep->log_bytes = 0;
+    upkeep->commit = 0;
+    upkeep->damaged = 0;
 }
 
+/* log_bytes also counts entries that were removed. The first sample has its value at the beginning of the log. */
 uint64_t group_log_bytes(const struct group *group)
 {
     const struct slot_upkeep *upkeep = upkeep_of(group);
     return upkeep->samples_count == 0 ? upkeep->log_bytes : upkeep->log_bytes - upkeep->samples[0].bytes;
 }
 
-/* Returns the number of entries that have been in the log since before the start. */
+/* Returns the number of entries that have been in the log since before the node started. */
 static uint64_t count_from_before_start(const struct group *group)
 {
     return group->last_at_start > group->base.index ? group->last_at_start - group->base.index : 0;
 }
 
-/* Estimates samples for the log that existed at startup, from the times and sizes of a few entries. */
+/* Estimates samples for the log that existed at startup. Reads up to ESTIMATED_SAMPLES of its entries, evenly
+ * spaced, and uses their times and sizes. */
 static void estimate_samples(struct group *group)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
 
-    /* Newer entries were counted when they were appended. Their bytes belong after the estimated ones. */
+    /* The entries that were appended since the start are counted in log_bytes already. Set their bytes aside,
+     * because they belong after the estimated ones. */
     uint64_t since_start = upkeep->log_bytes;
     upkeep->log_bytes = 0;
-    add_sample(upkeep, group->base.index, 0);
+    add_sample(upkeep, group->base.index, /* time_ms */ 0);
 
     /* Divide the old entries into parts, and let the last entry of each part stand for all of it. */
     uint64_t count = count_from_before_start(group), parts = MIN(count, (uint64_t)ESTIMATED_SAMPLES);
@@ -131,13 +145,13 @@ static void sample_applied(struct group *group, uint64_t time_ms)
 
 /* ---- how much to remove ---------------------------------------------------------------------- */
 
-/* Returns index - keep, or 0 if that would be negative. */
-static raft_index below(raft_index index, uint64_t keep)
+static raft_index minus_or_zero(raft_index index, uint64_t keep)
 {
     return index > keep ? index - keep : 0;
 }
 
-/* Returns the index through which the options want the log to be removed. */
+/* Returns the index through which the options want the log to be removed. time_ms is the current wall-clock time of
+ * the cluster. */
 static raft_index find_target(const struct group *group, uint64_t time_ms)
 {
     const struct node_options *options = &group->node->options;
@@ -160,33 +174,35 @@ static raft_index find_target(const struct group *group, uint64_t time_ms)
     }
 
     /* Each option that keeps entries lowers the index. Only log_max_bytes overrides them. */
-    raft_index to = below(group->applied, options->log_keep_applied);
-    raft_index by_count = below(group->last.index, options->log_min_keep);
-    if (keep_ms == 0)
+    raft_index to = minus_or_zero(group->applied, options->log_keep_applied);
+    raft_index by_count = minus_or_zero(group->last.index, options->log_min_keep);
+    if (keep_ms == 0) /* no entry is kept for its age */
         by_age = group->applied;
     to = MIN(by_age, to);
     to = MIN(by_count, to);
     return MAX(by_bytes, to);
 }
 
-/* Returns `to`, or a lower index if entries up to `to` are still needed; *ret_why says what for. */
+/* Returns `to`, or a lower index if entries up to `to` are still needed: they are not applied yet, or an install
+ * that this node sends needs them. Sets *ret_why to the reason, or to NULL. */
 static raft_index limit_target(const struct group *group, raft_index to, const char **ret_why)
 {
     *ret_why = NULL;
-    raft_index pin = sender_pin(group);
+    raft_index needed_after = sender_pin(group);
     if (to > group->applied) {
         to = group->applied;
         *ret_why = "not_applied";
     }
-    if (to > pin) {
-        to = pin;
+    if (to > needed_after) {
+        to = needed_after;
         *ret_why = "transfer";
     }
     return to;
 }
 
-/* Ends the installs that keep the log from being compacted, once the log is twice as large as log_max_bytes. */
-static void end_long_catchups(struct group *group)
+/* Ends the installs that this node sends and that keep the log from being compacted, once the log is twice as large
+ * as log_max_bytes. sender_pin returns UINT64_MAX if no install needs entries. */
+static void end_long_installs(struct group *group)
 {
     uint64_t max_bytes = group->node->options.log_max_bytes;
     if (max_bytes != 0 && group_log_bytes(group) > 2 * max_bytes && sender_pin(group) != UINT64_MAX)
@@ -195,13 +211,15 @@ static void end_long_catchups(struct group *group)
 
 /* ---- removing entries ------------------------------------------------------------------------ */
 
-/* Whether an install or a removal is about to reset the log. The Raft core may then no longer know its entries. */
-static bool is_replaced(const struct group *group)
+/* Whether an install, or the removal of the replica, is about to reset the log. The Raft core may then no longer
+ * know its entries. */
+static bool is_being_reset(const struct group *group)
 {
     return group->state == REPLICA_INSTALLING || group->state == REPLICA_REMOVING;
 }
 
-/* Removes the stored Raft configurations that a log which begins after `to` does not need. */
+/* Removes the stored Raft configurations that a log which begins after `to` does not need. group->config_rows has
+ * the log indexes of the stored ones, in ascending order. */
 static void remove_configs(struct group *group, raft_index to)
 {
     /* The newest configuration at or before the new base stays: it is the one that the log begins with. */
@@ -216,16 +234,17 @@ static void remove_configs(struct group *group, raft_index to)
     group->config_rows_count -= drop;
 }
 
-/* Adds the removal of the entries through `to` to the next disk batch. Returns false and removes nothing if there
- * are fewer than `least` such entries. */
-static bool compact_through(struct group *group, raft_index to, raft_index least)
+/* Adds the removal of the entries through `to` to the next write of the disk thread, but at most
+ * NODE_COMPACT_MAX_ENTRIES of them. Returns false and removes nothing if there are fewer than min_entries such
+ * entries. group_log_compacted is called when the write is done. */
+static bool compact_through(struct group *group, raft_index to, raft_index min_entries)
 {
-    assert(!group_log_is_compacting(group) && !is_replaced(group));
+    assert(!group_log_is_compacting(group) && !is_being_reset(group));
     assert(to <= group->applied);
 
     if (to > group->base.index + NODE_COMPACT_MAX_ENTRIES)
         to = group->base.index + NODE_COMPACT_MAX_ENTRIES;
-    if (to < group->base.index + least)
+    if (to < group->base.index + min_entries)
         return false;
     raft_term term = raft_term_at(group->raft, to);
     if (term == 0) /* the Raft core does not have the entry */
@@ -252,17 +271,17 @@ void group_log_remove_applied(struct group *group, struct store_batch *batch)
     remove_configs(group, to);
 }
 
-/* Lets the Raft log delete its oldest file, if the files are too large. Returns the index through which the slot's
- * log must be compacted for that, or 0. If these entries cannot be removed yet, has them copied to the newest file,
- * and returns 0. */
-static raft_index find_old(struct group *group)
+/* Moves the slot out of the Raft log's oldest file, if the files are too large, so that this file can be deleted.
+ * Returns the index through which the caller must compact the slot's log for that, or 0. If these entries cannot be
+ * removed yet, has them copied to the newest file instead, and returns 0. */
+static raft_index vacate_oldest_file(struct group *group)
 {
     raft_index old = store_log_oldest(group->node->store, group->slot, group->node->upkeep->entries_bytes);
     if (old == 0)
         return 0;
 
     const char *why;
-    bool can_remove = !is_replaced(group) && limit_target(group, old, &why) >= old;
+    bool can_remove = !is_being_reset(group) && limit_target(group, old, &why) >= old;
     if (can_remove)
         return old;
 
@@ -284,7 +303,7 @@ void group_log_save_commit(struct group *group)
 
 /* Returns how many entries a compaction must remove at least. Normally it waits for many, unless some entries must go
  * (is_urgent), or the log is larger than log_max_bytes. */
-static uint64_t least_entries(const struct group *group, bool is_urgent)
+static uint64_t min_entries_to_remove(const struct group *group, bool is_urgent)
 {
     const struct node_options *options = &group->node->options;
     bool is_large = options->log_max_bytes != 0 && group_log_bytes(group) > options->log_max_bytes;
@@ -293,39 +312,43 @@ static uint64_t least_entries(const struct group *group, bool is_urgent)
     return MIN(options->log_min_keep / 4 + 1, (uint64_t)NODE_COMPACT_MIN_ENTRIES);
 }
 
+/* The periodic work for one slot: takes a sample if one is due, and starts a compaction if enough entries can go.
+ * time_ms is the wall-clock time of the cluster. */
 void group_log_second(struct group *group, uint64_t time_ms)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
     group_log_save_commit(group);
 
     /* Entries in the oldest file, and damaged entries, must go whatever the options say. */
-    raft_index must_go = find_old(group);
+    raft_index must_go = vacate_oldest_file(group);
     if (group_log_has_damaged(group))
         must_go = MAX(must_go, upkeep->damaged);
 
     bool is_empty = group->last.index == group->base.index;
-    if (is_empty || group_log_is_compacting(group) || is_replaced(group))
+    if (is_empty || group_log_is_compacting(group) || is_being_reset(group))
         return;
 
-    /* The first samples need reads from the disk. Leave them to a later turn if this one is long already. */
+    /* The first samples need reads from the disk. Postpone them if this turn of the event loop, which began at
+     * now_ms, is long already. */
     bool reads_samples = upkeep->samples_count == 0 && count_from_before_start(group) > 0;
     if (reads_samples && node_now_us(group->node) / 1000 - group->node->now_ms > SAMPLING_MS)
         return;
     sample_applied(group, time_ms);
-    end_long_catchups(group);
+    end_long_installs(group);
 
     const char *why;
     raft_index wanted = find_target(group, time_ms);
     raft_index target = MAX(must_go, wanted);
     raft_index to = limit_target(group, target, &why);
-    uint64_t least = least_entries(group, must_go != 0);
-    bool has_begun = compact_through(group, to, least);
+    uint64_t min_entries = min_entries_to_remove(group, must_go != 0);
+    bool has_begun = compact_through(group, to, min_entries);
 
     /* If enough entries should have gone, but something keeps them, report that as overdue work. */
-    bool is_owed = !has_begun && target >= group->base.index + least;
+    bool is_owed = !has_begun && target >= group->base.index + min_entries;
     owed_set(&upkeep->raft_log, group->node->now_ms, is_owed ? why : NULL);
 }
 
+/* A damaged entry is gone once a compaction has passed it. */
 bool group_log_has_damaged(const struct group *group)
 {
     return upkeep_of(group)->damaged > group->base.index;
@@ -362,7 +385,7 @@ static void drop_samples(struct slot_upkeep *upkeep, raft_index to)
 }
 
 /* Returns the size of the entries between two samples that a compaction through `to` removes. The sizes of single
- * entries are not known, so it takes them as equal. */
+ * entries are not known, so it assumes that they are equal. */
 static uint64_t removed_bytes(struct group_log_sample first, struct group_log_sample next, raft_index to)
 {
     uint64_t bytes = next.bytes - first.bytes;
@@ -373,13 +396,13 @@ static uint64_t removed_bytes(struct group_log_sample first, struct group_log_sa
     return bytes / (next.index - first.index) * (to - first.index);
 }
 
-/* Takes the entries through `to` out of the size of the log. Call it before the base changes. */
+/* Subtracts the entries through `to` from the size of the log. Call it before the base changes. */
 static void reduce_size(struct group *group, raft_index to)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
     struct group_log_sample end = {.index = group->last.index, .bytes = upkeep->log_bytes};
 
-    /* Until the first sample, the size has only the entries that were appended since the start. */
+    /* Until the first sample, log_bytes counts only the entries that were appended since the node started. */
     if (upkeep->samples_count == 0) {
         struct group_log_sample start = {.index = MAX(group->base.index, group->last_at_start)};
         upkeep->log_bytes -= removed_bytes(start, end, to);
@@ -406,6 +429,7 @@ void group_log_compacted(struct group *group, raft_index to)
     group->base = (struct raft_pos){raft_term_at(group->raft, to), to};
     raft_compacted(group->raft, to);
 
+    /* Drop the removed entries from the copy of the newest entries in memory, too. */
     uint64_t before = group->tail.bytes;
     tail_evict(&group->tail, to);
     group->node->tail_bytes -= before - group->tail.bytes;
@@ -423,23 +447,25 @@ const char *group_log_shorten(struct group *group, raft_index to, bool waits_for
     const char *why;
     if (to <= group->base.index)
         return NULL;
-    if (is_replaced(group))
+    if (is_being_reset(group))
         return "installing";
     if (group_log_is_compacting(group))
         return "raft_log";
     if (waits_for_members && raft_shared(group->raft) < to) /* a member lacks some of the entries */
         return "replica_behind";
 
-    if (compact_through(group, limit_target(group, to, &why), 1))
+    if (compact_through(group, limit_target(group, to, &why), /* min_entries */ 1))
         disk_want_sync(group->node);
     return why == NULL ? "raft_log" : why;
 }
 
 /* ---- an operator's request ------------------------------------------------------------------- */
 
+/* Carries out this replica's part of an operator's NODE_CALL_COMPACT. Computes the index to compact through, and
+ * queues the call. group_log_continue does the compaction, and ends the call. */
 static void compact_replica(struct group *group, struct node_call *call)
 {
-    raft_index to = below(group->applied, call->compact.keep);
+    raft_index to = minus_or_zero(group->applied, call->compact.keep);
     if (call->compact.through_index != 0 && call->compact.through_index < to)
         to = call->compact.through_index;
 
@@ -451,19 +477,21 @@ static void compact_replica(struct group *group, struct node_call *call)
         (struct node_admin_item){.node = group->node->options.id, .first_before = group->base.index + 1};
 
     list_append(&upkeep_of(group)->compacts, &call->priv.link);
-    disk_renew_log(group->node); /* even if no entry is left to remove */
+
+    /* Replace the files of the log, so that no removed entry stays on the disk, even if none is left to remove now. */
+    disk_renew_log(group->node);
     group_log_continue(group);
 }
 
 void group_log_compact(struct group *group, struct node_call *call)
 {
-    if (call->priv.is_part) {
+    if (call->priv.is_part) { /* this member's part of the call to all members */
         compact_replica(group, call);
         return;
     }
 
     if (atomic_load(&group->holds) || group->role == RAFT_LEADER) {
-        fan_out(group, call, NULL);
+        fan_out(group, call, /* on_all */ NULL); /* sends a part to each member, and ends the call with their answers */
         return;
     }
     /* Without a replica this node does not know the members of the slot: one of them calls the others. */
@@ -474,8 +502,9 @@ void group_log_compact(struct group *group, struct node_call *call)
         waiter_finish(group->node, call, ERR_NOT_LEADER, NULL);
 }
 
-/* Finishes a NODE_CALL_COMPACT call. `why` names what stopped the compaction before the requested index, or is NULL. */
-static void answer(struct group *group, struct node_call *call, const char *why)
+/* Ends this replica's part of a NODE_CALL_COMPACT, and reports where the log now begins. `why` names what stopped
+ * the compaction before the requested index, or is NULL. */
+static void end_compact_call(struct group *group, struct node_call *call, const char *why)
 {
     struct node_admin_item *item = &call->admin->items[0];
     item->first_after = group->base.index + 1;
@@ -496,23 +525,23 @@ void group_log_continue(struct group *group)
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
 
-    /* A compaction removes a limited number of entries, so a call stays first in the list until its index is
-     * reached. */
+    /* A compaction removes a limited number of entries, so a call stays first in the list until its index
+     * (call->priv.index) is reached. The loop ends as soon as a compaction has begun. */
     while (!list_is_empty(&upkeep->compacts) && upkeep->compacting == 0) {
         struct node_call *call = WAITER_OF(list_first(&upkeep->compacts));
-        if (is_replaced(group)) {
-            answer(group, call, "installing");
+        if (is_being_reset(group)) {
+            end_compact_call(group, call, "installing");
             continue;
         }
         if (call->priv.index <= group->base.index) {
-            answer(group, call, NULL);
+            end_compact_call(group, call, NULL);
             continue;
         }
 
         const char *why;
         raft_index to = limit_target(group, call->priv.index, &why);
-        if (!compact_through(group, to, 1)) {
-            answer(group, call, why);
+        if (!compact_through(group, to, /* min_entries */ 1)) {
+            end_compact_call(group, call, why);
             continue;
         }
         disk_renew_log(node);

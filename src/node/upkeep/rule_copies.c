@@ -2,7 +2,13 @@
 /* Copies the retention rules and legal holds from slot 0, which has the authoritative version, to all other slots.
  * The request that changes the rules also sends copies, but it can fail or end before it has reached every slot. So
  * the leader of slot 0 keeps sending copies until every slot has applied one. A slot ignores a copy that is not
- * newer than its own. */
+ * newer than its own.
+ *
+ * Terms:
+ *   slot   a shard of the channels, with its own Raft log and leader
+ *   rules  limits on the age, number or size of messages, and legal holds, which forbid deletes. Each change raises
+ *          their *revision*
+ *   call   an asynchronous operation (struct node_call), which may be carried out by another node */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -10,7 +16,10 @@
 #include "node/upkeep/state.h"
 #include "wire/command.h"
 
-enum { CALLS_MAX = 64, CALL_MS = 2000 };
+enum {
+    CALLS_MAX = 64, /* most calls that are open, and most that begin in one second */
+    CALL_MS = 2000  /* the time limit of a call */
+};
 
 /* What is known about the rules in one slot. */
 struct copy {
@@ -33,6 +42,8 @@ struct copy_call {
     uint64_t revision;
 };
 
+/* Sets the rules that all slots must have, unless this revision is known already. expiry.c calls it with the rules
+ * that it has read from slot 0. */
 void rule_copies_set(struct node *node, const struct retention_rules *rules)
 {
     struct rule_copies *copies = node->upkeep->rule_copies;
@@ -58,12 +69,14 @@ static void end_call(struct copy_call *sent, bool is_applied)
     free(sent);
 }
 
+/* Called when the call of send_copy has ended. */
 static void on_done(struct node_call *call, void *arg)
 {
     node_call_free_result(call);
     end_call(arg, call->err == OK);
 }
 
+/* Starts a call that has the slot apply a copy of the newest rules. */
 static void send_copy(struct node *node, struct rule_copies *copies, slot_id slot)
 {
     struct copy_call *sent = alloc_zero(sizeof(*sent));
@@ -80,14 +93,16 @@ static void send_copy(struct node *node, struct rule_copies *copies, slot_id slo
     copies->slots[slot].is_open = true;
     copies->open++;
     if (node_submit(node, &sent->call, NULL) != OK)
-        end_call(sent, false);
+        end_call(sent, /* is_applied */ false);
 }
 
+/* On the leader of slot 0, sends the rules to the slots that are not known to have them. */
 void rule_copies_second(struct node *node)
 {
     struct rule_copies *copies = node->upkeep->rule_copies;
     bool is_leader = node->groups[0].role == RAFT_LEADER;
 
+    /* Note for the metrics since when each slot has lacked the rules. */
     for (uint32_t i = 0; i < node->groups_count; i++) {
         bool is_owed = is_leader && copies->slots[i].revision < copies->revision;
         owed_set(&copies->slots[i].owed, node->now_ms, is_owed ? "rules_missing" : NULL);
@@ -111,6 +126,7 @@ void rule_copies_second(struct node *node)
     }
 }
 
+/* Reports the slots that lack the newest rules to *ret, as overdue work of expiry. */
 void rule_copies_offer(const struct node *node, struct node_metrics *ret)
 {
     for (uint32_t i = 0; i < node->groups_count; i++)

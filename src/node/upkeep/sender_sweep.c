@@ -6,7 +6,16 @@
  *
  * The commands put names into the Raft log. None may follow the entry that has erased its name, because the certificate
  * of that erasure does not wait for later entries. So a command is proposed only if its rows were read after the last
- * DELETE_JOB or FORGET in the leader's log. Otherwise the step is repeated, and finds which rows are left. */
+ * DELETE_JOB or FORGET in the leader's log. Otherwise the step is repeated, and finds which rows are left.
+ *
+ * Terms:
+ *   slot       a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
+ *              slot
+ *   sweep      one search of a whole slot for such names. sweep->search is NULL while none is running
+ *   step       a part of a sweep that a background thread does at a time. It finds at most one DROP_SENDERS command
+ *   propose    to append a command to the Raft log as the leader. Every replica *applies* it once it is committed
+ *   halted     said of a replica that applies nothing more, because a committed entry needs a damaged row
+ *   undecided  said of a slot whose replicas differ, while no majority of them agrees */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -35,14 +44,14 @@ struct sender_sweep {
     bool has_periods;         /* `shift` and `period` are set */
     slot_id slot;             /* of the current sweep, or of the last one */
 
-    struct msg_sweep *steps;  /* owned; NULL: no sweep is running */
+    struct msg_sweep *search; /* owned; NULL: no sweep is running */
     raft_term term;           /* in which it began */
     struct swept_slot result; /* replaces the slot's entry when the sweep is complete */
     raft_index awaited;       /* the next step waits until this entry is applied */
     uint32_t unawaited;       /* the commands that were proposed since that entry */
     uint64_t retry_ms;        /* after a refused proposal, the next step waits for this time */
 
-    /* While is_busy, the background thread owns `steps` and the fields below. */
+    /* While is_busy, the background thread owns `search` and the fields below. */
     bool is_busy;
     struct node_background_job job;
     struct msg_swept found;
@@ -55,27 +64,31 @@ static bool may_sweep(const struct group *group)
     return group->role == RAFT_LEADER && !group->is_undecided && !replica_is_halted(group);
 }
 
-/* Whether the sweep can continue. In another term, an install may have replaced the rows that it has read. */
-static bool is_valid(const struct sender_sweep *sweep, const struct group *group)
+/* Whether the sweep can continue. In another term, the rows that it has read may have been replaced by a copy from
+ * another node. */
+static bool can_continue(const struct sender_sweep *sweep, const struct group *group)
 {
     return may_sweep(group) && raft_current_term(group->raft) == sweep->term;
 }
 
 static void end_sweep(struct sender_sweep *sweep)
 {
-    msg_sweep_free(sweep->steps);
-    sweep->steps = NULL;
+    msg_sweep_free(sweep->search);
+    sweep->search = NULL;
 }
 
 /* ---- which slot is due ----------------------------------------------------------------------- */
 
-/* Returns the number of the slot's current period (struct swept_slot). */
+/* Returns the number of the slot's current period. Time is divided into periods of erasure.deadline, and a slot is
+ * swept once in each. A random shift for each slot keeps the slots from being due together. */
 static uint64_t current_period(const struct node *node, const struct swept_slot *slot)
 {
     uint64_t length_ms = MAX(node->options.erase_deadline_ms, 1);
     return (node_time_ms(node) + slot->shift % length_ms) / length_ms;
 }
 
+/* Begins to sweep the slot. sender_sweep_turn starts the steps. sweep->result replaces what is noted about the slot
+ * only when the sweep is complete. */
 static void begin_sweep(struct sender_sweep *sweep, struct group *group)
 {
     const struct swept_slot *slot = &sweep->slots[group->slot];
@@ -83,13 +96,15 @@ static void begin_sweep(struct sender_sweep *sweep, struct group *group)
     raft_status(group->raft, &status);
 
     sweep->slot = group->slot;
-    sweep->steps = msg_sweep_new(group->node->msg, group->slot, MSG_SWEEP_WINDOW);
+    sweep->search = msg_sweep_new(group->node->msg, group->slot, MSG_SWEEP_WINDOW);
     sweep->term = raft_current_term(group->raft);
-    sweep->result = (struct swept_slot){slot->shift, current_period(group->node, slot), group->applied};
+    sweep->result = (struct swept_slot){
+        .shift = slot->shift, .period = current_period(group->node, slot), .applied = group->applied};
     sweep->awaited = 0;
     sweep->unawaited = 0;
 
-    /* Any entry that an earlier leader has left in the log may remove names. */
+    /* Any entry that an earlier leader has left in the log may be a DELETE_JOB or FORGET, so assume that the last
+     * one is. */
     group->last_name_removal = status.last.index;
 }
 
@@ -100,7 +115,8 @@ static void begin_next(struct node *node, struct sender_sweep *sweep)
         struct group *group = &node->groups[(sweep->slot + i) % node->groups_count];
         const struct swept_slot *slot = &sweep->slots[group->slot];
 
-        /* Only a log entry can make a row idle, or ready for its removal. */
+        /* A slot is due in each new period, unless it has applied nothing since its last sweep: only a log entry can
+         * change what a sweep finds. */
         if (may_sweep(group) && group->applied != slot->applied && current_period(node, slot) != slot->period) {
             begin_sweep(sweep, group);
             return;
@@ -108,13 +124,14 @@ static void begin_next(struct node *node, struct sender_sweep *sweep)
     }
 }
 
+/* Begins a sweep if none is running and a slot is due. */
 void sender_sweep_second(struct node *node)
 {
     struct sender_sweep *sweep = node->upkeep->sender_sweep;
     if (!time_is_known(node))
         return;
 
-    /* The periods need the cluster time, so they are set when it is first known. */
+    /* The periods need the cluster time, so they are set when it is first known. The hash serves as a random number. */
     for (uint32_t i = 0; !sweep->has_periods && i < node->groups_count; i++) {
         struct swept_slot *slot = &sweep->slots[i];
         slot->shift = hash64_of(bytes_of(&i, sizeof(i)), node_time_ms(node));
@@ -122,12 +139,13 @@ void sender_sweep_second(struct node *node)
     }
     sweep->has_periods = true;
 
-    if (sweep->steps == NULL)
+    if (sweep->search == NULL)
         begin_next(node, sweep);
 }
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
+/* Returns the command that the last step has found. */
 static struct command command_of(const struct sender_sweep *sweep)
 {
     return (struct command){.kind = COMMAND_DROP_SENDERS, .drop_senders = sweep->found.command};
@@ -137,7 +155,7 @@ static struct command command_of(const struct sender_sweep *sweep)
 static void step_run(struct node_background_job *job)
 {
     struct sender_sweep *sweep = CONTAINER_OF(job, struct sender_sweep, job);
-    sweep->err = msg_sweep_step(sweep->steps, &sweep->found, &sweep->why);
+    sweep->err = msg_sweep_step(sweep->search, &sweep->found, &sweep->why);
     if (sweep->err != OK || sweep->found.command.users_count == 0)
         return;
 
@@ -145,7 +163,7 @@ static void step_run(struct node_background_job *job)
     sweep->err = upkeep_check_command(&job->node->groups[sweep->slot], &command, &sweep->why);
 }
 
-/* Proposes the command that a step has found. If it is not proposed, the next step makes it again. */
+/* Proposes the command that a step has found. If it is not proposed, the next step finds it again. */
 static void propose(struct sender_sweep *sweep, struct group *group)
 {
     /* The rows were read before an entry that may have erased these names. Read them again after it is applied. */
@@ -161,7 +179,9 @@ static void propose(struct sender_sweep *sweep, struct group *group)
         return;
     }
 
-    msg_sweep_confirm(sweep->steps);
+    /* Let the sweep move on. After UNAWAITED_MAX commands, it waits until they are applied, so that clients'
+     * commands queue behind only a few. */
+    msg_sweep_confirm(sweep->search);
     sweep->unawaited++;
     if (sweep->unawaited == UNAWAITED_MAX) {
         sweep->awaited = pos.index;
@@ -169,6 +189,8 @@ static void propose(struct sender_sweep *sweep, struct group *group)
     }
 }
 
+/* Called on the node's event loop after step_run. Proposes the step's command, or ends the sweep and begins the next
+ * one. */
 static void step_done(struct node_background_job *job)
 {
     struct sender_sweep *sweep = CONTAINER_OF(job, struct sender_sweep, job);
@@ -177,12 +199,13 @@ static void step_done(struct node_background_job *job)
 
     if (sweep->err == ERR_DISK_FAILED)
         node_fail(job->node, sweep->err, sweep->why.text);
-    if (sweep->err == ERR_DISK_FAILED || !is_valid(sweep, group)) {
+    if (sweep->err == ERR_DISK_FAILED || !can_continue(sweep, group)) {
         end_sweep(sweep);
         return;
     }
 
-    /* What the damage hides is left for the next period, even if nothing is applied until then. */
+    /* Damaged rows have hidden names from the sweep. Clearing result.applied makes the slot due in the next period,
+     * even if nothing is applied until then. */
     if (sweep->err != OK || sweep->found.has_damage) {
         sweep->result.applied = 0;
         damage_found(job->node, group->slot);
@@ -192,11 +215,12 @@ static void step_done(struct node_background_job *job)
         sweep->slots[sweep->slot] = sweep->result;
         end_sweep(sweep);
         begin_next(job->node, sweep);
-    } else if (sweep->found.command.users_count > 0 && is_valid(sweep, group)) {
+    } else if (sweep->found.command.users_count > 0 && can_continue(sweep, group)) {
         propose(sweep, group);
     }
 }
 
+/* Called instead of step_done if the node stops first. */
 static void step_forget(struct node_background_job *job)
 {
     CONTAINER_OF(job, struct sender_sweep, job)->is_busy = false;
@@ -205,11 +229,11 @@ static void step_forget(struct node_background_job *job)
 void sender_sweep_turn(struct node *node)
 {
     struct sender_sweep *sweep = node->upkeep->sender_sweep;
-    if (sweep->steps == NULL || sweep->is_busy || node->is_failed || node->was_drained)
+    if (sweep->search == NULL || sweep->is_busy || node->is_failed || node->was_drained)
         return;
 
     const struct group *group = &node->groups[sweep->slot];
-    if (!is_valid(sweep, group)) {
+    if (!can_continue(sweep, group)) {
         end_sweep(sweep);
     } else if (group->applied >= sweep->awaited && node->now_ms >= sweep->retry_ms) {
         sweep->is_busy = true;

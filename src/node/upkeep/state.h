@@ -66,7 +66,8 @@ static inline struct slot_upkeep *upkeep_of(const struct group *group)
     return &group->node->upkeep->slots[group->slot];
 }
 
-/* Below, a function *_second does the periodic work of its file, and *_offer reports its overdue work to *ret. */
+/* Below, a function *_second does the periodic work of its file, and is called once a second. A function *_offer
+ * reports the file's late work to *ret, for the metrics (health/overdue.h). */
 
 struct flush *flush_new(void);
 void flush_free(struct flush *flush); /* no background work may be open */

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates the state of the maintenance tasks, and runs them once a second.
- * upkeep.h has the overview. */
+/* Creates the state of the maintenance tasks, and runs them once a second. upkeep.h has the overview.
+ *
+ * Some tasks make commands, such as deletes of expired messages, and first have them checked here. If a command in
+ * the Raft log needs a damaged row, the replica stops applying entries until another replica repairs it. A slot's
+ * only voter has no such replica. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -48,6 +51,7 @@ enum err upkeep_check_command(const struct group *group, const struct command *c
     if (command_check(command, &fault) != OK)
         return why_set(why, ERR_CORRUPT, "the rows of slot %u give an invalid command: %s", group->slot, fault.text);
 
+    /* Read the rows that the command will need, to find damage now. */
     struct blob *encoded = command_encode(command);
     enum err err = msg_check_needed(group->node->msg, group->slot, blob_bytes(encoded), why);
     blob_unref(encoded);

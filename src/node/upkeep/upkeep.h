@@ -40,22 +40,27 @@ MUST_USE enum err upkeep_check_command(const struct group *group, const struct c
 void flush_tick(struct node *node); /* starts a flush in the background if one is due */
 
 /* ---- the Raft log of this replica ------------------------------------------------------------ */
-/* Carries out an operator's NODE_CALL_COMPACT: every member removes applied entries from its log. */
+/* Carries out an operator's NODE_CALL_COMPACT: every member of the slot removes applied entries from its Raft log.
+ * This node passes the call to all members, and each gets its part of the call through this function too. */
 void group_log_compact(struct group *group, struct node_call *call);
 void group_log_appended(struct group *group, uint64_t bytes); /* adds a new entry's payload to the size of the log */
 /* Called when the batch that removes the entries through `to` has been written. */
 void group_log_compacted(struct group *group, raft_index to);
-/* Resumes waiting NODE_CALL_COMPACT calls. Call it when more entries have become durable, or an install has begun. */
+/* Continues the operators' NODE_CALL_COMPACT calls that wait in this slot: starts the next removal of entries for
+ * the first one, and ends those that can get no further. Call it when more entries have become durable, or an
+ * install has begun. */
 void group_log_continue(struct group *group);
 /* Adds the commit index to the next disk batch, if it has advanced. */
 void group_log_save_commit(struct group *group);
-/* Forgets the ages and sizes of the entries. Call it when the log was replaced. */
+/* Discards what is known about the ages and sizes of the entries. Call it when the log was replaced. */
 void group_log_reset(struct group *group);
-/* Adds to batch the removal of all applied entries. Call group_log_reset after it. */
+/* Adds to batch the removal of all applied entries, for a replica that is being removed. Call group_log_reset after
+ * it. */
 void group_log_remove_applied(struct group *group, struct store_batch *batch);
-/* Starts to remove the entries through `to`, which must be applied. With waits_for_members, first waits until the
- * members that are up have received them. Returns NULL once the entries are removed. Otherwise returns a static
- * string that names the obstacle, and must be called again later. */
+/* Starts to remove the entries through `to`, which must be applied, so that a purge can remove their bytes from the
+ * disk. With waits_for_members, first waits until the members that are up have received them. Returns NULL once the
+ * entries are removed. Otherwise returns a static string that names the obstacle, and must be called again later.
+ * The string "raft_log" means that a removal waits for the disk. */
 const char *group_log_shorten(struct group *group, raft_index to, bool waits_for_members);
 /* Reports that the applied entry at `index` cannot be read. The log will be compacted through that entry, so that
  * peers that need it get an install. */
