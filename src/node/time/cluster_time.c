@@ -16,7 +16,12 @@
  * 5. A slot's leader proposes its writes and its expiry. So a node that has lacked the clocks of a majority for
  *    TIME_LACK_MS leads only if no other node can.
  *
- * An alarm is raised whenever one of these rules delays writes or expiry. Only the trusted time is stored. */
+ * An alarm is raised whenever one of these rules delays writes or expiry. Only the trusted time is stored.
+ *
+ * Terms:
+ *   offset     a Unix time minus the boot clock of this node. All wall clocks are kept and compared as offsets
+ *   poll       a summary of the clocks that the members have reported recently
+ *   confirmed  said of the time while a majority agrees with it, and no step is pending */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -44,7 +49,7 @@ enum {
  * node. */
 struct cluster_time {
     bool has_time;                  /* rule 1: a majority has agreed at least once since the start */
-    int64_t step_ms;                /* rule 2: the offset that the majority reported last */
+    int64_t step_offset_ms;         /* rule 2: the offset that the majority reported last */
     uint64_t step_since_ms;         /* rule 2: boot clock when the pending step began; 0: none is pending */
     uint64_t trusted_ms, stored_ms; /* rule 4: the trusted time, and its value on disk; 0: none */
     bool is_braked;
@@ -58,9 +63,9 @@ struct cluster_time {
 struct poll {
     /* number of members that count towards the majority, and of those that have replied, with this node */
     uint32_t members, heard;
-    int64_t median_ms;   /* the median offset; this node's own offset if no majority agrees */
-    bool is_agreed;      /* a majority of the members is near the median */
-    uint64_t trusted_ms; /* the latest trusted time among the members that have replied */
+    int64_t median_offset_ms; /* the median offset; this node's own offset if no majority agrees */
+    bool is_agreed;           /* a majority of the members is near the median */
+    uint64_t trusted_ms;      /* the latest trusted time among the members that have replied */
 };
 
 static uint64_t boot_now(const struct node *node)
@@ -68,8 +73,8 @@ static uint64_t boot_now(const struct node *node)
     return node->world.boot_ms(node->world.arg);
 }
 
-/* Returns the offset of a wall clock that showed wall_ms at the time boot_ms. The limit keeps a wrong clock from
- * causing an overflow. */
+/* Returns the offset of a wall clock that showed wall_ms when the boot clock showed boot_ms. The limit TIME_LAST_MS
+ * keeps a wrong clock from causing an overflow. */
 static int64_t offset_of(uint64_t wall_ms, uint64_t boot_ms)
 {
     return (int64_t)(MIN(wall_ms, TIME_LAST_MS)) - (int64_t)boot_ms;
@@ -80,6 +85,7 @@ static int64_t own_offset(const struct node *node)
     return offset_of(node->world.wall_ms(node->world.arg), boot_now(node));
 }
 
+/* Whether two offsets count as the same time. */
 static bool is_near(int64_t a, int64_t b)
 {
     return llabs(a - b) <= TIME_STEP_MS;
@@ -88,16 +94,18 @@ static bool is_near(int64_t a, int64_t b)
 /* ---- the members' clocks --------------------------------------------------------------------- */
 
 /* Returns whether the peer has reported its clock within the last within_ms. */
-static bool is_heard(const struct node *node, const struct peer *peer, uint64_t within_ms)
+static bool has_recent_clock(const struct node *node, const struct peer *peer, uint64_t within_ms)
 {
     return peer->clock_heard_ms != 0 && boot_now(node) - peer->clock_heard_ms < within_ms;
 }
 
-/* Sends a CLOCK frame. answered_ms is the asked_ms of the request that it answers, or 0 for a new request. */
+/* Sends this node's wall clock to the peer in a CLOCK frame, together with its trusted time and the times of the
+ * last backups. answered_ms is the asked_ms of the peer's request that the frame answers, or 0 for a new request. */
 static void send_clock(struct node *node, const struct peer *peer, uint64_t answered_ms)
 {
-    /* An answer also asks back if this node lacks a recent clock of the peer. */
-    bool asks = answered_ms == 0 || !is_heard(node, peer, TIME_FRESH_MS);
+    /* A request carries the boot clock in asked_ms, which the answer echoes. An answer also asks back if this node
+     * lacks a recent clock of the peer. */
+    bool asks = answered_ms == 0 || !has_recent_clock(node, peer, TIME_FRESH_MS);
     struct frame_clock clock = {.asked_ms = asks ? boot_now(node) : 0,
                                 .last_backup_ms = node_last_backup_ms(node, NODE_BACKUP_ANY),
                                 .last_full_backup_ms = node_last_backup_ms(node, NODE_BACKUP_FULL),
@@ -119,8 +127,8 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
     if (peer == NULL || from == node->options.id)
         return;
 
-    /* answered_ms is the time at which this node asked. Assume that the peer read its clock halfway through the
-     * round trip. */
+    /* answered_ms is the time at which this node asked; 0: the frame is no answer. Store the peer's clock as an
+     * offset, assuming that the peer read it halfway through the round trip. */
     bool is_answer = clock->answered_ms != 0 && clock->answered_ms <= boot_ms && trip_ms <= TIME_TRIP_MAX_MS;
     if (is_answer) {
         peer->clock_ms = offset_of(clock->wall_ms, boot_ms - trip_ms / 2);
@@ -128,13 +136,13 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
         peer->clock_heard_ms = boot_ms;
     }
 
-    /* An answer that came too late is not answered. Otherwise two nodes with a slow link would ask each other
-     * forever. */
+    /* The peer asks for this node's clock if asked_ms is not 0. A request within an answer that came too late is
+     * ignored. Otherwise two nodes with a slow link would ask each other forever. */
     if (clock->asked_ms != 0 && (is_answer || clock->answered_ms == 0))
         send_clock(node, peer, clock->asked_ms);
 }
 
-static int compare(const void *a, const void *b)
+static int compare_offsets(const void *a, const void *b)
 {
     int64_t left = *(const int64_t *)a, right = *(const int64_t *)b;
     return (left > right) - (left < right);
@@ -147,7 +155,8 @@ static bool is_full_member(const struct peer *peer)
     return !peer->learner && !peer->is_awaited && peer->state != MEMBERS_LEAVING;
 }
 
-/* Collects the recent clocks of the members, including this node's, and finds whether a majority of them agrees. */
+/* Collects the recent clocks of the members as offsets, including this node's, and finds whether a majority of them
+ * agrees with their median. ret.heard counts the clocks, and ret.members the nodes of which a majority is needed. */
 static struct poll take_poll(const struct node *node)
 {
     int64_t clocks[NODE_MEMBERS_MAX + 1] = {own_offset(node)};
@@ -156,7 +165,7 @@ static struct poll take_poll(const struct node *node)
         const struct peer *peer = &node->peers[i];
         if (peer->member.id == node->options.id)
             continue;
-        if (is_heard(node, peer, TIME_FRESH_MS)) {
+        if (has_recent_clock(node, peer, TIME_FRESH_MS)) {
             clocks[ret.heard++] = peer->clock_ms;
             ret.trusted_ms = MAX(ret.trusted_ms, peer->trusted_ms);
             ret.members++;
@@ -165,15 +174,15 @@ static struct poll take_poll(const struct node *node)
         }
     }
 
-    qsort(clocks, ret.heard, sizeof(clocks[0]), compare);
-    ret.median_ms = clocks[ret.heard / 2];
+    qsort(clocks, ret.heard, sizeof(clocks[0]), compare_offsets);
+    ret.median_offset_ms = clocks[ret.heard / 2];
     uint32_t agreeing = 0;
     for (uint32_t i = 0; i < ret.heard; i++)
-        agreeing += is_near(clocks[i], ret.median_ms);
+        agreeing += is_near(clocks[i], ret.median_offset_ms);
 
     ret.is_agreed = agreeing * 2 > ret.members;
     if (!ret.is_agreed)
-        ret.median_ms = own_offset(node);
+        ret.median_offset_ms = own_offset(node);
     return ret;
 }
 
@@ -184,39 +193,39 @@ static bool follow_majority(struct node *node, const struct poll *poll)
 {
     struct cluster_time *time = node->time;
     int64_t offset_ms = atomic_load(&node->clock.offset_ms);
-    int64_t by_ms = poll->median_ms - offset_ms; /* how far the poll is ahead of this node's time */
+    int64_t ahead_ms = poll->median_offset_ms - offset_ms; /* how far the poll is ahead of this node's time */
 
     /* Rule 2: measure how long the majority has reported the same step. A different step begins the wait again. */
-    bool is_step = poll->is_agreed && time->has_time && !is_near(by_ms, 0);
+    bool is_step = poll->is_agreed && time->has_time && !is_near(ahead_ms, 0);
     if (!is_step)
         time->step_since_ms = 0;
-    else if (time->step_since_ms == 0 || !is_near(poll->median_ms, time->step_ms))
+    else if (time->step_since_ms == 0 || !is_near(poll->median_offset_ms, time->step_offset_ms))
         time->step_since_ms = boot_now(node);
-    time->step_ms = poll->median_ms;
+    time->step_offset_ms = poll->median_offset_ms;
     bool must_wait = is_step && boot_now(node) - time->step_since_ms < TIME_FRESH_MS;
     bool is_confirmed = poll->is_agreed && !must_wait;
 
     if (!time->has_time) {
         /* There is no time to protect yet, so follow the poll at once. */
-        atomic_store(&node->clock.offset_ms, poll->median_ms);
+        atomic_store(&node->clock.offset_ms, poll->median_offset_ms);
     } else if (is_confirmed && is_step) {
-        log_warn("node", "the clocks of a majority have jumped, following them", "step_ms=%" PRId64, by_ms);
-        atomic_store(&node->clock.offset_ms, poll->median_ms);
+        log_warn("node", "the clocks of a majority have jumped, following them", "step_ms=%" PRId64, ahead_ms);
+        atomic_store(&node->clock.offset_ms, poll->median_offset_ms);
     } else if (is_confirmed) {
         /* Correct only half of a small difference, to smooth errors of measurement. */
-        atomic_store(&node->clock.offset_ms, offset_ms + by_ms / 2);
+        atomic_store(&node->clock.offset_ms, offset_ms + ahead_ms / 2);
     }
     time->has_time |= is_confirmed;
 
     /* While a forward step is pending, this node's time may be behind, so it must not timestamp commands. */
-    bool is_behind = must_wait && by_ms > 0;
+    bool is_behind = must_wait && ahead_ms > 0;
     atomic_store(&node->clock.is_known, time->has_time && !is_behind);
     return is_confirmed;
 }
 
 /* Sets or releases the brake, and advances the trusted time (rule 4). Call it only while a majority confirms the
  * time. */
-static void follow_brake(struct node *node, const struct poll *poll)
+static void update_brake(struct node *node, const struct poll *poll)
 {
     struct cluster_time *time = node->time;
     uint64_t now_ms = node_time_ms(node);
@@ -239,8 +248,9 @@ static void follow_brake(struct node *node, const struct poll *poll)
     time->trusted_ms = has_jumped ? poll->trusted_ms : now_ms;
 }
 
-/* Tells the groups when this node begins or ceases to lack the time (rule 5). */
-static void follow_lack(struct node *node, const struct poll *poll)
+/* Sets node->clock.is_lacking while this node has been without the time of a majority for TIME_LACK_MS (rule 5), and
+ * reports each change to the Raft groups. */
+static void update_is_lacking(struct node *node, const struct poll *poll)
 {
     struct cluster_time *time = node->time;
     if (poll->is_agreed && time_is_known(node))
@@ -266,15 +276,16 @@ static void store_trusted(struct node *node)
 
     struct buf value = BUF_INIT;
     buf_put_le64(&value, time->trusted_ms);
-    store_put_slot_value(disk_batch(node), 0, STORE_SLOT_TIME, buf_bytes(&value));
+    store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_TIME, buf_bytes(&value));
     disk_want_sync(node);
     buf_done(&value);
 
     time->stored_ms = time->trusted_ms;
 }
 
-/* Raises or ends the alarms clock_unconfirmed and clock_wrong. */
-static void report(struct node *node, const struct poll *poll, bool is_confirmed)
+/* Raises or ends two alarms: clock_unconfirmed while no majority confirms the time, and clock_wrong while this
+ * node's own wall clock differs from it. */
+static void update_alarms(struct node *node, const struct poll *poll, bool is_confirmed)
 {
     const char *effect = time_is_known(node) ? "nothing expires" : "writes are refused and nothing expires";
     if (is_confirmed) {
@@ -292,8 +303,8 @@ static void report(struct node *node, const struct poll *poll, bool is_confirmed
     }
 
     /* Compare this node's own clock with the majority, or without a majority with the time that it uses. */
-    int64_t right_ms = poll->is_agreed ? poll->median_ms : atomic_load(&node->clock.offset_ms);
-    int64_t error_ms = own_offset(node) - right_ms;
+    int64_t reference_offset_ms = poll->is_agreed ? poll->median_offset_ms : atomic_load(&node->clock.offset_ms);
+    int64_t error_ms = own_offset(node) - reference_offset_ms;
     if (is_near(error_ms, 0)) {
         alarm_end(node, NODE_ALARM_CLOCK_WRONG);
     } else {
@@ -306,30 +317,30 @@ static void report(struct node *node, const struct poll *poll, bool is_confirmed
 }
 
 /* Applies all rules to the latest clocks of the members, and publishes the result in node->clock. */
-static void judge(struct node *node)
+static void apply_rules(struct node *node)
 {
     struct cluster_time *time = node->time;
     struct poll poll = take_poll(node);
     bool is_confirmed = follow_majority(node, &poll);
-    /* Newly added nodes can form a majority that has no trusted time. Wait a while for the older nodes to report
-     * theirs. */
+    /* Newly added nodes can form a majority that has no trusted time, and so no brake. While some members have not
+     * replied, wait up to TIME_FRESH_MS for their trusted time. */
     bool may_learn_trusted = poll.trusted_ms == 0 && poll.heard < poll.members;
     if (may_learn_trusted && boot_now(node) - time->joined_ms < TIME_FRESH_MS)
         is_confirmed = false;
 
     if (is_confirmed)
-        follow_brake(node, &poll);
+        update_brake(node, &poll);
     bool may_expire = is_confirmed && !time->is_braked;
     atomic_store(&node->clock.expiry_offset_ms, may_expire ? atomic_load(&node->clock.offset_ms) : TIME_NO_OFFSET);
 
-    follow_lack(node, &poll);
+    update_is_lacking(node, &poll);
     store_trusted(node);
-    report(node, &poll, is_confirmed);
+    update_alarms(node, &poll, is_confirmed);
 }
 
 void time_exchange_soon(struct node *node)
 {
-    node->time->asked_ms = 0;
+    node->time->asked_ms = 0; /* time_turn takes 0 as due */
 }
 
 bool time_turn(struct node *node)
@@ -344,7 +355,7 @@ bool time_turn(struct node *node)
         time->asked_ms = boot_ms;
         for (uint32_t i = 0; i < node->peers_count; i++)
             if (node->peers[i].member.id != node->options.id)
-                send_clock(node, &node->peers[i], 0);
+                send_clock(node, &node->peers[i], /* answered_ms */ 0);
     }
 
     /* An operator who clears the alarm accepts the current time (rule 4). */
@@ -353,12 +364,12 @@ bool time_turn(struct node *node)
         time->is_braked = false;
         time->trusted_ms = node_time_ms(node);
     }
-    /* Apply the rules only in a cluster. Otherwise this node would bring its own trusted time into the cluster that
-     * adds it. */
+    /* Apply the rules only in a cluster; until then `history` is 0. Otherwise this node would bring its own trusted
+     * time into the cluster that adds it. */
     if (atomic_load(&node->history) == 0)
         time->joined_ms = boot_ms;
     else if (is_due || is_cleared || !time->has_time)
-        judge(node);
+        apply_rules(node);
 
     return time_is_known(node) && !was_known;
 }
@@ -369,6 +380,8 @@ void time_new(struct node *node)
 {
     node->time = alloc_zero(sizeof(*node->time));
     node->time->joined_ms = boot_now(node);
+
+    /* Until a majority has agreed, the node uses its own clock, and nothing expires. */
     atomic_store(&node->clock.offset_ms, own_offset(node));
     atomic_store(&node->clock.expiry_offset_ms, TIME_NO_OFFSET);
 }
@@ -378,7 +391,7 @@ enum err time_boot(struct node *node, struct why *why)
     struct store_value value;
     struct bytes bytes;
     store_value_init(&value);
-    enum err err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_TIME, &value, &bytes);
+    enum err err = store_get_slot_value(node->store, NULL, /* slot */ 0, STORE_SLOT_TIME, &value, &bytes);
     if (err == OK) {
         struct reader reader = reader_of(bytes);
         uint64_t stored_ms = reader_le64(&reader);

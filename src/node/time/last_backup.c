@@ -7,7 +7,10 @@
  * does not copy it: the new cluster needs a backup of its own. If a time is lost, the backup only seems older.
  *
  * A time in the future comes from a wrong clock. It counts as none, so that it cannot hide that backups have
- * stopped. */
+ * stopped.
+ *
+ * A time passes through the fields of struct backup_time: a client's thread sets told_ms, the node's event loop moves
+ * it to known_ms, the disk thread writes storing_ms, and then stored_ms shows it to all threads. */
 #include "node/time/last_backup.h"
 
 #include <stdlib.h>
@@ -63,7 +66,7 @@ void last_backup_hear(struct node *node, enum node_backup_kind kind, uint64_t en
         time->known_ms = ended_ms;
 }
 
-/* Adds the times to the batch. Thread: disk */
+/* Adds the times to the disk thread's next write, as one row. Thread: disk */
 static enum err store_run(struct disk_task *task, struct store_batch *batch, struct why *why)
 {
     (void)why;
@@ -71,11 +74,13 @@ static enum err store_run(struct disk_task *task, struct store_batch *batch, str
     struct buf value = BUF_INIT;
     for (enum node_backup_kind kind = 0; kind < NODE_BACKUP_KINDS; kind++)
         buf_put_le64(&value, backup->times[kind].storing_ms);
-    store_put_slot_value(batch, 0, STORE_SLOT_LAST_BACKUP, buf_bytes(&value));
+    store_put_slot_value(batch, /* slot */ 0, STORE_SLOT_LAST_BACKUP, buf_bytes(&value));
     buf_done(&value);
     return OK;
 }
 
+/* Called on the node's event loop when the write of store_run is durable. Only now do other threads see the new
+ * times. */
 static void store_done(struct disk_task *task)
 {
     struct last_backup *backup = CONTAINER_OF(task, struct last_backup, task);
@@ -88,6 +93,7 @@ static void store_done(struct disk_task *task)
     time_exchange_soon(backup->node);
 }
 
+/* Called instead of store_done if the node stops first. */
 static void store_forget(struct disk_task *task)
 {
     CONTAINER_OF(task, struct last_backup, task)->is_storing = false;
@@ -134,7 +140,7 @@ enum err last_backup_boot(struct node *node, struct why *why)
     struct store_value value;
     struct bytes bytes;
     store_value_init(&value);
-    enum err err = store_get_slot_value(node->store, NULL, 0, STORE_SLOT_LAST_BACKUP, &value, &bytes);
+    enum err err = store_get_slot_value(node->store, NULL, /* slot */ 0, STORE_SLOT_LAST_BACKUP, &value, &bytes);
 
     if (err == OK) {
         struct reader reader = reader_of(bytes);

@@ -10,10 +10,10 @@ void last_backup_new(struct node *node);
 void last_backup_free(struct node *node); /* the disk jobs must be freed first */
 /* Reads the stored times. Errors: ERR_DISK_FAILED */
 MUST_USE enum err last_backup_boot(struct node *node, struct why *why);
-/* Records the end of a backup that a client or another member has reported, unless a later one is known. ended_ms 0:
- * none. */
+/* Records the end of a backup that a client or another member has reported, unless a later one is known, or this
+ * node is in no cluster yet. ended_ms 0: none. */
 void last_backup_hear(struct node *node, enum node_backup_kind kind, uint64_t ended_ms);
-/* Stores a new time, if there is one. */
+/* Call it in each turn of the loop. Starts to store the times if they have changed. */
 void last_backup_turn(struct node *node);
 
 #endif
