@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The alarms of this node, at most one per kind. Some kinds report a condition, and end with that condition. The
- * other kinds (is_kept) report an event: they stay until an operator clears them, even across restarts. So a disk or
- * memory fault stays visible after the node has repaired its data. alarm_hold raises any kind as a condition.
+/* The alarms of this node: problems that it reports to the operator, at most one per kind. An alarm is *raised* while
+ * its count is above 0, and *active* while its cause exists.
+ *
+ * Some kinds report a condition, and end with that condition. The *kept* kinds (is_kept) report an event: alarm_raise
+ * marks such an alarm as *saved*, and it stays until an operator *clears* it, even across restarts. So a disk or memory
+ * fault stays visible after the node has repaired its data. alarm_hold raises any kind as a condition.
  *
  * Kept alarms are saved as text: the line "lethe-alarms 1", then one line per alarm with kind, first time, last
  * time, count and detail. The disk thread writes the text at most once per second; a failing node writes it at once. */
@@ -25,7 +28,7 @@ static const struct {
 #undef X
 };
 
-#define ALARM_HEAD "lethe-alarms 1\n"
+#define ALARM_FIRST_LINE "lethe-alarms 1\n"
 
 const char *node_alarm_slug(enum node_alarm_kind kind)
 {
@@ -60,12 +63,13 @@ static void set_detail(struct node_alarm *alarm, const char *format, va_list arg
     int len = vsnprintf(alarm->detail, sizeof(alarm->detail), format, args);
     assert(len >= 0);
     for (char *at = alarm->detail; *at != '\0'; at++)
-        if ((unsigned char)*at < 0x20 || *at == 0x7f)
+        if ((unsigned char)*at < 0x20 || *at == 0x7f) /* a control character */
             *at = ' ';
     utf8_repair((uint8_t *)alarm->detail, strlen(alarm->detail)); /* truncation may have split a character */
 }
 
-/* Raises the alarm. With is_event it acts as alarm_raise, and otherwise as alarm_hold. */
+/* Raises the alarm, and sets its detail. An event (is_event) is counted each time, and is saved if its kind is kept.
+ * A condition is counted only when it begins. */
 static void raise_with(struct node *node, enum node_alarm_kind kind, bool is_event, const char *format, va_list args)
 {
     uint64_t now_ms = node_time_ms(node);
@@ -94,7 +98,7 @@ void alarm_raise(struct node *node, enum node_alarm_kind kind, const char *forma
 {
     va_list args;
     va_start(args, format);
-    raise_with(node, kind, true, format, args);
+    raise_with(node, kind, /* is_event */ true, format, args);
     va_end(args);
 }
 
@@ -102,7 +106,7 @@ void alarm_hold(struct node *node, enum node_alarm_kind kind, const char *format
 {
     va_list args;
     va_start(args, format);
-    raise_with(node, kind, false, format, args);
+    raise_with(node, kind, /* is_event */ false, format, args);
     va_end(args);
 }
 
@@ -122,7 +126,7 @@ bool alarm_is_saved(struct node *node, enum node_alarm_kind kind)
     return ret;
 }
 
-static void alarm_clear(struct node_alarm *alarm)
+static void alarm_reset(struct node_alarm *alarm)
 {
     *alarm = (struct node_alarm){.kind = alarm->kind};
 }
@@ -131,7 +135,7 @@ void alarm_end(struct node *node, enum node_alarm_kind kind)
 {
     mutex_lock(&node->alarms->lock);
     if (!node->alarms->is_saved[kind])
-        alarm_clear(&node->alarms->list[kind]);
+        alarm_reset(&node->alarms->list[kind]);
     mutex_unlock(&node->alarms->lock);
 }
 
@@ -143,7 +147,9 @@ void node_set_stale_credentials(struct node *node, const char *detail)
         alarm_hold(node, NODE_ALARM_STALE_CREDENTIALS, "%s", detail);
 }
 
-/* Adds to the alarm `diverged` the slots whose replicas differ now. The alarm is active if there are any. */
+/* Adds to the alarm `diverged` the slots whose replicas differ now: this node's replica has wrong rows
+ * (is_diverged), or this node leads and no majority of the replicas agrees (is_undecided). The alarm is active if
+ * there are any. */
 static void find_diverged(const struct node *node, struct node_alarm *alarm)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
@@ -171,7 +177,9 @@ uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KIN
         if (alarm.count == 0)
             continue;
 
-        /* A kept alarm reports a past event. It is active only if its cause is found to persist. */
+        /* A kept alarm reports a past event. It is active only if its cause is found to persist: replicas still
+         * differ, the cluster that has replaced this node's cluster still serves (meets_rival), or a table is still
+         * damaged. */
         if (kinds[kind].is_kept)
             alarm.active = false;
         if (kind == NODE_ALARM_DIVERGED)
@@ -200,13 +208,15 @@ enum err node_clear_alarm(struct node *node, enum node_alarm_kind kind, struct w
 
     if (found == NULL)
         return why_set(why, ERR_NOT_FOUND, "the alarm '%s' is not raised", kinds[kind].slug);
-    if (found->active && kind != NODE_ALARM_CLOCK_JUMPED) { /* clearing clock_jumped accepts the new time */
+
+    /* An active alarm cannot be cleared, except clock_jumped: by clearing it, the operator accepts the new time. */
+    if (found->active && kind != NODE_ALARM_CLOCK_JUMPED) {
         return why_set(why, ERR_CONFLICT, "the cause of the alarm '%s' still exists: %s", kinds[kind].slug,
                        found->detail);
     }
 
     mutex_lock(&node->alarms->lock);
-    alarm_clear(&node->alarms->list[kind]);
+    alarm_reset(&node->alarms->list[kind]);
     node->alarms->is_saved[kind] = false;
     node->alarms->has_changed = true;
     mutex_unlock(&node->alarms->lock);
@@ -226,7 +236,7 @@ void alarm_save(struct node *node)
     mutex_lock(&node->alarms->lock);
     bool has_changed = node->alarms->has_changed;
     node->alarms->has_changed = false;
-    buf_append_string(&text, ALARM_HEAD);
+    buf_append_string(&text, ALARM_FIRST_LINE);
     for (int kind = 0; kind < NODE_ALARM_KINDS; kind++) {
         const struct node_alarm *alarm = &node->alarms->list[kind];
         if (node->alarms->is_saved[kind]) {
@@ -242,12 +252,13 @@ void alarm_save(struct node *node)
     buf_done(&text);
 }
 
-/* Restores the alarm in one line of the saved text. Returns false if the line is malformed. */
-static bool recall_line(struct node *node, const char *line)
+/* Restores the alarm from one line of the saved text: "KIND FIRST LAST COUNT DETAIL". Returns false if the line is
+ * malformed. */
+static bool restore_line(struct node *node, const char *line)
 {
     char slug[32];
     uint64_t since_ms, last_ms, count;
-    int detail_at = 0;
+    int detail_at = 0; /* set by %n: the offset of the detail in the line */
     int fields =
         sscanf(line, "%31s %" SCNu64 " %" SCNu64 " %" SCNu64 " %n", slug, &since_ms, &last_ms, &count, &detail_at);
     if (fields != 4 || detail_at == 0 || count == 0)
@@ -270,12 +281,12 @@ static bool recall_line(struct node *node, const char *line)
 
 enum err node_recall_alarms(struct node *node, struct bytes text, struct why *why)
 {
-    char line[NODE_ALARM_DETAIL_BYTES + 128];
-    size_t head = strlen(ALARM_HEAD);
-    if (text.len < head || memcmp(text.data, ALARM_HEAD, head) != 0)
+    char line[NODE_ALARM_DETAIL_BYTES + 128]; /* 128 is enough for the kind and the three numbers */
+    size_t first_line_len = strlen(ALARM_FIRST_LINE);
+    if (text.len < first_line_len || memcmp(text.data, ALARM_FIRST_LINE, first_line_len) != 0)
         return why_set(why, ERR_BAD_FORMAT, "the saved alarms have an unknown format");
 
-    for (size_t at = head; at < text.len;) {
+    for (size_t at = first_line_len; at < text.len;) {
         const uint8_t *end = memchr(text.data + at, '\n', text.len - at);
         size_t len = end == NULL ? text.len - at : (size_t)(end - (text.data + at));
         if (len >= sizeof(line))
@@ -283,7 +294,7 @@ enum err node_recall_alarms(struct node *node, struct bytes text, struct why *wh
 
         memcpy(line, text.data + at, len);
         line[len] = '\0';
-        if (!recall_line(node, line))
+        if (!restore_line(node, line))
             return why_set(why, ERR_BAD_FORMAT, "a saved alarm is malformed: '%.60s'", line);
         at += len + 1;
     }

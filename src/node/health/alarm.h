@@ -17,7 +17,7 @@ void alarm_free(struct node *node);
 /* Raises the alarm. If it is raised already, increments its count and replaces its detail. */
 void alarm_raise(struct node *node, enum node_alarm_kind kind, const char *format, ...) PRINTF_LIKE(3, 4);
 /* As alarm_raise, but does not increment the count of a raised alarm, and does not make it survive a restart. Use it
- * for a condition that is checked periodically. */
+ * for a condition that is checked periodically, and call alarm_end when the condition is over. */
 void alarm_hold(struct node *node, enum node_alarm_kind kind, const char *format, ...) PRINTF_LIKE(3, 4);
 bool alarm_is_raised(struct node *node, enum node_alarm_kind kind);
 /* Whether alarm_raise has raised an alarm of a kind that stays until an operator clears it. */

@@ -5,6 +5,8 @@
 #include "node/health/fail.h"
 #include "node/state/node_state.h"
 
+/* The four mute_* functions replace the send functions of a failed node. They send nothing, and report that the send
+ * has failed. */
 static bool mute_send(void *arg, node_id to, enum node_lane lane, const struct raft_packet *packet)
 {
     (void)arg, (void)to, (void)lane, (void)packet;
@@ -29,6 +31,7 @@ static bool mute_frame(void *arg, node_id to, uint8_t kind, struct bytes body)
     return false;
 }
 
+/* Makes the node unable to send. `world` is the table of functions through which a node uses the network. */
 static void node_mute(struct node_world *world)
 {
     world->send = mute_send;
@@ -44,7 +47,8 @@ void node_fail(struct node *node, enum err err, const char *text)
     node->is_failed = true;
     node_mute(&node->world);
 
-    /* Save the alarm now, because the disk thread will get no further job. */
+    /* These two errors mean damaged data, and their alarm must outlast the process. Save it now, because the disk
+     * thread will get no further job. */
     if (err == ERR_CORRUPT || err == ERR_REOPEN) {
         alarm_raise(node, NODE_ALARM_CORRUPT, "%s", text);
         alarm_save(node);
@@ -57,7 +61,7 @@ void damage_found(struct node *node, slot_id slot)
 {
     alarm_raise(node, NODE_ALARM_CORRUPT, "slot %u: a row failed its checksum when it was read", slot);
 
-    /* The check runs on the loop. It looks at the groups only if has_damage is set. */
+    /* Have the node's event loop check the slot (checks/). It looks at the slots' flags only if has_damage is set. */
     if (slot < node->groups_count) {
         atomic_store(&node->groups[slot].is_damaged, true);
         atomic_store(&node->has_damage, true);
