@@ -1,7 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Notifies other threads that calls have ended or that slots have applied entries. Each slot also publishes its
- * applied index. The listener of node_set_listener is called once for everything that has happened since the loop last
- * waited. */
+/* Notifies other threads that calls have ended or that slots (shards) have applied log entries, so that they can
+ * wake the clients that wait for that. Each slot also publishes its applied index.
+ *
+ * A *notification* says that a slot has applied the entries with a log index in (after, through]. It is *local* if
+ * this node has applied them, and *remote* if another node has reported them (subscriptions.c). Notifications are
+ * queued, at most one local and one remote for each slot. The *listener* of node_set_listener is called once for
+ * everything that has happened since the node's event loop last waited. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -25,8 +29,10 @@ void notifications_new(struct node *node)
 {
     node->notifier = alloc_zero(sizeof(*node->notifier));
     mutex_init(&node->notifier->lock);
-    node->notifier->notifications = alloc_array(2 * (size_t)node->groups_count, sizeof(*node->notifier->notifications));
-    node->notifier->places = alloc_array(2 * (size_t)node->groups_count, sizeof(*node->notifier->places));
+
+    size_t max = 2 * (size_t)node->groups_count; /* a local and a remote notification for each slot */
+    node->notifier->notifications = alloc_array(max, sizeof(*node->notifier->notifications));
+    node->notifier->places = alloc_array(max, sizeof(*node->notifier->places));
 }
 
 void notifications_free(struct node *node)
@@ -37,7 +43,8 @@ void notifications_free(struct node *node)
     free(node->notifier);
 }
 
-/* Returns the item of `places` for the slot and origin (local or remote) of a notification. */
+/* Returns where the notifier notes the position of the queued notification with the same slot and origin (local or
+ * remote). The value there is 1 + its index in the queue, or 0 if none is queued. */
 static uint32_t *place_of(struct notifier *notifier, struct node_notification notification)
 {
     return &notifier->places[2 * notification.slot + notification.is_remote];
@@ -61,13 +68,15 @@ void notifications_add(struct node *node, struct node_notification notification)
 void notifications_applied(struct group *group)
 {
     uint64_t before = atomic_exchange(&group->published_applied, group->applied);
-    notifications_add(group->node, (struct node_notification){group->slot, before, .through = group->applied});
+    notifications_add(group->node,
+                      (struct node_notification){.slot = group->slot, .after = before, .through = group->applied});
 }
 
 void notifications_installed(struct group *group)
 {
     atomic_store(&group->published_applied, group->applied);
-    notifications_add(group->node, (struct node_notification){group->slot, .after = 0, .through = group->applied});
+    notifications_add(group->node,
+                      (struct node_notification){.slot = group->slot, .after = 0, .through = group->applied});
 }
 
 void notifications_call_ended(struct node *node)
@@ -113,7 +122,8 @@ static void match_channel(void *arg, uint64_t channel, uint64_t index)
         wanted->is_found = true;
 }
 
-/* Returns whether the entries of `notification` may have changed the channel. channel 0 stands for any channel. */
+/* Returns whether the entries of `notification` may have changed the channel with this hash. That is assumed if
+ * their changes are no longer known. channel 0 stands for any channel. */
 static bool may_have_changed(struct node *node, struct node_notification notification, uint64_t channel)
 {
     if (notification.through <= notification.after)

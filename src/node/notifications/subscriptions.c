@@ -9,7 +9,17 @@
  * channels have changed, all readers of the slot are woken.
  *
  * A replica that follows the slot answers every subscription, even if nothing has changed. While no answer comes,
- * the node also subscribes at the other replicas, one after the other. So it need not know why a node is silent. */
+ * the node also subscribes at the other replicas, one after the other. So it need not know why a node is silent.
+ *
+ * Terms:
+ *   slot      a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
+ *             slot
+ *   reader    a client that waits for a change of some channels
+ *   source    the node at which this node subscribes to a slot, usually its leader
+ *   fallback  another replica, at which it also subscribes while the source is silent
+ *   heard     the log index up to which other nodes have reported the slot's changes
+ *   change    the hash of a channel, and the log index of an entry that has changed it. A subscription keeps the
+ *             latest changes in a ring buffer, the *ring* */
 #include "node/notifications/subscriptions.h"
 
 #include <stdlib.h>
@@ -47,7 +57,7 @@ struct subscriber {
     struct subscribed_slot {
         slot_id slot;
         raft_index index; /* the subscriber knows the changes up to this log index */
-        bool is_answered; /* publish has handled the slot since the subscription arrived */
+        bool is_answered; /* notify_subscriber has handled the slot since the subscription arrived */
     } *slots;             /* owned */
     uint32_t slots_count;
 };
@@ -81,8 +91,8 @@ void subscriptions_free(struct node *node)
     free(all);
 }
 
-/* Sends a NOTIFICATION frame unless it has no slots, and empties *notification. If the frame is lost, the next
- * subscription asks again. */
+/* Sends a NOTIFICATION frame, which carries either a subscription or notifications, unless it has no slots. Empties
+ * *notification. If the frame is lost, the next subscription asks again. */
 static void send_notification(struct node *node, node_id to, struct wire_notification *notification)
 {
     struct buf body = BUF_INIT;
@@ -96,7 +106,7 @@ static void send_notification(struct node *node, node_id to, struct wire_notific
     notification->slots_count = 0;
 }
 
-/* Whether this node's replica applies the slot's new entries. */
+/* Whether this node *follows* the slot: its replica can be read, and gets new entries from a leader that is up. */
 static bool follows(const struct group *group)
 {
     return replica_may(group, REPLICA_READ) && node_peer_is_up(group->node, group->leader);
@@ -106,7 +116,8 @@ static bool follows(const struct group *group)
 
 void node_subscribe(struct node *node, uint32_t slot, uint64_t until_ms)
 {
-    /* Extend the subscription, unless it lasts long enough already. Other threads may do the same at once. */
+    /* Extend the subscription, unless it lasts long enough already. Other threads may do the same at once. It is
+     * extended further than needed, so that most calls only read. */
     atomic_uint_fast64_t *wanted = &node->subscriptions->slots[slot].wanted_until_ms;
     uint64_t before_ms = atomic_load(wanted);
     do {
@@ -114,23 +125,23 @@ void node_subscribe(struct node *node, uint32_t slot, uint64_t until_ms)
             return;
     } while (!atomic_compare_exchange_weak(wanted, &before_ms, until_ms + NODE_SUBSCRIPTION_MS));
 
-    /* If the subscription had ended, the reader should not wait for the next tick. */
+    /* If the subscription had ended, wake the node's event loop, so that the reader does not wait for the next tick. */
     if (before_ms <= node_now_us(node) / 1000 && !replica_may(node_group(node, slot), REPLICA_READ)) {
         atomic_store(&node->subscriptions->is_due, true);
         node->world.wake(node->world.arg);
     }
 }
 
-/* Returns the replica that follows slot->fallback by id, wrapping around. Skips this node, slot->source and nodes
- * that are down. Returns 0 if none is left. */
-static node_id next_fallback(const struct group *group, const struct subscription *slot)
+/* Returns the next fallback: the replica with the next higher id after the current fallback, wrapping around. Skips
+ * this node, the source and nodes that are down. Returns 0 if none is left. */
+static node_id next_fallback(const struct group *group, const struct subscription *subscription)
 {
     node_id first = 0;
     for (uint8_t i = 0; i < group->place.count; i++) {
         node_id id = group->place.ids[i]; /* ascending */
-        if (id == group->node->options.id || id == slot->source || !node_peer_is_up(group->node, id))
+        if (id == group->node->options.id || id == subscription->source || !node_peer_is_up(group->node, id))
             continue;
-        if (id > slot->fallback)
+        if (id > subscription->fallback)
             return id;
         if (first == 0)
             first = id;
@@ -138,34 +149,37 @@ static node_id next_fallback(const struct group *group, const struct subscriptio
     return first;
 }
 
-/* Chooses the nodes to subscribe to for each slot. Returns whether any choice has changed. */
+/* Chooses the source and the fallback for each slot. A subscription is active while readers wait for the slot and
+ * this node does not follow it. Returns whether any choice has changed. */
 static bool choose_sources(struct node *node)
 {
     bool ret = false;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct group *group = &node->groups[i];
-        struct subscription *slot = &node->subscriptions->slots[i];
+        struct subscription *subscription = &node->subscriptions->slots[i];
 
-        bool was_active = slot->is_active;
-        slot->is_active = atomic_load(&slot->wanted_until_ms) > node->now_ms && !follows(group);
-        node_id source = slot->is_active ? group_route(group) : 0;
-        ret |= source != slot->source;
-        slot->source = source;
+        bool was_active = subscription->is_active;
+        subscription->is_active = atomic_load(&subscription->wanted_until_ms) > node->now_ms && !follows(group);
+        node_id source = subscription->is_active ? group_route(group) : 0;
+        ret |= source != subscription->source;
+        subscription->source = source;
 
-        /* After a long silence, ask the next replica in addition to the source. */
-        if (!slot->is_active || !was_active) {
-            slot->fallback = 0;
-            slot->answered_ms = node->now_ms;
-        } else if (node->now_ms - slot->answered_ms >= NODE_SUBSCRIPTION_SILENT_MS) {
-            slot->fallback = next_fallback(group, slot);
-            slot->answered_ms = node->now_ms;
+        /* After a long silence, ask the next replica in addition to the source. A subscription that has only just
+         * become active begins its wait now. */
+        if (!subscription->is_active || !was_active) {
+            subscription->fallback = 0;
+            subscription->answered_ms = node->now_ms;
+        } else if (node->now_ms - subscription->answered_ms >= NODE_SUBSCRIPTION_SILENT_MS) {
+            subscription->fallback = next_fallback(group, subscription);
+            subscription->answered_ms = node->now_ms;
             ret = true;
         }
 
-        /* A replica that can be read, but has lost its leader, has itself reported the changes that it has applied. */
-        if (slot->is_active && replica_may(group, REPLICA_READ) && slot->heard < group->applied) {
+        /* A replica that can be read, but has lost its leader, has already woken the readers for the entries that it
+         * has applied. So the subscription can begin after these. */
+        if (subscription->is_active && replica_may(group, REPLICA_READ) && subscription->heard < group->applied) {
             mutex_lock(&node->subscriptions->lock);
-            slot->after = slot->heard = group->applied;
+            subscription->after = subscription->heard = group->applied;
             mutex_unlock(&node->subscriptions->lock);
         }
     }
@@ -173,7 +187,7 @@ static bool choose_sources(struct node *node)
 }
 
 /* Sends each peer one subscription, for all slots of which that peer is the source or the fallback. */
-static void subscribe(struct node *node)
+static void send_subscriptions(struct node *node)
 {
     struct wire_slot_notification *slots = arena_alloc(&node->scratch, node->groups_count * sizeof(*slots));
     node->subscriptions->renewed_ms = node->now_ms;
@@ -181,40 +195,42 @@ static void subscribe(struct node *node)
     for (uint32_t p = 0; p < node->peers_count; p++) {
         struct wire_notification notification = {.is_subscription = true, .slots = slots};
         for (slot_id i = 0; i < node->groups_count; i++) {
-            const struct subscription *slot = &node->subscriptions->slots[i];
-            if (slot->source == node->peers[p].member.id || slot->fallback == node->peers[p].member.id)
-                slots[notification.slots_count++] =
-                    (struct wire_slot_notification){i, slot->heard, .through = slot->heard};
+            const struct subscription *subscription = &node->subscriptions->slots[i];
+            if (subscription->source == node->peers[p].member.id || subscription->fallback == node->peers[p].member.id)
+                slots[notification.slots_count++] = (struct wire_slot_notification){
+                    .slot = i, .after = subscription->heard, .through = subscription->heard};
         }
         send_notification(node, node->peers[p].member.id, &notification);
     }
 }
 
-/* Adds a change to the ring. The caller holds the lock. */
-static void add_change(struct subscription *slot, struct wire_change change)
+/* Adds a change to the subscription's ring. The caller holds the lock. */
+static void add_change(struct subscription *subscription, struct wire_change change)
 {
-    if (slot->ring == NULL)
-        slot->ring = alloc_array(NOTIFICATION_CHANGES_MAX, sizeof(*slot->ring));
+    if (subscription->ring == NULL)
+        subscription->ring = alloc_array(NOTIFICATION_CHANGES_MAX, sizeof(*subscription->ring));
 
-    /* The change replaces the oldest one, so the ring is complete only after that one's log index. */
-    struct wire_change *oldest = &slot->ring[slot->added % NOTIFICATION_CHANGES_MAX];
-    slot->after = MAX(slot->after, oldest->index);
+    /* In a full ring, the change replaces the oldest one. The ring then has all changes only above the log index of
+     * the replaced one. An unused place has the index 0. */
+    struct wire_change *oldest = &subscription->ring[subscription->added % NOTIFICATION_CHANGES_MAX];
+    subscription->after = MAX(subscription->after, oldest->index);
     *oldest = change;
-    slot->added++;
+    subscription->added++;
 }
 
-/* Records which channels another node reports as changed, and wakes their readers. */
+/* Handles another node's notification for one slot: records which channels it reports as changed, and queues a
+ * notification that wakes their readers. */
 static void take_notification(struct node *node, node_id from, const struct wire_slot_notification *notification)
 {
-    struct subscription *slot = &node->subscriptions->slots[notification->slot];
-    raft_index heard_before = slot->heard;
+    struct subscription *subscription = &node->subscriptions->slots[notification->slot];
+    raft_index heard_before = subscription->heard;
 
     /* Any answer ends the silence. If it comes from the source, the fallback is not needed. */
-    slot->answered_ms = node->now_ms;
-    if (from == slot->source)
-        slot->fallback = 0;
+    subscription->answered_ms = node->now_ms;
+    if (from == subscription->source)
+        subscription->fallback = 0;
 
-    if (!slot->is_active || notification->through <= heard_before)
+    if (!subscription->is_active || notification->through <= heard_before)
         return;
     if (notification->after > heard_before) { /* a frame was lost: subscribe again */
         atomic_store(&node->subscriptions->is_due, true);
@@ -224,10 +240,10 @@ static void take_notification(struct node *node, node_id from, const struct wire
     mutex_lock(&node->subscriptions->lock);
     for (uint32_t i = 0; i < notification->changes_count; i++)
         if (notification->changes[i].index > heard_before)
-            add_change(slot, notification->changes[i]);
+            add_change(subscription, notification->changes[i]);
     if (!notification->is_listed)
-        slot->after = notification->through; /* the ring lacks the changes up to here */
-    slot->heard = notification->through;
+        subscription->after = notification->through; /* the changes are not listed, so the ring lacks them */
+    subscription->heard = notification->through;
     mutex_unlock(&node->subscriptions->lock);
 
     const struct node_notification changed = {
@@ -246,16 +262,16 @@ raft_index subscriptions_heard(struct node *node, slot_id slot)
 bool subscriptions_visit(struct node *node, struct node_notification notification, msg_on_changed *on_changed,
                          void *arg)
 {
-    const struct subscription *slot = &node->subscriptions->slots[notification.slot];
+    const struct subscription *subscription = &node->subscriptions->slots[notification.slot];
     mutex_lock(&node->subscriptions->lock);
 
-    /* The ring is complete only after slot->after. */
-    bool is_known = slot->after <= notification.after;
+    /* The ring has all changes only above the log index subscription->after. */
+    bool is_known = subscription->after <= notification.after;
 
     /* Visit the changes from the newest to the oldest. */
-    uint64_t count = MIN(slot->added, (uint64_t)NOTIFICATION_CHANGES_MAX);
+    uint64_t count = MIN(subscription->added, (uint64_t)NOTIFICATION_CHANGES_MAX);
     for (uint64_t age = 0; is_known && age < count; age++) {
-        struct wire_change change = slot->ring[(slot->added - 1 - age) % NOTIFICATION_CHANGES_MAX];
+        struct wire_change change = subscription->ring[(subscription->added - 1 - age) % NOTIFICATION_CHANGES_MAX];
         if (change.index <= notification.after)
             break;
         if (change.index <= notification.through)
@@ -273,6 +289,8 @@ static void take_subscription(struct node *node, node_id from, const struct wire
 {
     struct subscriptions *all = node->subscriptions;
     uint32_t at = 0;
+
+    /* Find the node's item in the array, or else the first free place. */
     while (at < all->subscribers_count && all->subscribers[at].id != from)
         at++;
     if (at == NODE_MEMBERS_MAX)
@@ -284,9 +302,12 @@ static void take_subscription(struct node *node, node_id from, const struct wire
 
     struct subscribed_slot *slots = alloc_array(notification->slots_count, sizeof(*slots));
     for (uint32_t i = 0; i < notification->slots_count; i++)
-        slots[i] = (struct subscribed_slot){notification->slots[i].slot, notification->slots[i].through, false};
-    all->subscribers[at] =
-        (struct subscriber){from, node->now_ms + NODE_SUBSCRIPTION_MS, slots, notification->slots_count};
+        slots[i] =
+            (struct subscribed_slot){notification->slots[i].slot, notification->slots[i].through, .is_answered = false};
+    all->subscribers[at] = (struct subscriber){.id = from,
+                                               .until_ms = node->now_ms + NODE_SUBSCRIPTION_MS,
+                                               .slots = slots,
+                                               .slots_count = notification->slots_count};
 }
 
 struct change_list {
@@ -303,12 +324,13 @@ static void list_change(void *arg, uint64_t channel, uint64_t index)
     list->count++;
 }
 
-/* Returns a notification of the slot's changes after the log index `after`. The changes are in the scratch arena. */
+/* Returns a notification of the channels that the slot's entries after the log index `after` have changed. Its list
+ * of changes is in the node's scratch arena, which is emptied at the end of the turn. */
 static struct wire_slot_notification notification_after(struct group *group, raft_index after)
 {
-    struct wire_slot_notification ret = {group->slot, after, .through = group->applied};
+    struct wire_slot_notification ret = {.slot = group->slot, .after = after, .through = group->applied};
     struct change_list list;
-    list.count = 0;
+    list.count = 0; /* the array needs no initial values */
 
     /* If the changes are not known or are too many, none is listed. The subscriber then wakes all readers of the
      * slot. */
@@ -321,8 +343,9 @@ static struct wire_slot_notification notification_after(struct group *group, raf
     return ret;
 }
 
-/* Notifies a subscriber of the entries that were applied since its last notification. */
-static void publish(struct node *node, struct subscriber *subscriber)
+/* Notifies a subscriber of the entries that its slots have applied since its last notification, in frames of up to
+ * FRAME_SLOTS slots. */
+static void notify_subscriber(struct node *node, struct subscriber *subscriber)
 {
     struct wire_slot_notification slots[FRAME_SLOTS];
     struct wire_notification notification = {.slots = slots};
@@ -333,8 +356,8 @@ static void publish(struct node *node, struct subscriber *subscriber)
             sent->index = group->applied;
         } else if (!sent->is_answered && follows(group)) {
             /* Nothing has changed. Answer anyway, or the subscriber would turn to another replica. */
-            slots[notification.slots_count++] =
-                (struct wire_slot_notification){sent->slot, sent->index, sent->index, .is_listed = true};
+            slots[notification.slots_count++] = (struct wire_slot_notification){
+                .slot = sent->slot, .after = sent->index, .through = sent->index, .is_listed = true};
         }
         sent->is_answered = true;
 
@@ -369,19 +392,21 @@ void subscriptions_turn(struct node *node, bool has_ticked)
 {
     struct subscriptions *all = node->subscriptions;
 
-    /* Subscribe when that was requested or is due again, and as soon as a tick finds that a source has changed. */
+    /* Subscribe when that was requested or is due again, and as soon as a tick of the Raft timers finds that a
+     * source has changed. */
     bool was_requested = atomic_exchange(&all->is_due, false);
     bool is_due = was_requested || node->now_ms - all->renewed_ms >= NODE_SUBSCRIBE_EVERY_MS;
     if (is_due || has_ticked) {
         bool has_changed = choose_sources(node);
         if (is_due || has_changed)
-            subscribe(node);
+            send_subscriptions(node);
     }
 
-    /* Go backwards, because the last subscriber takes the place of one that has expired. */
+    /* Notify the subscribers, and remove those that have not renewed their subscription. Go backwards, because the
+     * last subscriber takes the place of a removed one. */
     for (uint32_t i = all->subscribers_count; i-- > 0;) {
         if (node->now_ms < all->subscribers[i].until_ms) {
-            publish(node, &all->subscribers[i]);
+            notify_subscriber(node, &all->subscribers[i]);
         } else {
             free(all->subscribers[i].slots);
             all->subscribers[i] = all->subscribers[--all->subscribers_count];
