@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Updates the node's histograms, and the counters of appended and deleted messages. stats.c reads them for /metrics. */
+/* Updates the node's histograms, and the counters of appended and deleted messages. stats.c reads them for /metrics.
+ * A struct msg_result is the outcome of one applied command. */
 #include "node/state/node_state.h"
 #include "wire/command.h"
 
@@ -30,11 +31,13 @@ void stats_appends(struct node *node, const struct msg_result *result)
 
 void stats_deletes(struct node *node, const struct msg_result *result)
 {
-    /* An edit also has a record in the delete log, but does not count as a delete. */
+    /* Count only commands that have left a record in the delete log (`logged`). An edit has such a record too, but
+     * does not count as a delete. */
     const struct msg_delete_result *deleted = &result->deleted;
     if (!deleted->logged || result->kind == COMMAND_EDIT)
         return;
 
+    /* A delete of more than one message counts as a range, even if some of them were deleted before. */
     bool is_range = deleted->deleted_count + deleted->already_deleted > 1;
     STAT_ADD(node, deletes_total, 1);
     STAT_ADD(node, range_deletes_total, is_range);

@@ -25,6 +25,7 @@ struct stats {
 };
 
 #define STAT_ADD(node, name, n) atomic_fetch_add_explicit(&(node)->stats.name, (uint64_t)(n), memory_order_relaxed)
+/* Adds a duration in microseconds to the histogram. */
 void stat_observe(struct stat_histogram *histogram, uint64_t us);
 /* These functions count the effects of an applied command. Appended messages count only on the leader, so once per
  * cluster. Deletes count on every node. */

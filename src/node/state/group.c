@@ -1,6 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Small operations on struct group (group.h), the node's state for one slot: the lists of groups that need work,
- * references to payloads, and packets that wait for the disk. */
+ * references to payloads, and packets that wait for the disk.
+ *
+ * Terms:
+ *   core         the Raft algorithm of one group (group->raft). It does no I/O. Its output, an *update*, says what
+ *                to write, send and apply
+ *   amnesia      the state of a replica that has lost log entries or votes that it had acknowledged
+ *   quarantined  said of a replica whose rows are known to be wrong
+ *   learner      a member that gets the log, but does not vote */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -19,6 +26,7 @@ void group_init(struct group *group, struct node *node, slot_id slot)
 
 void group_dirty(struct group *group)
 {
+    /* group->dirty is the group's link in the node's list. It is empty while the group is not in that list. */
     if (list_is_empty(&group->dirty) && raft_has_update(group->raft))
         list_append(&group->node->dirty, &group->dirty);
 }
@@ -44,7 +52,8 @@ static bool has_amnesia(const struct raft *raft)
 {
     struct raft_status status;
 
-    /* This function runs for each packet, so it avoids the slower raft_status in the usual case. */
+    /* This function runs for each packet, so it avoids the slower raft_status in the usual case. A fit core is
+     * neither in amnesia nor quarantined. */
     if (raft_is_fit(raft))
         return false;
 
@@ -54,6 +63,7 @@ static bool has_amnesia(const struct raft *raft)
 
 void group_touch(struct group *group)
 {
+    /* Other threads cannot ask the core, so they read this copy. */
     atomic_store_explicit(&group->has_amnesia, has_amnesia(group->raft), memory_order_release);
     if (list_is_empty(&group->touched))
         list_append(&group->node->touched, &group->touched);
@@ -117,6 +127,7 @@ void group_done(struct group *group)
     group->raft = NULL;
 }
 
+/* Outgoing voters (voters_old) and future learners (learners_next) exist only while the configuration changes. */
 void group_set_voters(struct group *group, const struct raft_config *config)
 {
     bool is_only_voter =

@@ -121,11 +121,13 @@ static inline bool group_is_alone(const struct group *group)
     return group->reliance == RELIANCE_ALONE;
 }
 
+/* Whether no other node has a complete copy of the slot. That includes RELIANCE_ALONE. */
 static inline bool group_has_only_copy(const struct group *group)
 {
     return group->reliance <= RELIANCE_ONLY_COPY;
 }
 
+/* Whether no other node votes in the slot. That includes RELIANCE_ALONE and RELIANCE_ONLY_COPY. */
 static inline bool group_is_only_voter(const struct group *group)
 {
     return group->reliance <= RELIANCE_ONLY_VOTER;
@@ -135,20 +137,22 @@ void group_init(struct group *group, struct node *node, slot_id slot);
 void group_done(struct group *group);
 /* Schedules the core's update, if it has one, for ready_run. Call it after every event that was passed to the core. */
 void group_dirty(struct group *group);
-/* Sets group->reliance from the current Raft configuration. */
+/* Sets group->reliance, which says how much the slot depends on this node, from the current Raft configuration. */
 void group_set_voters(struct group *group, const struct raft_config *config);
-/* Updates handover_ms. Call it with the core's leader and term before they are copied to the group. */
+/* Records in handover_ms whether a change of leader was orderly. Call it with the core's leader and term before they
+ * are copied to the group. */
 void group_note_leader(struct group *group, node_id leader, raft_term term);
 /* Returns whether the Raft core is quarantined. Unlike the state REPLICA_QUARANTINED, the result stays true during an
  * install. */
 bool group_is_quarantined(const struct group *group);
-/* Marks the group as changed, so that stats.c publishes it again. */
+/* Marks the group as changed, so that stats.c copies its state for other threads again. */
 void group_touch(struct group *group);
 /* Keeps a reference to a payload that was passed to the Raft core, which may return it in its next update.
  * group_release_payloads drops the references. */
 void group_keep_payload(struct group *group, struct blob *payload);
 void group_release_payloads(struct group *group);
-/* Keeps a copy of the packet until the write that it depends on is durable. Drops it if NODE_HELD_MAX packets wait. */
+/* Keeps a copy of the packet until the disk write that it depends on (packet->wait_seq) is durable. Drops it if
+ * NODE_HELD_MAX packets wait. */
 void group_hold(struct group *group, const struct raft_packet *packet);
 
 /* Appends to config_rows the log index of a configuration that is stored on disk. */

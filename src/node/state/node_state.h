@@ -106,6 +106,7 @@ struct node {
 /* Reads a RELOAD option of config/options.h from a thread other than the loop. */
 #define TUNED(node, field) __atomic_load_n(&(node)->options.field, __ATOMIC_RELAXED)
 
+/* Reads the monotonic clock now. node->now_ms is an earlier reading of the same clock. */
 static inline uint64_t node_now_us(const struct node *node)
 {
     return node->world.mono_us(node->world.arg);

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tracks the nodes of the cluster: when each node was last heard from, and what it reported about itself. members/
- * fills the list from the member table. */
+/* Tracks the nodes of the cluster (*peers*; the list includes this node): when each was last heard from, and what it
+ * reported about itself. members/ fills the list from the *member table*, which says which nodes the cluster has and
+ * which of them should hold each slot (shard).
+ *
+ * Only the node's event loop changes a peer. It takes view_lock for that, because other threads read the list. */
 #include <stdio.h>
 
 #include "node/limits.h"
@@ -42,7 +45,8 @@ void peers_list_down(const struct node *node, uint64_t now_ms, char *ret_text, s
 
 uint32_t peers_count_wanted_copies(const struct node *node)
 {
-    /* Configured nodes count even before the cluster has added them. Learners and leaving nodes do not count. */
+    /* published_missing counts the nodes that are configured, but that the cluster has not added yet. They count
+     * too. Learners and leaving nodes do not. */
     uint32_t holders = node->published_missing;
     for (uint32_t i = 0; i < node->peers_count; i++)
         holders += !node->peers[i].learner && node->peers[i].state != MEMBERS_LEAVING;
@@ -84,6 +88,9 @@ void peers_second(struct node *node)
     for (uint32_t i = 0; i < node->peers_count; i++) {
         struct peer *peer = &node->peers[i];
         uint64_t heard_ms = node->world.heard_ms(node->world.arg, peer->member.id);
+
+        /* Take only a later time, and none after the start of this turn (now_ms): the age of the contact would be
+         * negative. */
         if (!peer->lost && heard_ms > peer->contact_ms && heard_ms <= node->now_ms) {
             mutex_lock(&node->view_lock);
             peer->contact_ms = heard_ms;
@@ -101,7 +108,7 @@ void peers_greeted(struct node *node, struct peer *peer, const struct node_peer_
     peer->feature_level = hello->feature_level;
     (void)snprintf(peer->version, sizeof(peer->version), "%s", hello->version);
     (void)snprintf(peer->said_zone, sizeof(peer->said_zone), "%s", hello->zone);
-    peer->refusal[0] = 0;
+    peer->refusal[0] = 0; /* the reason of an earlier failed handshake no longer applies */
     mutex_unlock(&node->view_lock);
 }
 
@@ -112,8 +119,7 @@ void peers_refused(struct node *node, struct peer *peer, const char *text)
     mutex_unlock(&node->view_lock);
 }
 
-/* Returns whether `id` is a node other than this one, and is up. id may be 0. */
-static bool can_ask(const struct node *node, node_id id)
+static bool is_other_and_up(const struct node *node, node_id id)
 {
     return id != 0 && id != node->options.id && node_peer_is_up(node, id);
 }
@@ -121,22 +127,24 @@ static bool can_ask(const struct node *node, node_id id)
 node_id group_route(const struct group *group)
 {
     const struct node *node = group->node;
+
+    /* A node with a replica learns the leader from Raft. 0 stands for no node. */
     node_id other_leader = group->leader == node->options.id ? 0 : group->leader;
     if (atomic_load(&group->holds))
         return other_leader;
 
-    /* A node without a replica relies on the announcements of the leaders. */
-    if (can_ask(node, group->reported_leader))
+    /* A node without a replica relies on the leaders, which announce themselves to all nodes. */
+    if (is_other_and_up(node, group->reported_leader))
         return group->reported_leader;
 
     /* This node may still be a voter. After a transfer, its Raft core then knows the new leader before the
      * announcement of the leaders (members/announce.c) arrives. */
-    if (can_ask(node, group->leader))
+    if (is_other_and_up(node, group->leader))
         return group->leader;
 
-    /* No leader is known to be up. Ask a node that should hold the slot. */
+    /* No leader is known to be up. Ask a node that the member table assigns to the slot. */
     for (uint8_t i = 0; i < group->place.count; i++)
-        if (can_ask(node, group->place.ids[i]))
+        if (is_other_and_up(node, group->place.ids[i]))
             return group->place.ids[i];
 
     return other_leader;

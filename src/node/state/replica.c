@@ -1,6 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The state machine of a replica: what each state allows, and which states may follow it. README.md says what causes
- * each transition. */
+/* The states of a *replica*, this node's copy of a slot (shard): what each state allows, and which states may follow
+ * it. ../README.md says what causes each transition.
+ *
+ * Terms:
+ *   install      the copying of the slot's rows from the leader: the states INSTALLING and FINISHING, or INTERRUPTED
+ *                after a restart
+ *   halted       applies nothing more, because an entry needs a damaged row: HALTED, or DAMAGED if another voter
+ *                exists or the rows are wrong
+ *   quarantined  has wrong rows, but still applies entries */
 #include "node/state/replica.h"
 
 #define BIT(state) (1u << REPLICA_##state)
@@ -37,6 +44,8 @@ void replica_enter(struct group *group, enum replica_state next)
 
 bool replica_may(const struct group *group, enum replica_right right)
 {
+    /* A node that neither holds nor leads the slot has no current rows. A replica in *amnesia* has lost log entries
+     * that it had acknowledged, and has no right in any state. */
     if (right == REPLICA_READ && replica_is_absent(group))
         return false;
     return (states[group->state].rights & right) != 0 && !group->has_amnesia;
