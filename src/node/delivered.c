@@ -1,6 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Processes the results of disk jobs: sends the packets that waited for them, reports durable and
- * applied entries to the Raft cores, and ends the calls whose commands are applied. */
+/* Processes, on the node's event loop, the results of the jobs that the disk thread has run: sends the packets that
+ * waited for them, reports durable and applied entries to the Raft cores, and ends the calls whose commands are
+ * applied.
+ *
+ * Terms: a *group* is this node's state for one slot (a shard with its own Raft log). A *call* is a request that the
+ * loop carries out asynchronously. A disk job has up to four *parts* (disk/disk.c), which are reported one by one. A
+ * *run* is a sequence of committed entries of one slot. A *ticket* is the sequence number of a write that a Raft
+ * core has requested. An *install* replaces the rows of a replica with those of the leader. */
 #include <stdlib.h>
 
 #include "node/disk/disk.h"
@@ -14,7 +20,7 @@
 
 /* Sends the packets that have waited for log writes which are now durable (tickets up to durable_seq). Drops packets of
  * an older term, because the receiver would reject them. */
-static void group_release(struct group *group)
+static void send_held_packets(struct group *group)
 {
     raft_term term = raft_current_term(group->raft);
     LIST_EACH (item, &group->held) {
@@ -39,7 +45,7 @@ static void group_persisted(struct group *group, uint64_t seq)
     assert(seq > group->durable_seq);
     group->durable_seq = seq;
     raft_persisted(group->raft, seq);
-    group_release(group);
+    send_held_packets(group);
     group_dirty(group);
 }
 
@@ -49,6 +55,8 @@ static void group_applied(struct group *group, raft_index index)
     assert(!replica_is_halted(group));
     assert(index > group->applied && index <= group->applying);
 
+    /* A node is ready only when it has applied the log that it had at its start. Until then, publish each advance at
+     * once. */
     group->node->view_due |= group->applied < group->last_at_start; /* the node may be ready now */
     group->applied = index;
     raft_applied(group->raft, index);
@@ -59,17 +67,18 @@ static void group_applied(struct group *group, raft_index index)
     read_applied(group);
 }
 
-/* Ends a call whose log index has been applied. If the entry at that index has another term, a new leader has
- * overwritten the command, so it was certainly not applied. */
-static void command_applied(struct node *node, struct node_call *call, struct disk_entry *entry)
+/* Ends a call whose log index is at or before `entry`, which has been applied. Unless `entry` has the index and the
+ * term of the call, a new leader has overwritten the command, so it was certainly not applied. */
+static void finish_applied_call(struct node *node, struct node_call *call, struct disk_entry *entry)
 {
     assert(call->priv.stage == WAITER_PROPOSED && call->priv.index <= entry->index);
     struct msg_result *result = entry->result;
     if (call->priv.index != entry->index || call->priv.term != entry->term) {
-        waiter_finish(node, call, ERR_PROVEN_LOST, NULL);
+        waiter_finish(node, call, ERR_PROVEN_LOST, /* text */ NULL);
         return;
     }
 
+    /* A COLLECT call removes old delete records, and reports how far it got. */
     if (result != NULL && call->kind == NODE_CALL_COLLECT) {
         call->admin->floor_after = result->floor;
         call->admin->removed = result->removed;
@@ -77,7 +86,7 @@ static void command_applied(struct node *node, struct node_call *call, struct di
         stats_appends(node, result);
     }
 
-    /* Hand the result to the caller. For a command, the call becomes its owner. */
+    /* Hand the result to the caller. A COMMAND call becomes its owner. */
     if (call->kind == NODE_CALL_MEMBER) {
         member_change_applied(node, call, result);
         return;
@@ -90,7 +99,7 @@ static void command_applied(struct node *node, struct node_call *call, struct di
 }
 
 /* Processes a run of entries that the disk thread has applied: acts on their results, and ends their calls. */
-static void applied_run(struct node *node, const struct disk_run *run, struct disk_entry *entries)
+static void process_applied_run(struct node *node, const struct disk_run *run, struct disk_entry *entries)
 {
     assert(run->count > 0);
     struct group *group = node_group(node, run->slot);
@@ -99,12 +108,13 @@ static void applied_run(struct node *node, const struct disk_run *run, struct di
     for (uint32_t i = 0; i < run->count; i++) {
         struct disk_entry *entry = &entries[i];
 
-        /* Every replica keeps track of deletes, delete jobs and proofs, even if no call waits for them. */
+        /* Every replica keeps track of deletes, of delete jobs, and of the proofs that deleted bytes have left all
+         * disks, even if no call waits for the result. */
         if (entry->result != NULL) {
             stats_deletes(node, entry->result);
             if (entry->result->deleted.logged) {
                 group_log_save_commit(group); /* so that after a restart the delete is applied even without a leader */
-                purge_deleted(group, &entry->result->deleted);
+                purge_deleted(group, &entry->result->deleted); /* the bytes are purged from the files later */
             }
             if (entry->result->kind == COMMAND_DELETE_JOB)
                 delete_job_changed(group, entry->index, entry->payload);
@@ -115,11 +125,12 @@ static void applied_run(struct node *node, const struct disk_run *run, struct di
         /* End the calls that were proposed at this index or before. After a change of leader, there can be several. */
         struct node_call *call = waiter_first_command(group);
         while (call != NULL && call->priv.index <= entry->index) {
-            command_applied(node, call, entry);
+            finish_applied_call(node, call, entry);
             call = waiter_first_command(group);
         }
 
-        /* A CHECK command has left a snapshot of the rows. The check takes ownership of it. */
+        /* For a CHECK command, the disk thread has taken a snapshot of the rows. The check of the replica takes
+         * ownership of it. */
         if (entry->snapshot != NULL) {
             check_snapshot(group, entry->index, entry->term, entry->snapshot);
             entry->snapshot = NULL;
@@ -128,7 +139,7 @@ static void applied_run(struct node *node, const struct disk_run *run, struct di
 }
 
 /* Removes the finished tasks from the list, and returns each to its owner. */
-static void tasks_done(struct list *tasks)
+static void return_tasks(struct list *tasks)
 {
     for (struct list *item = list_first(tasks); item != NULL; item = list_first(tasks)) {
         struct disk_task *task = CONTAINER_OF(item, struct disk_task, link);
@@ -137,17 +148,19 @@ static void tasks_done(struct list *tasks)
     }
 }
 
-static void install_done(struct node *node, struct node_disk_job *job)
+/* Processes the part INSTALL of a job: reports the installs whose last rows are now written, though not yet synced,
+ * and returns the part's tasks to their owners. */
+static void process_install_part(struct node *node, struct node_disk_job *job)
 {
     for (uint32_t i = 0; i < job->installed_count; i++)
         receiver_wrote_last(node_group(node, job->installed[i].slot));
-    tasks_done(&job->install_tasks);
+    return_tasks(&job->install_tasks);
 }
 
 /* Sets aside (parks) the entries that the job could not apply without a disk read, and starts to prefetch their rows.
  * Does nothing if the group has parked entries already, or if an install has begun meanwhile and made the entries
  * obsolete. */
-static void park(struct group *group, struct disk_apply *apply)
+static void park_unapplied(struct group *group, struct disk_apply *apply)
 {
     if (disk_is_parked(group) || !replica_is_complete(group))
         return;
@@ -155,29 +168,31 @@ static void park(struct group *group, struct disk_apply *apply)
     reads_for_parked(group);
 }
 
-/* Processes the part APPLY of a job. */
-static void applied_done(struct node *node, struct node_disk_job *job)
+/* Processes the part APPLY of a job, in which the disk thread has applied committed entries. */
+static void process_apply_part(struct node *node, struct node_disk_job *job)
 {
     for (uint32_t r = 0; r < job->apply.runs_count; r++) {
         const struct disk_run *run = &job->apply.runs[r];
         struct group *group = node_group(node, run->slot);
         if (run->count > 0)
-            applied_run(node, run, &job->apply.entries[run->first]);
+            process_applied_run(node, run, &job->apply.entries[run->first]);
 
-        /* The run may have stopped early, at an entry that needs a damaged row or a disk read. */
+        /* The run may have stopped early, at an entry that needs a damaged row or a disk read. Otherwise pass on the
+         * digest (the hash of the slot's rows), by which replicas are compared. */
         if (run->damage != NULL)
             damage_stops_apply(group, run->damage);
-        else if (run->waiting > 0)
-            park(group, &job->apply);
-        else if (run->wants_state)
+        else if (run->unapplied_count > 0)
+            park_unapplied(group, &job->apply);
+        else if (run->wants_digest)
             digest_applied(group, &run->applied);
     }
 
     disk_apply_clear(node, &job->apply);
 }
 
-/* Processes the part WRITE of a job, whose batch is synced. */
-static void written_done(struct node *node, struct node_disk_job *job)
+/* Processes the part WRITE of a job. Its batch is synced, so this reports the log writes, log compactions and
+ * installs in it as durable. */
+static void process_write_part(struct node *node, struct node_disk_job *job)
 {
     struct disk_write *write = &job->write;
     for (uint32_t i = 0; i < write->tickets_count; i++)
@@ -186,7 +201,7 @@ static void written_done(struct node *node, struct node_disk_job *job)
         group_log_compacted(node_group(node, write->compactions[i].slot), write->compactions[i].to);
     for (uint32_t i = 0; i < job->installed_count; i++)
         receiver_is_durable(node_group(node, job->installed[i].slot), job->installed[i].target);
-    tasks_done(&job->write_tasks);
+    return_tasks(&job->write_tasks);
 
     /* Replacing the files of the Raft log takes several jobs. A node that is stopping leaves it unfinished. */
     if (write->continues_renewal && !node->was_drained)
@@ -210,15 +225,16 @@ bool node_disk_done(struct node *node, struct node_disk_job *job)
     if (!node->is_failed) {
         switch ((enum node_disk_part)part) {
         case NODE_DISK_INSTALL:
-            install_done(node, job);
+            process_install_part(node, job);
             break;
         case NODE_DISK_APPLY:
-            applied_done(node, job);
+            process_apply_part(node, job);
             break;
         case NODE_DISK_WRITE:
-            written_done(node, job);
+            process_write_part(node, job);
             break;
         case NODE_DISK_UPKEEP:
+            /* Calls may have waited for this new measurement of the free disk space. */
             if (space_update(node, &job->space))
                 route_retry_all(node);
             break;

@@ -1,7 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The code that the disk thread runs for each part of a disk job. disk/disk.c builds the jobs and describes their
- * parts; delivered.c processes the results on the loop. A *run* is a sequence of committed entries of one slot. An
- * entry that needs a disk read is *parked*: it is left unapplied until a prefetch has read its rows. Thread: disk. */
+ * parts (INSTALL, APPLY, WRITE, UPKEEP); delivered.c processes the results on the node's event loop. Thread: disk.
+ *
+ * Terms: a *slot* is a shard with its own Raft log, and a *run* is a sequence of committed entries of one slot. An
+ * entry that needs a disk read is *parked*: it is left unapplied until other threads have read (*prefetched*) its
+ * rows. The *open batch* has the changes of entries that are applied, but not yet written to the store. A *digest*
+ * is a hash of a slot's rows, by which replicas are compared. A *ticket* stands for one write of a Raft core. The
+ * *promise file* records what this node has acknowledged, so that lost writes are noticed. An *install* replaces the
+ * rows of a replica with those of the leader. A FAILPOINT is a place at which tests can inject a fault. */
 #include "base/alloc.h"
 #include "node/disk/disk.h"
 #include "node/disk/space.h"
@@ -25,18 +31,18 @@ struct log_reads {
     uint64_t spent_us;
 };
 
-/* Whether the entry is in memory already (its kind is not 0), or the job still has time to read it from the log. */
+/* Returns whether the entry is in memory already, or the job still has time to read it from the log. */
 static bool can_load(const struct log_reads *reads, const struct disk_entry *entry)
 {
-    return entry->kind != 0 || reads->spent_us < LOG_READS_US;
+    return entry->kind != DISK_ENTRY_NOT_LOADED || reads->spent_us < LOG_READS_US;
 }
 
 /* Reads the entry from the Raft log on disk, unless the job already has it in memory. An error stops the node. */
-static enum err job_load_entry(struct node *node, slot_id slot, struct disk_entry *entry, struct log_reads *reads,
-                               struct why *why)
+static enum err load_entry(struct node *node, slot_id slot, struct disk_entry *entry, struct log_reads *reads,
+                           struct why *why)
 {
     struct raftlog_entry row;
-    if (entry->kind != 0)
+    if (entry->kind != DISK_ENTRY_NOT_LOADED)
         return OK;
 
     uint64_t began_us = node_now_us(node);
@@ -55,25 +61,27 @@ static enum err job_load_entry(struct node *node, slot_id slot, struct disk_entr
 }
 
 /* Applies one entry to the state machine. After ERR_CORRUPT or ERR_WOULD_WAIT, the entry has changed nothing. */
-static enum err job_apply_entry(struct node *node, slot_id slot, struct disk_entry *entry, struct why *why)
+static enum err apply_entry(struct node *node, slot_id slot, struct disk_entry *entry, struct why *why)
 {
     struct bytes payload = entry->payload == NULL ? BYTES_NONE : blob_bytes(entry->payload);
     if (entry->kind != RAFT_ENTRY_DATA)
         return msg_apply_nothing(node->msg, slot, entry->index, entry->term, why);
 
-    /* Every node needs the result of a command that deletes data, as an edit and a forget also do, even if no call
-     * waits for it: applied_run (delivered.c) schedules the purge from it, and keeps track of delete jobs and
-     * proofs. */
+    /* Every node needs the result of these kinds of commands, even if no call waits for it. From the result,
+     * process_applied_run (delivered.c) schedules the purge of deleted bytes, and keeps track of delete jobs and
+     * proofs. An edit and a forget (the removal of an empty channel) delete data too. */
     uint8_t kind = command_kind_of(payload);
-    bool is_wanted = entry->is_wanted || kind == COMMAND_DELETE || kind == COMMAND_EDIT || kind == COMMAND_FORGET ||
-                     kind == COMMAND_DELETE_JOB || kind == COMMAND_PROOF;
+    bool needs_result = entry->is_wanted || kind == COMMAND_DELETE || kind == COMMAND_EDIT || kind == COMMAND_FORGET ||
+                        kind == COMMAND_DELETE_JOB || kind == COMMAND_PROOF;
     enum err err =
-        msg_apply(node->msg, slot, entry->index, entry->term, payload, is_wanted ? &entry->result : NULL, why);
+        msg_apply(node->msg, slot, entry->index, entry->term, payload, needs_result ? &entry->result : NULL, why);
+
+    /* The entry may have been applied in spite of a damaged row. That row must still be reported. */
     if (msg_has_passed_damage(node->msg))
         damage_found(node, slot);
 
-    /* All replicas must check the same state. So write the open batch, and take the snapshot before the next entry
-     * is applied. */
+    /* A CHECK command makes all replicas verify their rows as of this entry. So write the open batch, and take a
+     * snapshot before the next entry is applied. */
     if (err == OK && kind == COMMAND_CHECK) {
         err = msg_apply_flush(node->msg, why);
         entry->snapshot = err == OK ? store_snapshot_new(node->store) : NULL;
@@ -82,7 +90,7 @@ static enum err job_apply_entry(struct node *node, slot_id slot, struct disk_ent
 }
 
 /* Writes the open batch to the store, and copies the slot's applied position and digest to run->applied. */
-static enum err job_note_state(struct node *node, struct disk_run *run, struct why *why)
+static enum err record_digest(struct node *node, struct disk_run *run, struct why *why)
 {
     enum err err = msg_apply_flush(node->msg, why);
     if (err == OK)
@@ -90,24 +98,25 @@ static enum err job_note_state(struct node *node, struct disk_run *run, struct w
     return err;
 }
 
-/* Returns an earlier run of the same slot in this job that stopped before its end, or NULL. */
-static const struct disk_run *find_stop(const struct disk_apply *apply, const struct disk_run *run)
+/* Returns an earlier run of the same slot in this job that stopped before its end, at a damaged row or to avoid a
+ * disk read. Returns NULL if there is none. */
+static const struct disk_run *find_stopped_run(const struct disk_apply *apply, const struct disk_run *run)
 {
     for (const struct disk_run *other = apply->runs; other < run; other++)
-        if (other->slot == run->slot && (other->damage != NULL || other->waiting > 0))
+        if (other->slot == run->slot && (other->damage != NULL || other->unapplied_count > 0))
             return other;
     return NULL;
 }
 
-/* Applies an entry, or returns ERR_WOULD_WAIT if that needs a disk read. After NODE_PARKINGS_MAX parkings, the entry
- * is allowed to wait for the disk: its rows evidently do not stay in the cache. */
-static enum err job_try_entry(struct node *node, slot_id slot, struct disk_entry *entry, struct why *why)
+/* Applies an entry, or returns ERR_WOULD_WAIT if that needs a disk read. An entry that was parked NODE_PARKINGS_MAX
+ * times is allowed to wait for the disk: its rows evidently do not stay in the cache. */
+static enum err try_apply_entry(struct node *node, slot_id slot, struct disk_entry *entry, struct why *why)
 {
     bool may_wait = entry->parkings >= NODE_PARKINGS_MAX;
     STAT_ADD(node, apply_stalls_total, may_wait);
 
     store_forbid_waiting(!may_wait);
-    enum err err = job_apply_entry(node, slot, entry, why);
+    enum err err = apply_entry(node, slot, entry, why);
     bool would_wait = store_would_have_waited();
     store_forbid_waiting(false);
 
@@ -116,37 +125,37 @@ static enum err job_try_entry(struct node *node, slot_id slot, struct disk_entry
     return would_wait && err == ERR_CORRUPT ? ERR_WOULD_WAIT : err;
 }
 
-/* Stops the run before its entry `at`. Also loads the next entries from the log, because the loop needs their
- * commands to prefetch their rows. */
-static enum err job_pause_run(struct node *node, struct disk_entry *entries, struct disk_run *run, uint32_t at,
-                              struct log_reads *reads, struct why *why)
+/* Stops the run before entries[at], so that the loop parks the rest. Also loads the first of those entries from the
+ * log, because the loop needs their commands to prefetch their rows. */
+static enum err pause_run(struct node *node, struct disk_entry *entries, struct disk_run *run, uint32_t at,
+                          struct log_reads *reads, struct why *why)
 {
     enum err err = OK;
-    run->waiting = run->count - at;
+    run->unapplied_count = run->count - at;
     run->count = at;
 
-    uint32_t end = at + MIN(run->waiting, (uint32_t)NODE_PREFETCH_ENTRIES);
+    uint32_t end = at + MIN(run->unapplied_count, (uint32_t)NODE_PREFETCH_ENTRIES);
     for (uint32_t i = at; err == OK && i < end && can_load(reads, &entries[i]); i++)
-        err = job_load_entry(node, run->slot, &entries[i], reads, why);
+        err = load_entry(node, run->slot, &entries[i], reads, why);
     return err;
 }
 
 /* Applies the entries of a run in order. If an entry needs a damaged row or a disk read, the run is shortened to end
- * before it, and run->damage or run->waiting says why. Neither case is an error. */
-static enum err job_apply_run(struct node *node, struct disk_apply *apply, struct disk_run *run,
-                              struct log_reads *reads, struct why *why)
+ * before it, and run->damage or run->unapplied_count says why. Neither case is an error. */
+static enum err apply_run(struct node *node, struct disk_apply *apply, struct disk_run *run, struct log_reads *reads,
+                          struct why *why)
 {
     struct disk_entry *entries = &apply->entries[run->first];
     for (uint32_t i = 0; i < run->count; i++) {
         if (!can_load(reads, &entries[i]))
-            return job_pause_run(node, entries, run, i, reads, why);
-        enum err err = job_load_entry(node, run->slot, &entries[i], reads, why);
+            return pause_run(node, entries, run, i, reads, why);
+        enum err err = load_entry(node, run->slot, &entries[i], reads, why);
         if (err != OK)
             return err;
 
-        err = job_try_entry(node, run->slot, &entries[i], why);
+        err = try_apply_entry(node, run->slot, &entries[i], why);
         if (err == ERR_WOULD_WAIT)
-            return job_pause_run(node, entries, run, i, reads, why);
+            return pause_run(node, entries, run, i, reads, why);
         if (err == ERR_CORRUPT) {
             run->damage = alloc_string(why->text);
             run->count = i;
@@ -195,6 +204,8 @@ static enum err lower_promises(const struct node_disk_job *job, struct why *why)
     return err == OK ? promise_sync(promise, why) : err;
 }
 
+/* Runs the tasks that other parts of the node have added to the job, in order, until one fails. batch: where the
+ * tasks of the part WRITE add their rows; NULL in the part INSTALL. */
 static enum err run_tasks(struct list *tasks, struct store_batch *batch, struct why *why)
 {
     enum err err = OK;
@@ -207,49 +218,49 @@ static enum err run_tasks(struct list *tasks, struct store_batch *batch, struct 
 
 /* Runs the part INSTALL: writes the last rows of finished installs, and then runs the tasks of the running ones.
  * Nothing is synced before the part WRITE. */
-static enum err job_install(struct node_disk_job *job, struct why *why)
+static enum err run_install_part(struct node_disk_job *job, struct why *why)
 {
     enum err err = job->installed_count > 0 ? lower_promises(job, why) : OK;
     for (uint32_t i = 0; i < job->installed_count && err == OK; i++) {
         FAILPOINT("install.last");
-        err = store_write(job->node->store, job->installed[i].batch, false, why);
+        err = store_write(job->node->store, job->installed[i].batch, /* sync */ false, why);
         FAILPOINT("install.written");
     }
-    return err == OK ? run_tasks(&job->install_tasks, NULL, why) : err;
+    return err == OK ? run_tasks(&job->install_tasks, /* batch */ NULL, why) : err;
 }
 
 /* Runs the part APPLY: applies all runs, and writes their rows to the store without a sync. */
-static enum err job_apply(struct node_disk_job *job, struct why *why)
+static enum err run_apply_part(struct node_disk_job *job, struct why *why)
 {
     struct node *node = job->node;
     struct log_reads reads = {0};
     store_value_init(&reads.value);
 
     enum err err = OK;
-    bool has_stop = false;
+    bool has_stopped_run = false;
     for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++) {
         struct disk_run *run = &job->apply.runs[r];
 
         /* The entries of a slot are applied in order. So after one of its runs has stopped, the later ones are
-         * skipped. */
-        const struct disk_run *stop = has_stop ? find_stop(&job->apply, run) : NULL;
-        if (stop != NULL) {
-            run->waiting = stop->damage == NULL ? run->count : 0;
+         * skipped: they are parked too or, after a damaged row, dropped. */
+        const struct disk_run *stopped_run = has_stopped_run ? find_stopped_run(&job->apply, run) : NULL;
+        if (stopped_run != NULL) {
+            run->unapplied_count = stopped_run->damage == NULL ? run->count : 0;
             run->count = 0;
-            run->wants_state &= stop->damage == NULL;
+            run->wants_digest &= stopped_run->damage == NULL;
             continue;
         }
 
-        err = job_apply_run(node, &job->apply, run, &reads, why);
-        bool is_stopped = run->damage != NULL || run->waiting > 0;
-        has_stop |= is_stopped;
-        run->wants_state &= run->damage == NULL;
+        err = apply_run(node, &job->apply, run, &reads, why);
+        bool is_stopped = run->damage != NULL || run->unapplied_count > 0;
+        has_stopped_run |= is_stopped;
+        run->wants_digest &= run->damage == NULL;
 
         /* If the next run is of the same slot, the loop has split the two at an index where replicas compare their
          * digests. Record the digest before the next run changes it. */
-        bool is_cut = r + 1 < job->apply.runs_count && run[1].slot == run->slot;
-        if (err == OK && is_cut && !is_stopped)
-            err = job_note_state(node, run, why);
+        bool is_split = r + 1 < job->apply.runs_count && job->apply.runs[r + 1].slot == run->slot;
+        if (err == OK && is_split && !is_stopped)
+            err = record_digest(node, run, why);
     }
     store_value_done(&reads.value);
 
@@ -265,13 +276,14 @@ static enum err job_apply(struct node_disk_job *job, struct why *why)
     for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++) {
         struct disk_run *run = &job->apply.runs[r];
         bool is_recorded = run->applied.index != 0;
-        if (run->wants_state && run->waiting == 0 && !is_recorded)
-            err = job_note_state(node, run, why);
+        if (run->wants_digest && run->unapplied_count == 0 && !is_recorded)
+            err = record_digest(node, run, why);
     }
     return err;
 }
 
-/* Triggers the failpoints for install markers, log compactions and installs, before or after the write is synced. */
+/* Triggers the failpoints that apply only to some writes: those with tasks (such as storing an install marker), log
+ * compactions or finished installs. Called once before the batch is written, and once after it is synced. */
 static void write_failpoints(const struct node_disk_job *job, bool is_synced)
 {
     const struct disk_write *write = &job->write;
@@ -287,25 +299,27 @@ static void write_failpoints(const struct node_disk_job *job, bool is_synced)
         FAILPOINT("install.synced");
 }
 
-/* Writes and syncs the batch. Then does the work on the files of the Raft log that the job asks for. */
+/* Writes and syncs the batch. Then does the work on the files of the Raft log that the job asks for. has_installed:
+ * the job has also written the last rows of an install, which must become durable now. */
 static enum err write_batch(struct node *node, struct disk_write *write, bool has_installed, struct why *why)
 {
     /* Most jobs sync only the Raft log. But entries that leave the log cannot be applied again, so their rows must be
      * durable first (rule R12 in src/raft/README.md). */
     bool removes_entries = write->compactions_count > 0;
     bool syncs_rows = removes_entries || has_installed || store_batch_has_rows(write->batch);
-    enum err err = syncs_rows ? store_write(node->store, write->batch, true, why)
+    enum err err = syncs_rows ? store_write(node->store, write->batch, /* sync */ true, why)
                               : store_write_log(node->store, write->batch, why);
 
-    if (err == OK && write->moved != 0)
-        err = store_move_log(node->store, write->moved - 1, why);
+    /* See disk_move_log and disk_renew_log in disk/disk.h. store_renew_log sets continues_renewal if work remains. */
+    if (err == OK && write->moved_slot_plus_1 != 0)
+        err = store_move_log(node->store, write->moved_slot_plus_1 - 1, why);
     if (err == OK && (write->renews_log || write->continues_renewal))
         err = store_renew_log(node->store, write->renews_log, &write->continues_renewal, why);
     return err;
 }
 
 /* Runs the part WRITE: writes and syncs the batch of all groups, and then updates the promise file. */
-static enum err job_write(struct node_disk_job *job, struct why *why)
+static enum err run_write_part(struct node_disk_job *job, struct why *why)
 {
     struct node *node = job->node;
     uint64_t began_us = node_now_us(node);
@@ -314,11 +328,11 @@ static enum err job_write(struct node_disk_job *job, struct why *why)
         err = lower_promises(job, why);
 
     if (err == OK) {
-        write_failpoints(job, false);
+        write_failpoints(job, /* is_synced */ false);
         FAILPOINT("write.begin");
         err = write_batch(node, &job->write, job->installed_count > 0, why);
         FAILPOINT("write.synced");
-        write_failpoints(job, true);
+        write_failpoints(job, /* is_synced */ true);
     }
     if (err == OK && FAILPOINT_FAILS("write.failed"))
         err = why_set(why, ERR_DISK_FAILED, "failed by a failpoint after the write");
@@ -338,10 +352,11 @@ static enum err job_write(struct node_disk_job *job, struct why *why)
     return err;
 }
 
-/* Runs the part UPKEEP, which the loop requests about once a second. */
-static enum err job_upkeep(struct node_disk_job *job, struct why *why)
+/* Runs the part UPKEEP, which the loop requests about once a second: syncs the promise file, saves the alarms,
+ * measures the free space, and asks the store whether its background work has failed. */
+static enum err run_upkeep_part(struct node_disk_job *job, struct why *why)
 {
-    enum err err = store_sync_promises(job->node->store, false, why);
+    enum err err = store_sync_promises(job->node->store, /* is_last */ false, why);
     FAILPOINT("promise.synced");
     if (err != OK)
         return err;
@@ -353,7 +368,7 @@ static enum err job_upkeep(struct node_disk_job *job, struct why *why)
 
 bool node_disk_is_short(const struct node_disk_job *job)
 {
-    bool rewrites_log = job->write.moved != 0 || job->write.renews_log || job->write.continues_renewal;
+    bool rewrites_log = job->write.moved_slot_plus_1 != 0 || job->write.renews_log || job->write.continues_renewal;
     if (job->has_install || rewrites_log || job->apply.reads_log)
         return false;
     return job->apply.bytes < SHORT_BYTES && store_batch_bytes(job->write.batch) < SHORT_BYTES;
@@ -369,16 +384,16 @@ bool node_disk_run(struct node_disk_job *job)
     if (!job->has_failed) {
         switch ((enum node_disk_part)part) {
         case NODE_DISK_INSTALL:
-            job->err[part] = job_install(job, why);
+            job->err[part] = run_install_part(job, why);
             break;
         case NODE_DISK_APPLY:
-            job->err[part] = job_apply(job, why);
+            job->err[part] = run_apply_part(job, why);
             break;
         case NODE_DISK_WRITE:
-            job->err[part] = job_write(job, why);
+            job->err[part] = run_write_part(job, why);
             break;
         case NODE_DISK_UPKEEP:
-            job->err[part] = job_upkeep(job, why);
+            job->err[part] = run_upkeep_part(job, why);
             break;
         case NODE_DISK_PARTS:
             break;

@@ -93,7 +93,8 @@ void node_peer_refused(struct node *node, node_id peer, bool is_by_peer, enum er
  * answered there (cluster_identity_is_relative). Repeat the call every few seconds while that is so. */
 void node_met_relative(struct node *node, node_id peer, const struct cluster_identity *identity,
                        struct cluster_standing standing);
-/* Returns what this node says about itself in a handshake. */
+/* Returns what this node says about its cluster in a handshake. If a cluster meets one that was restored from it,
+ * these *standings* decide which of the two must stop. */
 struct cluster_standing node_standing(const struct node *node);
 /* Reports that a node that is not blank has connected to this node, which it knows from its own member table. Call it
  * before anything from that node is passed on, even if the handshake is refused. While a node that is not a member
@@ -113,8 +114,8 @@ void node_receive_request(struct node *node, node_id from, const struct call_req
 void node_receive_response(struct node *node, node_id from, const struct call_response *response);
 
 enum { NODE_DISK_STUCK_MS = 30000 }; /* if a disk job takes longer, the process exits */
-/* Returns whether the job is short enough to run on the loop's thread: it has few bytes, and no part that reads or
- * copies much data. */
+/* Returns whether the job is short enough to run on the loop's thread: it has few bytes, and does not install rows,
+ * read entries from the Raft log, or rewrite the log's files. */
 bool node_disk_is_short(const struct node_disk_job *job);
 
 /* ---- the disk thread ------------------------------------------------------------------------- */
@@ -156,7 +157,8 @@ void node_background_abandon(struct node *node, struct node_background_job *job)
 /* ---- stopping -------------------------------------------------------------------------------- */
 /* Refuses new calls from now on. The next turn hands over all leaderships. Thread: any */
 void node_drain(struct node *node);
-/* Whether no call is open, no job is running, and there is nothing to write. */
+/* Returns whether a node that drains (node_drain) can stop now: no call is open, no job is running, there is nothing
+ * to write, and no transfer of leadership is under way. Also true after the node has failed. */
 bool node_is_drained(const struct node *node);
 /* Ends all open calls: with ERR_STOPPING if they were certainly not applied, else with
  * ERR_OUTCOME_UNKNOWN. */
@@ -166,7 +168,7 @@ void node_end_calls(struct node *node);
 /* The calling thread becomes the loop's thread, until node_release_loop. */
 void node_claim_loop(struct node *node);
 void node_release_loop(struct node *node);
-void *node_world_arg(const struct node *node);
+void *node_world_arg(const struct node *node); /* the `arg` of the world that was passed to node_new */
 /* Returns the identity of the cluster that the data directory belongs to. The identity is empty while the node is
  * blank; the node then does not vote or serve yet. Valid until the next turn. */
 const struct cluster_identity *node_identity(const struct node *node);
@@ -176,8 +178,10 @@ const struct members *node_members(const struct node *node); /* the current memb
 const char *node_address_of(const struct node *node, const struct members_row *row);
 
 /* ---- for tests ------------------------------------------------------------------------------- */
+/* Copies the state of the slot's Raft core to *ret. Returns false if there is no such slot. */
 bool node_group_status(const struct node *node, slot_id slot, struct raft_status *ret);
-/* After you change the returned Raft core, call node_group_touch. */
+/* After you change the returned Raft core, call node_group_touch, so that the node carries out the core's output and
+ * publishes its state. */
 struct raft *node_group_raft(struct node *node, slot_id slot);
 void node_group_touch(struct node *node, slot_id slot);
 struct store *node_store(struct node *node);

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Entry points for the network: passes the packets and frames of other nodes, and events of their connections, to
- * the parts of the node that handle them. Also has the table that maps each kind of call to its handler. */
+ * the parts of the node that handle them. Also has the table that maps each kind of call to its handler.
+ *
+ * Terms: a *packet* is a Raft message for one slot (a shard); the slot's *group* has the Raft *core* that processes
+ * it. A *frame* is any other message between nodes. A *call* is a request that the node's event loop carries out. An
+ * *install* sends the rows of a slot, in chunks, to a replica that is too far behind for the Raft log. */
 #include "node/disk/space.h"
 #include "node/internal.h"
 #include "node/notifications/subscriptions.h"
@@ -24,7 +28,7 @@ call_handler *const node_call_table[NODE_CALL_KINDS] = {
     [NODE_CALL_PLACEMENT] = member_placement,
     [NODE_CALL_ANNOUNCE] = member_announcement,
     [NODE_CALL_GONE] = replica_has_left,
-    [NODE_CALL_JOB] = node_request,
+    [NODE_CALL_JOB] = node_request_call,
 };
 
 void node_receive(struct node *node, const struct raft_packet *packet)
@@ -44,17 +48,17 @@ void node_receive(struct node *node, const struct raft_packet *packet)
         return;
 
     /* If disk space is short, only the first entries of an APPEND are accepted, or none. */
-    struct raft_packet cut;
-    const struct raft_packet *taken = space_admit(group, packet, &cut);
-    if (taken == NULL)
+    struct raft_packet shortened;
+    const struct raft_packet *accepted = space_admit(group, packet, &shortened);
+    if (accepted == NULL)
         return;
 
     /* The core only borrows the payloads, so the group keeps them until the core's next update. */
-    for (uint32_t i = 0; i < taken->entries_count; i++)
-        if (taken->entries[i].payload != NULL)
-            group_keep_payload(group, taken->entries[i].payload);
-    /* An error means a late or foreign packet, which changes nothing. */
-    (void)raft_receive(group->raft, taken);
+    for (uint32_t i = 0; i < accepted->entries_count; i++)
+        if (accepted->entries[i].payload != NULL)
+            group_keep_payload(group, accepted->entries[i].payload);
+    /* An error means that the packet is out of date or not meant for this core. Such a packet changes nothing. */
+    (void)raft_receive(group->raft, accepted);
     if (!raft_has_update(group->raft))
         group_release_payloads(group);
 
@@ -65,7 +69,7 @@ void node_receive(struct node *node, const struct raft_packet *packet)
 void node_receive_request(struct node *node, node_id from, const struct call_request *request)
 {
     ASSERT_THREAD(&node->loop);
-    node_wake(node);
+    node_update_clock(node);
     forward_receive(node, from, request);
 }
 
@@ -101,6 +105,8 @@ static enum err receive_clock(struct node *node, node_id from, struct bytes body
     return OK;
 }
 
+/* Decodes a DIGESTS frame, in which replicas exchange hashes of their slots' rows to find out whether they are
+ * equal. */
 static enum err receive_digests(struct node *node, node_id from, struct bytes body, struct why *why)
 {
     const struct wire_digest *digests;
@@ -133,6 +139,8 @@ void node_peer_down(struct node *node, node_id id, bool is_gone)
 {
     ASSERT_THREAD(&node->loop);
 
+    /* Mark the peer as down, and give up on the calls that were forwarded to it and on the installs that it was
+     * receiving. */
     peers_lost(node, id);
     forward_lost(node, id);
     sender_lost(node, id);

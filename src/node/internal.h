@@ -39,41 +39,45 @@ struct driver {
 MUST_USE enum err boot_groups(struct node *node, const struct node_boot *boot, struct why *why);
 
 /* ---- turn.c ---------------------------------------------------------------------------------- */
-/* Updates node->now_ms. After a long pause, skips most of the missed ticks and reports that to the Raft cores, which
- * must know it before they accept reads. */
-void node_wake(struct node *node);
+/* Updates node->now_ms. After a long pause of the process, skips most of the missed ticks. The Raft cores learn how
+ * much time has passed, so that they do not take their replicas for up to date when a read arrives. */
+void node_update_clock(struct node *node);
 
 /* ---- intake.c -------------------------------------------------------------------------------- */
+/* The function that carries out each kind of call. */
 extern call_handler *const node_call_table[NODE_CALL_KINDS];
 
 /* ---- node_requests.c ------------------------------------------------------------------------- */
 /* Carries out NODE_CALL_JOB on this node, or forwards it to the node that it is for. */
-void node_request(struct group *group, struct node_call *call);
+void node_request_call(struct group *group, struct node_call *call);
 
 /* ---- ready.c: updates of the Raft cores ------------------------------------------------------ */
-/* Collects the output of each core in node->dirty (what to write, send and apply), and carries it out. */
+/* Collects the output of each Raft core in node->dirty (what to write, send and apply), and carries it out. */
 void ready_run(struct node *node);
 /* Sends the packet now. For an APPEND, first loads the entries that the packet names. */
 void ready_send(struct group *group, const struct raft_packet *packet);
 /* Followers normally learn the commit index with the next entries. If none follow within NODE_COMMIT_REPORT_MS, the
- * index is sent in its own packet. ready_report_commits sends the packets that are due; ready_commits_ms returns
- * when the next one is due. */
+ * index is sent in its own packet. ready_report_commits sends the packets that are due. ready_next_report_ms returns
+ * when the next one is due, or UINT64_MAX if none is scheduled. */
 void ready_report_commits(struct node *node);
-uint64_t ready_commits_ms(const struct node *node);
+uint64_t ready_next_report_ms(const struct node *node);
 
 /* ---- outage.c -------------------------------------------------------------------------------- */
-void outage_second(struct node *node);
+/* Logs the beginning and the end of an outage. Call it once a second. */
+void outage_log_changes(struct node *node);
 
 /* ---- stats.c: copies of the state for other threads ------------------------------------------ */
 void stats_new(struct node *node);
 void stats_free(struct node *node);
 void stats_publish(struct node *node); /* publishes the gauges and the groups that have changed */
-void stats_slot_call(struct group *group, struct node_call *call);     /* NODE_CALL_SLOT */
-void stats_replicas_call(struct group *group, struct node_call *call); /* NODE_CALL_REPLICAS */
+/* Carries out NODE_CALL_SLOT: answers with the status of the slot, as its leader sees it. */
+void stats_slot_call(struct group *group, struct node_call *call);
+/* Carries out NODE_CALL_REPLICAS: answers with how far each replica of the slot has applied and purged. */
+void stats_replicas_call(struct group *group, struct node_call *call);
 
 /* ---- tune.c: options that change while the node runs ----------------------------------------- */
 void tune_new(struct node *node);
 void tune_free(struct node *node);
-void tune_take(struct node *node); /* applies the values of node_tune; call it at the beginning of a turn */
+void tune_apply(struct node *node); /* applies the values of node_tune; call it at the beginning of a turn */
 
 #endif

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates and frees a node, and checks its options. Each subdirectory creates its own state; the order of these
- * calls matters only where a comment says so. */
+/* Creates and frees a node, and checks its options. Each subdirectory of src/node has functions that create and free
+ * its own state; the order in which they are called matters only where a comment says so.
+ *
+ * Terms: a *slot* is a shard with its own Raft log, and a *group* is this node's state for one slot. The *members*
+ * are the nodes of the cluster. The *world* is the set of functions through which a node uses clocks, threads and
+ * the network (world.h). */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -31,6 +35,8 @@ void node_options_init(struct node_options *options)
 
 /* ---- options --------------------------------------------------------------------------------- */
 
+/* Checks the list of members: its length, that the names are valid and unique, and that this node is in it. An empty
+ * list is valid, and means a cluster of one node. */
 static enum err check_members(const struct node_options *options, struct why *why)
 {
     if (options->members_count > NODE_MEMBERS_MAX) {
@@ -53,7 +59,7 @@ static enum err check_members(const struct node_options *options, struct why *wh
 
 static enum err check_options(const struct node_options *options, struct why *why)
 {
-    if (options->slot_count == 0 || options->slot_count > 4096)
+    if (options->slot_count == 0 || options->slot_count > SLOTS_MAX)
         return why_set(why, ERR_BAD_CONFIG, "%" PRIu64 " slots: must be 1 to 4096", options->slot_count);
     if (options->tick_ms == 0 || options->submit_max_commands == 0 || options->submit_max_bytes == 0)
         return why_set(why, ERR_BAD_CONFIG, "the tick and the limits of the queue must not be 0");
@@ -64,7 +70,7 @@ static enum err check_options(const struct node_options *options, struct why *wh
     return check_members(options, why);
 }
 
-static int by_name(const void *a, const void *b)
+static int compare_member_names(const void *a, const void *b)
 {
     return name_compare(((const struct node_member *)a)->name, ((const struct node_member *)b)->name);
 }
@@ -85,11 +91,11 @@ static node_id lowest_free_id(const struct node_member *members, uint32_t count)
     return id;
 }
 
-/* Sorts the members by name, and assigns the ids that they would have in a new cluster. A name that is a number is
- * also the id; the other names get the lowest free ids. */
-static void number_members(struct node_member *members, uint32_t count)
+/* Sorts the members by name, and gives those without an id the one that they would have in a new cluster. A name
+ * that is a number is also the id; the other names get the lowest free ids. */
+static void sort_and_number_members(struct node_member *members, uint32_t count)
 {
-    qsort(members, count, sizeof(*members), by_name);
+    qsort(members, count, sizeof(*members), compare_member_names);
     for (uint32_t i = 0; i < count; i++) {
         /* Names that are numbers are sorted first, so no later member can claim an id that is chosen here. */
         if (members[i].id == 0)
@@ -102,6 +108,7 @@ static void number_members(struct node_member *members, uint32_t count)
 /* Copies the options into the node, which gets its own list of members. Takes the node's id from that list. */
 static void copy_options(struct node *node, const struct node_options *options)
 {
+    /* One more element, so that there is room for this node if the list is empty. */
     struct node_member *members = alloc_array(options->members_count + 1, sizeof(*members));
     node->options = *options;
     node->options.members = members;
@@ -116,7 +123,7 @@ static void copy_options(struct node *node, const struct node_options *options)
         node->options.members_count = 1;
     }
 
-    number_members(members, node->options.members_count);
+    sort_and_number_members(members, node->options.members_count);
     for (uint32_t i = 0; i < node->options.members_count; i++) {
         if (strcmp(members[i].name, options->name) == 0) {
             node->options.id = members[i].id;
@@ -127,6 +134,8 @@ static void copy_options(struct node *node, const struct node_options *options)
 
 /* ---- creating and freeing -------------------------------------------------------------------- */
 
+/* Creates node->driver, the state of the files directly in src/node. It keeps a copy of `boot`, because a group can
+ * be started again later. */
 static void driver_new(struct node *node, const struct node_boot *boot)
 {
     struct driver *driver = alloc_zero(sizeof(*driver));
@@ -233,7 +242,9 @@ void node_free(struct node *node)
         return;
 
     node_end_calls(node);
-    background_free(node); /* first, because it calls `forget` of jobs whose owners are freed below */
+
+    /* Drop the unfinished work first, because its callbacks use state that is freed below. */
+    background_free(node);
     reads_free(node);
     disk_forget_tasks(node);
 

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A node of a cluster: the public header for src/http and cmd/lethed. Code that runs the node's loop
- * uses driver.h. Thread: any, except where a comment says otherwise. */
+ * uses driver.h. Thread: any, except where a comment says otherwise.
+ *
+ * Terms: a *slot* is a shard with its own Raft log and leader, and a *replica* is its copy on one node. The *loop*
+ * is the thread that owns the node's state. A *call* is a request that the loop carries out asynchronously. An
+ * *install* replaces the rows of a replica with those of the leader. A *digest* is a hash of a slot's rows. */
 #ifndef NODE_H
 #define NODE_H
 
@@ -150,8 +154,8 @@ struct node_slot {
     struct node_replica replicas[RAFT_MEMBERS_MAX * 2];
 };
 
-/* Returns `replica_state` for the API, a static string: the name of slot->state, unless the replica is leaving, absent
- * or in amnesia. */
+/* Returns `replica_state` for the API, a static string: the name of slot->state, unless the replica is about to be
+ * removed, does not exist on this node, or has lost log entries (amnesia). */
 static inline const char *node_slot_state_slug(const struct node_slot *slot)
 {
     if (slot->leaving)
@@ -451,6 +455,7 @@ struct node_cluster {
     node_id removed[NODE_REMOVED_MAX]; /* nodes that were removed permanently */
 };
 
+/* Copies the state of this node and of the cluster, as far as this node knows it. */
 void node_get_cluster(struct node *node, struct node_cluster *ret);
 uint32_t node_slot_count(const struct node *node);
 /* Returns the cluster time before which delete records and jobs may have expired. */
@@ -472,11 +477,13 @@ uint64_t node_time_ms(const struct node *node);
  * now, because no majority confirms the time or because the time has jumped. Thread: any */
 uint64_t node_ago_ms(const struct node *node, uint64_t age_ms);
 uint32_t node_feature_level(const struct node *node); /* the level of this build */
-/* Copies the status of a slot. Returns false if there is no such slot. May block on a disk read. */
+/* Copies the status of a slot, including its *counts*: the fields after has_counts, which come from stored rows.
+ * Returns false if there is no such slot. May block on a disk read. */
 bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret);
 /* As node_get_slot, but never blocks: has_counts is false if the counts are not in memory. */
 bool node_try_get_slot(struct node *node, uint32_t slot, struct node_slot *ret);
-bool node_get_slot_without_counts(struct node *node, uint32_t slot, struct node_slot *ret); /* reads no row */
+/* As node_get_slot, but reads no row: has_counts is always false. */
+bool node_get_slot_without_counts(struct node *node, uint32_t slot, struct node_slot *ret);
 /* Whether this node has a replica of the slot but knows no leader, and no leadership transfer is under way. Does not
  * read the store. */
 bool node_lacks_leader(struct node *node, uint32_t slot);

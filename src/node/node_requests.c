@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Carries out NODE_CALL_JOB: a request to one node rather than to a slot. It is about a job of that node, its
- * report, one of its alarms, or its part of a certificate of erasure. The request is forwarded to that node at most
- * once, as a CALL_ADMIN request, and does not depend on the leader of any slot.
+/* Carries out NODE_CALL_JOB: a request to one node rather than to a slot (a shard). It is about a job of that node,
+ * its report (report.h), one of its alarms, or its part of a certificate of erasure: a signed statement that deleted
+ * messages have left the disks, which the node *attests*. The request is forwarded to that node at most once, as a
+ * CALL_ADMIN request, and does not depend on the leader of any slot.
  *
  * Request: u8 kind (enum node_job_ask), then a text with a length prefix: an id, the name of a family of rows, or
  * the kind of an alarm. Response: what jobs_answer, node_report_encode or attest writes. */
@@ -11,6 +12,7 @@
 #include "node/report.h"
 #include "node/state/node_state.h"
 
+/* Clears the alarm that has the name `slug` in the API, such as "nospace". */
 static enum err clear_alarm(struct node *node, struct bytes slug, struct why *why)
 {
     for (enum node_alarm_kind kind = 0; kind < NODE_ALARM_KINDS; kind++)
@@ -19,7 +21,9 @@ static enum err clear_alarm(struct node *node, struct bytes slug, struct why *wh
     return why_set(why, ERR_NOT_FOUND, "unknown kind of alarm");
 }
 
-static enum err carry_out(struct node *node, uint8_t kind, struct bytes text, struct buf *out, struct why *why)
+/* Carries out a request of any kind except NODE_JOB_ASK_ATTEST, and appends the response to out. kind: enum
+ * node_job_ask */
+static enum err dispatch_request(struct node *node, uint8_t kind, struct bytes text, struct buf *out, struct why *why)
 {
     if (kind == NODE_JOB_ASK_CLEAR_ALARM)
         return clear_alarm(node, text, why);
@@ -36,7 +40,7 @@ static enum err carry_out(struct node *node, uint8_t kind, struct bytes text, st
 
 /* Carries out a request that is for this node, and ends the call. A request for a certificate of erasure may first
  * have to wait for a disk read; the call is then started again. */
-static void answer(struct group *group, struct node_call *call)
+static void answer_request(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
     struct reader reader = reader_of(blob_bytes(call->command));
@@ -45,15 +49,15 @@ static void answer(struct group *group, struct node_call *call)
 
     struct buf out = BUF_INIT;
     struct why why = {.err = OK};
-    enum err err = ERR_NOT_SUPPORTED;
+    enum err err = ERR_NOT_SUPPORTED; /* stays if this build does not know the kind */
     if (!reader_is_done(&reader) || text.len > JOBS_REQUEST_TEXT_MAX)
         err = ERR_BAD_FORMAT;
     else if (kind == NODE_JOB_ASK_ATTEST && !attest_has_rows(group, call, text))
-        return;
+        return; /* the call waits for a disk read */
     else if (kind == NODE_JOB_ASK_ATTEST)
         err = attest(node, text, &out, &why);
     else if (kind < NODE_JOB_ASKS)
-        err = carry_out(node, kind, text, &out, &why);
+        err = dispatch_request(node, kind, text, &out, &why);
 
     if (err == OK)
         call->answer = blob_copy(buf_bytes(&out));
@@ -62,14 +66,14 @@ static void answer(struct group *group, struct node_call *call)
     waiter_finish(node, call, err, has_text ? why.text : NULL);
 }
 
-void node_request(struct group *group, struct node_call *call)
+void node_request_call(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
     char text[160];
 
-    /* A request from another node is never forwarded again. */
+    /* job.node 0 means this node. A request from another node is never forwarded again. */
     if (call->priv.is_remote || call->job.node == 0 || call->job.node == node->options.id) {
-        answer(group, call);
+        answer_request(group, call);
         return;
     }
 

@@ -135,6 +135,7 @@ struct node_copies {
     uint32_t wanted;
     uint32_t up; /* voting replicas on nodes that are up, in the slot that has the fewest */
 };
+/* Returns how many copies of the data there should be, and how many are available. */
 struct node_copies node_get_copies(struct node *node);
 
 /* A full backup counts as a backup of both kinds, and a differential one only as NODE_BACKUP_ANY. */

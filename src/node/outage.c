@@ -1,34 +1,35 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Logs outages: one error when slots have lost their majority, with the nodes that are down, and one message when
- * all slots have a majority again. The loop calls outage_second once a second. */
+/* Logs outages: one error when slots (shards, each with its own Raft group) have lost their majority, with the nodes
+ * that are down, and one message when all slots have a majority again. */
 #include "node/internal.h"
 #include "node/limits.h"
 #include "node/state/node_state.h"
 #include "sys/log.h"
 
-/* Whether the slot has no leader, and too few nodes are up to elect one. */
+/* Returns whether this node has a replica of the slot, the slot has no leader, and too few voters are up to elect
+ * one. */
 static bool has_lost_majority(const struct group *group)
 {
     const struct node *node = group->node;
     struct raft_status status;
-    uint32_t up = 0;
+    uint32_t voters_up = 0;
     if (group->leader != 0 || !atomic_load(&group->holds))
         return false;
 
     raft_status(group->raft, &status);
     for (uint8_t i = 0; i < status.config.voters_count; i++)
-        up += node_peer_is_up(node, status.config.voters[i]);
-    return up <= status.config.voters_count / 2u;
+        voters_up += node_peer_is_up(node, status.config.voters[i]);
+    return voters_up <= status.config.voters_count / 2u;
 }
 
-void outage_second(struct node *node)
+void outage_log_changes(struct node *node)
 {
     struct outage *outage = &node->driver->outage;
-    uint32_t lost = 0;
+    uint32_t lost_slots = 0;
     for (uint32_t i = 0; i < node->groups_count; i++)
-        lost += has_lost_majority(&node->groups[i]);
+        lost_slots += has_lost_majority(&node->groups[i]);
 
-    if (lost == 0) {
+    if (lost_slots == 0) {
         if (outage->is_logged) {
             log_info("node", "all slots on this node have a majority again", "outage_s=%" PRIu64,
                      (node->now_ms - outage->since_ms) / 1000);
@@ -47,5 +48,5 @@ void outage_second(struct node *node)
     peers_list_down(node, node->now_ms, down, sizeof(down));
     outage->is_logged = true;
     log_error("node", "slots have lost their majority: they refuse requests until more nodes are up",
-              "slots=%u down=%s", lost, LOG_QUOTED(down));
+              "slots=%u down=%s", lost_slots, LOG_QUOTED(down));
 }

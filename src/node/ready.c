@@ -10,7 +10,12 @@
  *    their read index: the log index that must be applied before they are answered (R16).
  *
  * An update is always carried out completely. When the batch is full, no more updates are taken: the groups stay in the
- * list node->dirty, and the limits of their cores slow down clients and peers. */
+ * list node->dirty, and the limits of their cores slow down clients and peers.
+ *
+ * Terms: a *group* is this node's state for one slot (a shard), and its *core* is the Raft algorithm, which does no
+ * I/O. The *log tail* is the newest part of the log, which is kept in memory. An *install* replaces the rows of a
+ * replica that is too far behind with those of the leader. The *promise file* records what this node has
+ * acknowledged, so that lost writes are noticed. A *turn* is one iteration of the node's event loop. */
 #include "node/disk/disk.h"
 #include "node/disk/reads.h"
 #include "node/health/fail.h"
@@ -28,15 +33,16 @@ enum { READY_US = 100000 };
 
 /* ---- 1: the log ------------------------------------------------------------------------------ */
 
-/* Lowers the index that readiness waits for after a restart, because the log now ends at `last`. */
-static void ready_limit_replay(struct group *group, raft_index last)
+/* Called when the log has been cut or replaced, and now ends at `last`. After a restart, the node reports that it is
+ * ready only when it has applied group->last_at_start, so that index must not lie beyond the log. */
+static void lower_last_at_start(struct group *group, raft_index last)
 {
     if (group->last_at_start > last)
         group->last_at_start = last;
 }
 
 /* Removes the log entries from index `from` on, which a new leader overwrites. */
-static void ready_truncate(struct group *group, raft_index from)
+static void truncate_log(struct group *group, raft_index from)
 {
     assert(from > 0);
     struct store_batch *batch = disk_batch(group->node);
@@ -48,24 +54,25 @@ static void ready_truncate(struct group *group, raft_index from)
         group->last = (struct raft_pos){raft_term_at(group->raft, from - 1), from - 1};
     }
     tail_truncate(&group->tail, from);
-    ready_limit_replay(group, from - 1);
+    lower_last_at_start(group, from - 1);
 
+    /* Each Raft configuration in the log also has a row of its own. Remove the rows of the removed entries. */
     while (group->config_rows_count > 0 && group->config_rows[group->config_rows_count - 1] >= from)
         store_remove_config(batch, group->slot, group->config_rows[--group->config_rows_count]);
 }
 
 /* Adds a new log entry to the next disk batch and to the log tail. */
-static void ready_entry(struct group *group, const struct raft_entry *entry)
+static void append_entry(struct group *group, const struct raft_entry *entry)
 {
     struct store_batch *batch = disk_batch(group->node);
-    struct blob *config = NULL;
+    struct blob *encoded_config = NULL;
     struct blob *payload = entry->payload;
 
     /* A configuration also gets a row of its own, which outlives the entry. If the entry has no payload, the
      * configuration is not encoded yet. */
     if (entry->kind == RAFT_ENTRY_CONFIG) {
         if (payload == NULL)
-            payload = config = wire_config_blob(entry->config);
+            payload = encoded_config = wire_config_blob(entry->config);
         store_put_config(batch, group->slot, entry->pos.index, entry->pos.term, blob_bytes(payload));
         group_add_config_row(group, entry->pos.index);
     }
@@ -78,27 +85,29 @@ static void ready_entry(struct group *group, const struct raft_entry *entry)
     tail_append(&group->tail, entry->pos.index, entry->pos.term, entry->kind, payload);
     group_log_appended(group, row.payload.len);
 
+    /* If the disk is in demand, start now to read the rows that applying the command will need. */
     if (entry->kind == RAFT_ENTRY_DATA)
         reads_expect(group, entry->pos.index, payload);
     group->last = entry->pos;
-    blob_unref(config);
+    blob_unref(encoded_config);
 }
 
 /* Adds everything that the update wants written to the next disk job. */
-static void ready_persist(struct group *group, const struct raft_update *update)
+static void add_writes(struct group *group, const struct raft_update *update)
 {
     struct node *node = group->node;
 
-    /* An install has finished. It has replaced the rows and the log, so what was known about them is void. */
+    /* An install has finished. It has replaced the rows and the log, so discard what was known about the old ones. */
     if (update->flags & RAFT_UPDATE_INSTALLED) {
         assert(!group_log_is_compacting(group));
         receiver_installed(group, update);
-        ready_limit_replay(group, group->last.index);
+        lower_last_at_start(group, group->last.index);
         group_log_reset(group);
         checks_forget(group);
     }
 
-    /* The core has accepted a leader's offer of an install. */
+    /* The core has accepted a leader's offer of an install. That also cancels a pending removal of this replica, and
+     * lets calls continue that wait to compact the log. */
     if (update->flags & RAFT_UPDATE_INSTALL_IN) {
         purge_replaced(group, update->install_in.target.index, update->install_in.kind == RAFT_FULL);
         receiver_begin(group, &update->install_in, update->leader, update->term);
@@ -107,9 +116,9 @@ static void ready_persist(struct group *group, const struct raft_update *update)
     }
 
     if (update->truncate_from != 0)
-        ready_truncate(group, update->truncate_from);
+        truncate_log(group, update->truncate_from);
     for (uint32_t i = 0; i < update->entries_count; i++)
-        ready_entry(group, &update->entries[i]);
+        append_entry(group, &update->entries[i]);
 
     group->term = update->term;
     group->vote = update->vote;
@@ -136,10 +145,11 @@ static void ready_persist(struct group *group, const struct raft_update *update)
 
 /* ---- 2: packets ------------------------------------------------------------------------------ */
 
-/* Fills `entries` for an APPEND from the log on disk, and returns their number. Stops at bytes_max, after READY_US,
- * or at an entry that is missing or has another term than the core expects. The caller releases the payloads. */
-static uint32_t ready_fill_cold(struct group *group, raft_index from, raft_index to, uint32_t bytes_max,
-                                struct raft_entry *entries, uint64_t *bytes)
+/* Fills `entries` for an APPEND with the log entries [from, to] from the disk. Returns their number, and adds their
+ * size to *bytes. Stops at bytes_max, after READY_US, or at an entry that is missing or has another term than the
+ * core expects. The caller releases the payloads. */
+static uint32_t fill_from_disk(struct group *group, raft_index from, raft_index to, uint32_t bytes_max,
+                               struct raft_entry *entries, uint64_t *bytes)
 {
     struct node *node = group->node;
     uint32_t count = 0;
@@ -169,30 +179,31 @@ static uint32_t ready_fill_cold(struct group *group, raft_index from, raft_index
     return count;
 }
 
-/* As ready_fill_cold, but from the newest entries that are kept in memory (the log tail, state/log_tail.h). The
- * payloads are borrowed. */
-static uint32_t ready_fill_warm(struct group *group, raft_index from, raft_index to, uint32_t bytes_max,
-                                struct raft_entry *entries, uint64_t *bytes)
+/* Fills `entries` for an APPEND with the log entries [from, to] from the log tail. Returns their number, and adds
+ * their size to *bytes. Stops at bytes_max, or at an entry that is not in the tail. The payloads are borrowed. */
+static uint32_t fill_from_tail(struct group *group, raft_index from, raft_index to, uint32_t bytes_max,
+                               struct raft_entry *entries, uint64_t *bytes)
 {
     uint32_t count = 0;
     for (raft_index i = from; i <= to; i++) {
-        const struct tail_entry *warm = tail_find(&group->tail, i);
-        if (warm == NULL)
+        const struct tail_entry *in_memory = tail_find(&group->tail, i);
+        if (in_memory == NULL)
             break;
 
         /* The first entry is always taken, however large it is. */
-        uint32_t size = warm->payload == NULL ? 0 : warm->payload->len;
+        uint32_t size = in_memory->payload == NULL ? 0 : in_memory->payload->len;
         if (count > 0 && *bytes + size > bytes_max)
             break;
         entries[count++] = (struct raft_entry){
-            .pos = {warm->term, i}, .kind = warm->kind, .size_bytes = size, .payload = warm->payload};
+            .pos = {in_memory->term, i}, .kind = in_memory->kind, .size_bytes = size, .payload = in_memory->payload};
         *bytes += size;
     }
     return count;
 }
 
-/* Passes the packet to the network. If it is dropped, tells the core, which then probes the peer again. */
-static void ready_transmit(struct group *group, const struct raft_packet *packet, enum node_lane lane)
+/* Passes the packet to the network, in its urgent or its bulk queue (`lane`). If the packet is dropped, tells the
+ * core, which then probes the peer again. */
+static void transmit(struct group *group, const struct raft_packet *packet, enum node_lane lane)
 {
     struct node *node = group->node;
     if (node->world.send(node->world.arg, packet->to, lane, packet))
@@ -202,7 +213,7 @@ static void ready_transmit(struct group *group, const struct raft_packet *packet
 }
 
 /* Sends an APPEND with the entries [first, last], or as many as fit, and reports the sent range to the core. */
-static void ready_send_range(struct group *group, const struct raft_packet *packet)
+static void send_entries(struct group *group, const struct raft_packet *packet)
 {
     assert(packet->first > 0 && packet->first <= packet->last);
 
@@ -213,26 +224,29 @@ static void ready_send_range(struct group *group, const struct raft_packet *pack
     struct raft_entry *entries = arena_alloc(&node->scratch, wanted * sizeof(*entries));
     uint64_t bytes = 0;
 
-    /* Take the entries from memory if the first one is there ("warm"), and otherwise from the disk ("cold"). */
-    bool is_cold = tail_find(&group->tail, packet->first) == NULL;
+    /* Take the entries from memory if the first one is there, and otherwise from the disk. */
+    bool is_from_disk = tail_find(&group->tail, packet->first) == NULL;
     raft_index last = packet->first + wanted - 1;
-    uint32_t count = is_cold ? ready_fill_cold(group, packet->first, last, packet->bytes_max, entries, &bytes)
-                             : ready_fill_warm(group, packet->first, last, packet->bytes_max, entries, &bytes);
+    uint32_t count = is_from_disk ? fill_from_disk(group, packet->first, last, packet->bytes_max, entries, &bytes)
+                                  : fill_from_tail(group, packet->first, last, packet->bytes_max, entries, &bytes);
 
+    /* Tell the core how much the packet really carries: it does not know the sizes of old entries, and may wait for
+     * them. */
     struct raft_packet filled = *packet;
     filled.entries = entries;
     filled.entries_count = count;
     filled.last = packet->first + count - 1;
     raft_filled(group->raft, packet->to, filled.last, count, (uint32_t)bytes);
     if (count > 0 && !node->is_failed) {
-        ready_transmit(group, &filled, NODE_LANE_BULK);
+        transmit(group, &filled, NODE_LANE_BULK);
     } else {
         STAT_ADD(node, packets_dropped_total, 1);
         if (group_log_has_damaged(group)) /* do not retry before the next heartbeat */
             raft_unreachable(group->raft, packet->to);
     }
 
-    for (uint32_t i = 0; is_cold && i < count; i++)
+    /* Only payloads from the disk are copies that this function owns. */
+    for (uint32_t i = 0; is_from_disk && i < count; i++)
         blob_unref(entries[i].payload);
 }
 
@@ -240,16 +254,16 @@ void ready_send(struct group *group, const struct raft_packet *packet)
 {
     /* The core names the entries of an APPEND only by their indexes. They must be loaded first. */
     if (packet->kind == RAFT_APPEND && packet->first != 0 && packet->first <= packet->last) {
-        ready_send_range(group, packet);
+        send_entries(group, packet);
         return;
     }
 
     bool is_bulk = packet->kind == RAFT_APPEND || packet->kind == RAFT_INSTALL;
-    ready_transmit(group, packet, is_bulk ? NODE_LANE_BULK : NODE_LANE_URGENT);
+    transmit(group, packet, is_bulk ? NODE_LANE_BULK : NODE_LANE_URGENT);
 }
 
 /* Sends the packets of an update. A packet that depends on a write is held until that write is durable. */
-static void ready_packets(struct group *group, const struct raft_update *update)
+static void send_or_hold_packets(struct group *group, const struct raft_update *update)
 {
     for (uint32_t i = 0; i < update->packets_count; i++) {
         const struct raft_packet *packet = &update->packets[i];
@@ -263,41 +277,43 @@ static void ready_packets(struct group *group, const struct raft_update *update)
 /* ---- 3: applies, reads, roles ---------------------------------------------------------------- */
 
 /* Adds the committed entries [from, to] to the next disk job, and flags those whose result a call waits for. */
-static void ready_apply(struct group *group, raft_index from, raft_index to)
+static void add_entries_to_apply(struct group *group, raft_index from, raft_index to)
 {
     struct node *node = group->node;
     assert(from == group->applying + 1);
     assert(from <= to && to <= group->commit && to <= group->last.index);
     assert(replica_is_complete(group) || group->state == REPLICA_FINISHING);
 
-    /* A halted replica applies nothing until an install has replaced its rows. */
+    /* A replica is halted when an entry has needed a damaged row. It applies nothing until an install has replaced
+     * its rows. */
     if (replica_is_halted(group)) {
         group->applying = to;
         return;
     }
 
-    /* Split the range at an index where replicas compare their digests, so that a run ends there. */
+    /* Replicas compare hashes (digests) of their rows at certain log indexes. Split the range at such an index,
+     * because the disk thread records the digest only at the end of a run of entries. */
     raft_index stop = digest_pause(group, from, to);
     if (stop < to) {
-        ready_apply(group, from, stop);
+        add_entries_to_apply(group, from, stop);
         from = stop + 1;
     }
 
     struct disk_run *run = disk_add_run(node, group->slot);
-    run->wants_state = !group_is_alone(group);
+    run->wants_digest = !group_is_alone(group);
     const struct node_call *call = waiter_first_command(group);
     uint64_t now_us = node_now_us(node);
     for (raft_index i = from; i <= to; i++) {
-        /* An entry that is not in memory keeps the kind 0, and the disk thread reads it from the log. */
-        struct disk_entry entry = {.index = i};
-        const struct tail_entry *warm = tail_find(&group->tail, i);
-        if (warm != NULL) {
-            entry.term = warm->term;
-            entry.kind = warm->kind;
-            entry.payload = warm->payload == NULL ? NULL : blob_ref(warm->payload);
+        /* If an entry is not in memory, the disk thread reads it from the log. */
+        struct disk_entry entry = {.index = i, .kind = DISK_ENTRY_NOT_LOADED};
+        const struct tail_entry *in_memory = tail_find(&group->tail, i);
+        if (in_memory != NULL) {
+            entry.term = in_memory->term;
+            entry.kind = in_memory->kind;
+            entry.payload = in_memory->payload == NULL ? NULL : blob_ref(in_memory->payload);
         }
 
-        /* The waiting calls are sorted by log index, so one pass finds those of all entries. */
+        /* The waiting calls are sorted by log index, so one pass finds the call for each entry. */
         while (call != NULL && call->priv.index < i)
             call = waiter_next_command(group, call);
         if (call != NULL && call->priv.index == i) {
@@ -310,8 +326,9 @@ static void ready_apply(struct group *group, raft_index from, raft_index to)
     group->applying = to;
 }
 
-/* Copies the leader and this node's role from the update to the group. */
-static void ready_roles(struct group *group, const struct raft_update *update)
+/* Copies the leader and this node's role from the update to the group. A change is published to other threads in
+ * this turn (view_due). */
+static void copy_leader_and_role(struct group *group, const struct raft_update *update)
 {
     struct node *node = group->node;
     if (update->leader != group->leader) {
@@ -330,7 +347,8 @@ static void ready_roles(struct group *group, const struct raft_update *update)
     }
 }
 
-static void ready_config(struct group *group)
+/* Called when the slot's Raft configuration has changed: passes the new voters to the group and to members/. */
+static void follow_new_config(struct group *group)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
@@ -338,8 +356,8 @@ static void ready_config(struct group *group)
     members_config_changed(group);
 }
 
-/* Starts the installs that peers need, and checks the running ones. */
-static void ready_installs(struct group *group, const struct raft_update *update)
+/* On a leader, starts the installs that the core requests for its peers, and ends those that the core has dropped. */
+static void update_outgoing_installs(struct group *group, const struct raft_update *update)
 {
     for (uint32_t i = 0; i < update->installs_count; i++)
         sender_need(group, &update->installs[i]);
@@ -351,7 +369,7 @@ static void ready_installs(struct group *group, const struct raft_update *update
 /* Schedules a packet with the new commit index for NODE_COMMIT_REPORT_MS from now. Usually an APPEND carries the
  * index before then, which saves the packet, its reply, and a turn on each follower. Linearizable reads are not
  * delayed, because the leader sends the commit index at once for them. */
-static void ready_note_commit(struct group *group)
+static void schedule_commit_report(struct group *group)
 {
     if (list_is_empty(&group->commit_due) && raft_owes_commit(group->raft)) {
         group->commit_due_ms = group->node->now_ms + NODE_COMMIT_REPORT_MS;
@@ -359,7 +377,7 @@ static void ready_note_commit(struct group *group)
     }
 }
 
-uint64_t ready_commits_ms(const struct node *node)
+uint64_t ready_next_report_ms(const struct node *node)
 {
     const struct list *first = list_first(&node->commits_due);
     return first == NULL ? UINT64_MAX : CONTAINER_OF(first, struct group, commit_due)->commit_due_ms;
@@ -367,7 +385,7 @@ uint64_t ready_commits_ms(const struct node *node)
 
 void ready_report_commits(struct node *node)
 {
-    while (ready_commits_ms(node) <= node->now_ms) {
+    while (ready_next_report_ms(node) <= node->now_ms) {
         struct group *group = CONTAINER_OF(list_first(&node->commits_due), struct group, commit_due);
         list_remove(&group->commit_due);
         raft_send_commit(group->raft);
@@ -375,47 +393,48 @@ void ready_report_commits(struct node *node)
     }
 }
 
-/* Drops entries from memory once all members have them and they are being applied here; such entries are durable. They
- * are rarely needed again, and freeing them at once lets new entries reuse memory that is still in the CPU cache. */
-static void ready_evict_shared(struct group *group)
+/* Drops entries from the log tail once all active members have them and they are being applied here; such entries
+ * are durable. They are rarely needed again, and freeing them at once lets new entries reuse memory that is still in
+ * the CPU cache. */
+static void evict_replicated_entries(struct group *group)
 {
     raft_index shared = raft_shared(group->raft);
     tail_evict(&group->tail, MIN(shared, group->applying));
 }
 
 /* Takes one update from the group's core, and carries it out in the order that the top of this file gives. */
-static void ready_take(struct group *group)
+static void carry_out_update(struct group *group)
 {
     struct node *node = group->node;
     struct raft_update update;
     raft_take_update(group->raft, &update);
-    uint64_t tail_bytes = group->tail.bytes;
-    assert(node->tail_bytes >= tail_bytes);
+    uint64_t tail_bytes_before = group->tail.bytes;
+    assert(node->tail_bytes >= tail_bytes_before);
 
     /* Compare the leaders first, because the steps below copy the new term and leader to the group. */
     bool is_leader_changed = update.leader != group->leader || update.role != group->role;
     group_note_leader(group, update.leader, update.term);
 
-    ready_persist(group, &update);
+    add_writes(group, &update);
     group_release_payloads(group); /* the tail has the payloads now */
     if (update.flags & RAFT_UPDATE_CONFIG)
-        ready_config(group);
+        follow_new_config(group);
 
-    ready_packets(group, &update);
+    send_or_hold_packets(group, &update);
 
     if (update.apply_from != 0 && update.apply_from <= update.apply_to)
-        ready_apply(group, update.apply_from, update.apply_to);
+        add_entries_to_apply(group, update.apply_from, update.apply_to);
     for (uint32_t i = 0; i < update.reads_count; i++)
         read_done(group, &update.reads[i]);
 
-    ready_roles(group, &update);
-    ready_installs(group, &update);
+    copy_leader_and_role(group, &update);
+    update_outgoing_installs(group, &update);
     if (is_leader_changed && group->leader != 0)
         route_leader_changed(group);
 
-    ready_evict_shared(group);
-    node->tail_bytes += group->tail.bytes - tail_bytes;
-    ready_note_commit(group);
+    evict_replicated_entries(group);
+    node->tail_bytes += group->tail.bytes - tail_bytes_before; /* also right if the tail has shrunk */
+    schedule_commit_report(group);
 
     assert(group->base.index <= group->last.index);
     assert(group->applied <= group->applying);
@@ -426,8 +445,9 @@ static void ready_take(struct group *group)
 /* ---- the size of all log tails --------------------------------------------------------------- */
 
 /* Keeps the total size of the log tails within buffer_bytes; they grow while a member is slow. One group after
- * another evicts a quarter of its applied entries. Unapplied entries stay, because they may not be durable yet. */
-static void ready_evict(struct node *node)
+ * another drops the oldest quarter of the applied entries in its tail. Unapplied entries stay, because they may not
+ * be durable yet. */
+static void limit_tail_bytes(struct node *node)
 {
     for (uint32_t i = 0; i < node->groups_count && node->tail_bytes > node->options.buffer_bytes; i++) {
         /* The first group varies with the time, so that no group always loses its entries first. */
@@ -442,21 +462,22 @@ static void ready_evict(struct node *node)
 
 void ready_run(struct node *node)
 {
-    /* A group that still has an update after its share of this turn waits in `later`, so that the loop below ends. */
+    /* A group that still has an update after NODE_TAKES_MAX of them, or when the time is up, waits in `later` for
+     * the next turn. Otherwise the loop below might never end. */
     struct list later;
     list_init(&later);
     uint64_t end_us = node_now_us(node) + READY_US;
-    bool is_late = false;
+    bool is_out_of_time = false;
     for (struct list *item = list_first(&node->dirty); item != NULL && !node->is_failed;
          item = list_first(&node->dirty)) {
-        if (disk_is_full(node) || is_late)
+        if (disk_is_full(node) || is_out_of_time)
             break;
 
         struct group *group = CONTAINER_OF(item, struct group, dirty);
         list_remove(item);
-        for (int i = 0; i < NODE_TAKES_MAX && !is_late && raft_has_update(group->raft); i++) {
-            ready_take(group);
-            is_late = node_now_us(node) >= end_us;
+        for (int i = 0; i < NODE_TAKES_MAX && !is_out_of_time && raft_has_update(group->raft); i++) {
+            carry_out_update(group);
+            is_out_of_time = node_now_us(node) >= end_us;
         }
         if (raft_has_update(group->raft))
             list_append(&later, &group->dirty);
@@ -467,5 +488,5 @@ void ready_run(struct node *node)
         list_append(&node->dirty, item);
     }
 
-    ready_evict(node);
+    limit_tail_bytes(node);
 }

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements report.h, except for the encoding (jobs/job_codec.c). Uses only the public functions of the node. */
+/* Builds a node's *report*, which has what only this node knows: whether it is ready to serve, its alarms, its jobs
+ * and its public key. jobs/job_codec.c encodes the report. Uses only the public functions of the node. A *slot* is a
+ * shard with its own Raft group. */
 #include "node/report.h"
 
 #include <stdio.h>
@@ -20,6 +22,8 @@ void node_check_ready(const struct node_cluster *cluster, struct node_ready_resu
         snprintf(ret[NODE_READY_STOPPING].text, sizeof(ret->text), "the server is stopping");
     }
 
+    /* Does the cluster accept this node? A rejection says that it does not. The notice is a text that says why the
+     * node is not ready, and is more specific than the standard text for a new data directory. */
     if (cluster->rejection != OK) {
         bool prefers_notice = cluster->rejection == ERR_NEW_DIRECTORY && cluster->notice[0] != '\0';
         ret[NODE_READY_CLUSTER].err = cluster->rejection;
@@ -30,6 +34,7 @@ void node_check_ready(const struct node_cluster *cluster, struct node_ready_resu
         snprintf(ret[NODE_READY_CLUSTER].text, sizeof(ret->text), "%s", cluster->notice);
     }
 
+    /* Can the store be used? A slot is halted if applying its log has stopped at a damaged row. */
     if (cluster->slots_total == 0) {
         ret[NODE_READY_STORE].err = ERR_STARTING;
         snprintf(ret[NODE_READY_STORE].text, sizeof(ret->text), "the store is not open yet");
@@ -45,6 +50,7 @@ void node_check_ready(const struct node_cluster *cluster, struct node_ready_resu
                  cluster->slots_replaying, cluster->slots_total);
     }
 
+    /* Does this node know a leader for every slot, and are its own replicas up to date? */
     if (cluster->readiness.slots_unled > 0) {
         ret[NODE_READY_LEADERS].err = ERR_NO_LEADER;
         snprintf(ret[NODE_READY_LEADERS].text, sizeof(ret->text),
@@ -65,7 +71,7 @@ void node_check_ready(const struct node_cluster *cluster, struct node_ready_resu
 }
 
 /* Returns the first condition of readiness that this node does not meet, or OK. */
-static struct node_ready_result first_unmet(struct node *node)
+static struct node_ready_result first_unmet_condition(struct node *node)
 {
     struct node_ready_result results[NODE_READY_CHECKS];
     struct node_cluster *cluster = alloc(sizeof(*cluster));
@@ -81,7 +87,7 @@ static struct node_ready_result first_unmet(struct node *node)
 
 void node_get_report(struct node *node, struct arena *arena, struct node_report *ret)
 {
-    *ret = (struct node_report){.readiness = first_unmet(node)};
+    *ret = (struct node_report){.readiness = first_unmet_condition(node)};
     if (node_key(node) != NULL) /* a simulated node may have none */
         certificate_key_public(node_key(node), ret->public_key);
 

@@ -1,7 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Publishes the state of the node for other threads, and implements the functions of node.h that read it: status of
  * slots, status of the cluster, and metrics. At each tick, the loop updates the copy (*view*) of each group that has
- * changed, under one short lock. */
+ * changed, under one short lock.
+ *
+ * Terms: the *loop* is the thread that owns the node's state, and a *tick* is the period of its Raft timers. A
+ * *slot* is a shard, and a *group* is this node's state for one slot. A node *holds* a slot if it has a replica of
+ * it; the *member table* says which nodes should. A *handover* is a planned transfer of leadership. An *install*
+ * replaces the rows of a replica with those of the leader. A replica is in *amnesia* if it has lost log entries,
+ * *quarantined* if its rows are wrong, and *halted* if applying has stopped at a damaged row. A *digest* is a hash
+ * of a slot's rows. A *purge* removes the bytes of deleted messages from the files. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,8 +32,8 @@ enum { STALLED_MS = 4000 };
 struct views {
     struct node_slot *slots;    /* owned, by slot */
     uint64_t *handovers_ms;     /* owned, by slot: handover_ms of the group */
-    uint64_t moved_ms;          /* start of the running disk job or, if there is none, time of the last publication */
-    struct node_metrics gauges; /* only the fields that publish_gauges sets */
+    uint64_t progress_ms;       /* start of the running disk job or, if there is none, time of the last publication */
+    struct node_metrics gauges; /* only the fields that fill_gauges sets */
     struct node_readiness readiness;
 };
 
@@ -36,6 +43,8 @@ void stats_new(struct node *node)
 {
     struct views *views = alloc_zero(sizeof(*views));
     node->driver->views = views;
+
+    /* Until the first publication, the node must not look ready. */
     views->readiness.slots_behind = views->readiness.slots_unled = node->groups_count;
     node->publish = publish_groups;
 
@@ -54,6 +63,7 @@ void stats_free(struct node *node)
 
 /* ---- publishing: loop ------------------------------------------------------------------------ */
 
+/* Translates how the leader's Raft core replicates to a peer into the state that the API shows. */
 static enum node_progress progress_of(const struct raft_progress_status *peer)
 {
     if (!peer->active)
@@ -73,7 +83,7 @@ static enum node_progress progress_of(const struct raft_progress_status *peer)
 
 /* Returns whether the voter is up and nearly up to date, so that it can acknowledge the next entry soon. status must
  * be the leader's. */
-static bool is_current(const struct node *node, const struct raft_status *status, node_id id)
+static bool is_up_to_date(const struct node *node, const struct raft_status *status, node_id id)
 {
     if (id == status->self)
         return true;
@@ -86,22 +96,23 @@ static bool is_current(const struct node *node, const struct raft_status *status
     return status->last.index - peer->match <= node->options.replica_lag_threshold;
 }
 
-/* Returns whether `id` is one of these voters, and the others that are current are no majority without it. */
+/* Returns whether the slot depends on the node `id`: it is one of `voters`, and the other voters that are up and
+ * nearly up to date are no majority. */
 static bool is_needed_among(const struct node *node, const struct raft_status *status, const node_id *voters,
                             uint32_t count, node_id id)
 {
-    uint32_t others = 0;
-    bool votes = false;
+    uint32_t other_current_voters = 0;
+    bool is_voter = false;
     for (uint32_t i = 0; i < count; i++) {
-        votes |= voters[i] == id;
-        others += voters[i] != id && is_current(node, status, voters[i]);
+        is_voter |= voters[i] == id;
+        other_current_voters += voters[i] != id && is_up_to_date(node, status, voters[i]);
     }
-    return votes && others <= count / 2;
+    return is_voter && other_current_voters <= count / 2;
 }
 
-/* On a leader, sets is_needed for each replica. While the configuration changes, the old and the new voters each
- * need a majority. */
-static void stats_needed(const struct node *node, const struct raft_status *status, struct node_slot *view)
+/* On a leader, sets is_needed for each replica without which no majority would be up to date. While the Raft
+ * configuration changes, the old and the new voters each need a majority. */
+static void mark_needed_replicas(const struct node *node, const struct raft_status *status, struct node_slot *view)
 {
     const struct raft_config *config = &status->config;
     for (uint32_t i = 0; i < view->replicas_count && status->role == RAFT_LEADER; i++) {
@@ -112,7 +123,7 @@ static void stats_needed(const struct node *node, const struct raft_status *stat
 }
 
 /* Lists the replicas of the slot in the view: this node's own first, and on a leader also those of its peers. */
-static void stats_replicas(const struct group *group, const struct raft_status *status, struct node_slot *view)
+static void list_replicas(const struct group *group, const struct raft_status *status, struct node_slot *view)
 {
     view->replicas_count = 1;
     view->replicas[0] = (struct node_replica){.node = status->self,
@@ -129,8 +140,9 @@ static void stats_replicas(const struct group *group, const struct raft_status *
         if (peer->peer == status->self)
             continue;
 
-        /* A replica that needs an install has no matching log entry, so its applied index counts too. */
-        raft_index has = MAX(peer->match, peer->applied);
+        /* match is the last entry that the peer is known to share with the leader. A replica that needs an install
+         * has no such entry, so its applied index counts too. */
+        raft_index reached = MAX(peer->match, peer->applied);
         struct node_replica *replica = &view->replicas[view->replicas_count++];
         *replica = (struct node_replica){.node = peer->peer,
                                          .learner = peer->learner,
@@ -138,7 +150,7 @@ static void stats_replicas(const struct group *group, const struct raft_status *
                                          .state = progress_of(peer),
                                          .match_index = peer->match,
                                          .applied_index = peer->applied,
-                                         .lag = peer->unheard ? 0 : status->last.index - has};
+                                         .lag = peer->unheard ? 0 : status->last.index - reached};
         replica->checked = (uint8_t)digest_checked(group, peer->peer, &replica->checked_index);
         sender_get_progress(group, replica);
     }
@@ -146,7 +158,8 @@ static void stats_replicas(const struct group *group, const struct raft_status *
 
 /* Copies the voters and learners to the view. A node without a replica has no current Raft configuration, so it
  * takes them from the member table. */
-static void stats_members(const struct group *group, const struct raft_status *status, struct node_slot *view)
+static void copy_voters_and_learners(const struct group *group, const struct raft_status *status,
+                                     struct node_slot *view)
 {
     const struct raft_config *config = &status->config;
     if (view->holds) {
@@ -175,8 +188,8 @@ static bool is_replaying(const struct group *group)
     return group->applied < group->applying || has_new_leader;
 }
 
-/* Copies the state of a group to its view. */
-static void stats_view(struct group *group, struct node_slot *view)
+/* Copies the state of a group to its view. struct node_slot in node.h describes the fields. */
+static void update_view(struct group *group, struct node_slot *view)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
@@ -211,9 +224,11 @@ static void stats_view(struct group *group, struct node_slot *view)
     if (status.installing)
         receiver_get_progress(group, &view->install_bytes, &view->install_rows);
 
-    stats_members(group, &status, view);
-    stats_replicas(group, &status, view);
-    stats_needed(group->node, &status, view);
+    copy_voters_and_learners(group, &status, view);
+    list_replicas(group, &status, view);
+    mark_needed_replicas(group->node, &status, view);
+
+    /* A node that neither holds nor leads the slot has no replica to list, not even its own. */
     if (!view->holds && status.role != RAFT_LEADER)
         view->replicas_count = 0;
 }
@@ -255,7 +270,7 @@ static void publish_groups(struct node *node)
     for (struct list *item = list_first(&node->touched); item != NULL; item = list_first(&node->touched)) {
         list_remove(item);
         struct group *group = CONTAINER_OF(item, struct group, touched);
-        stats_view(group, &views->slots[group->slot]);
+        update_view(group, &views->slots[group->slot]);
         views->handovers_ms[group->slot] = group->handover_ms;
     }
     mutex_unlock(&node->view_lock);
@@ -269,12 +284,13 @@ void stats_publish(struct node *node)
     mutex_lock(&node->view_lock);
     node->driver->views->readiness = readiness;
     fill_gauges(node, &node->driver->views->gauges);
-    node->driver->views->moved_ms = node->disk->in_flight != NULL ? node->disk->in_flight_since_ms : node->now_ms;
+    node->driver->views->progress_ms = node->disk->in_flight != NULL ? node->disk->in_flight_since_ms : node->now_ms;
     mutex_unlock(&node->view_lock);
 }
 
-/* Reads the counts of the slot only to bring their rows into memory (checked_has_rows). */
-static void read_counts(struct node *node, slot_id slot, uint64_t arg)
+/* The callback for checked_has_rows in stats_slot_call: reads the counts of the slot (channels, delete records),
+ * only to bring their rows into memory. The result is not needed. */
+static void prefetch_counts(struct node *node, slot_id slot, uint64_t arg)
 {
     (void)arg;
     enum err err = msg_get_slot_state(node->msg, slot, &(struct msg_slot_state){0}, NULL);
@@ -283,7 +299,9 @@ static void read_counts(struct node *node, slot_id slot, uint64_t arg)
 
 void stats_slot_call(struct group *group, struct node_call *call)
 {
-    if (route_to_leader(group, call) || !checked_has_rows(group, call, read_counts, 0))
+    /* In both cases, the call is handled elsewhere or later: it goes to the leader, or is started again when the
+     * rows are in memory. */
+    if (route_to_leader(group, call) || !checked_has_rows(group, call, prefetch_counts, /* arg */ 0))
         return;
 
     /* Publish the group first, because node_get_slot reads its view. */
@@ -317,8 +335,9 @@ static void answer_for_replica(struct group *group, struct node_call *call)
     waiter_finish(group->node, call, OK, NULL);
 }
 
-/* Adds the nodes that are not replicas of the slot now, but may return with an old copy of its data. */
-static void add_returning(const struct group *group, struct node_admin *admin)
+/* Adds an item to the result of NODE_CALL_REPLICAS for each node that is not a replica of the slot now, but may
+ * return with an old copy of its data. */
+static void add_returning_nodes(const struct group *group, struct node_admin *admin)
 {
     for (uint32_t i = 0; i < group->node->peers_count && admin->items_count < ARRAY_LEN(admin->items); i++) {
         node_id id = group->node->peers[i].member.id;
@@ -333,8 +352,8 @@ static void add_returning(const struct group *group, struct node_admin *admin)
     }
 }
 
-/* Ends NODE_CALL_REPLICAS. For a member that did not answer, uses the applied index that it last reported to the
- * leader. */
+/* Called on the leader when all replicas have answered NODE_CALL_REPLICAS or failed to; admin has an item for each.
+ * Ends the call. For a member that did not answer, uses the applied index that it last reported in a Raft reply. */
 static void replicas_answered(struct group *group, struct node_call *call, struct node_admin *admin)
 {
     struct raft_status status;
@@ -342,6 +361,8 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
     for (uint32_t i = 0; i < admin->items_count; i++) {
         struct node_admin_item *item = &admin->items[i];
         const struct raft_progress_status *peer = group_find_progress(&status, item->node);
+
+        /* Here `unheard` still means that the member did not answer this call. The caller gets that as is_silent. */
         item->is_silent = item->unheard;
         if (item->unheard && peer != NULL && !peer->unheard) {
             item->unheard = false;
@@ -349,12 +370,13 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
         }
     }
 
-    add_returning(group, admin);
+    add_returning_nodes(group, admin);
     call->admin = admin;
     proof_finish_call(group, call);
 }
 
-/* The leader asks all replicas with fan_out. Each of them then gets a part of the call, which also arrives here. */
+/* The leader asks all replicas with fan_out, which sends each of them a copy of the call with is_part set. These
+ * copies also arrive in this function. */
 void stats_replicas_call(struct group *group, struct node_call *call)
 {
     if (call->priv.is_part) {
@@ -423,15 +445,16 @@ static bool slot_is_degraded(const struct node_slot *view, const struct node *no
     /* A voter is missing if it is down, or if it is this node and has not received its replica yet. */
     for (uint32_t i = 0; i < view->voters_count; i++) {
         const struct peer *peer = node_find_peer(node, view->voters[i]);
-        bool is_coming = !view->holds && view->voters[i] == node->options.id;
-        if (peer == NULL || is_coming || !peer_is_up(node, peer, now_ms))
+        bool awaits_replica = !view->holds && view->voters[i] == node->options.id;
+        if (peer == NULL || awaits_replica || !peer_is_up(node, peer, now_ms))
             return true;
     }
 
     if (view->role != RAFT_LEADER)
         return false;
 
-    /* Just after a transfer of leadership, it is normal that a replica has not replied yet. */
+    /* Just after a transfer of leadership, it is normal that a replica has not replied to the new leader yet
+     * (unheard). */
     for (uint32_t i = 0; i < view->replicas_count; i++) {
         const struct node_replica *replica = &view->replicas[i];
         bool is_unknown = replica->unheard && !is_in_handover(node, view, now_ms);
@@ -452,7 +475,7 @@ struct node_copies node_get_copies(struct node *node)
     }
     mutex_unlock(&node->view_lock);
 
-    /* A node that is in no cluster yet has the history 0, and no copies. */
+    /* node_history is 0 while the node is in no cluster. There are no copies then. */
     return (struct node_copies){.wanted = wanted, .up = node_history(node) == 0 ? 0 : fewest};
 }
 
@@ -470,6 +493,7 @@ bool node_get_slot_without_counts(struct node *node, uint32_t slot, struct node_
     ret->leader = leader_of(node, ret, now_ms);
     mutex_unlock(&node->view_lock);
 
+    /* The digest itself is among the counts, but the index at which it holds is known without reading a row. */
     store_last_applied(node->store, slot, &applied);
     ret->has_counts = false;
     ret->digest_index = applied.index;
@@ -482,6 +506,7 @@ bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
     if (!node_get_slot_without_counts(node, slot, ret))
         return false;
 
+    /* If node_try_get_slot has forbidden disk reads and one was needed, the counts are incomplete. */
     ret->has_counts = msg_get_slot_state(node->msg, slot, &state, NULL) == OK && !store_would_have_waited();
     if (ret->has_counts) {
         ret->delete_log_floor = state.floor;
@@ -496,9 +521,9 @@ bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
 bool node_try_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
 {
     bool was_forbidden = store_forbid_waiting(true);
-    bool is_there = node_get_slot(node, slot, ret);
+    bool slot_exists = node_get_slot(node, slot, ret);
     store_forbid_waiting(was_forbidden);
-    return is_there;
+    return slot_exists;
 }
 
 bool node_lacks_leader(struct node *node, uint32_t slot)
@@ -521,9 +546,10 @@ enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied
     enum err err = msg_get_slot_state(node->msg, slot, &state, why);
 
     /* A new leader knows no applied index of a replica that is down. But the slot has recorded an index that all
-     * nodes have applied, so count from there at least. */
+     * nodes have applied (proven.applied), so count from there at least. */
     if (err == OK)
-        err = msg_sum_deletes(node->msg, slot, MAX(applied, state.proven.applied), UINT64_MAX, max, &sum, why);
+        err = msg_sum_deletes(node->msg, slot, MAX(applied, state.proven.applied), /* through_index */ UINT64_MAX, max,
+                              &sum, why);
     if (store_would_have_waited())
         err = why_set(why, ERR_WOULD_WAIT, "%s", err_sentence(ERR_WOULD_WAIT));
     store_forbid_waiting(was_forbidden);
@@ -559,7 +585,7 @@ const struct certificate_key *node_key(const struct node *node)
 }
 
 /* Fills ret->peers, except for the number of slots that each one leads. Call it under view_lock. */
-static void cluster_peers(struct node *node, uint64_t now_ms, struct node_cluster *ret)
+static void list_peers(struct node *node, uint64_t now_ms, struct node_cluster *ret)
 {
     for (uint32_t i = 0; i < node->peers_count; i++) {
         const struct peer *peer = &node->peers[i];
@@ -601,8 +627,10 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     mutex_lock(&node->view_lock);
     /* Read under the lock, so that no peer's contact_ms is later than now_ms */
     uint64_t now_ms = node_now_us(node) / 1000;
+
+    /* Copy what the loop has published. An idle loop publishes once per tick, so a stall is allowed one tick more. */
     ret->slots_full = (uint32_t)node->driver->views->gauges.slots_full;
-    ret->is_stalled = now_ms > node->driver->views->moved_ms + STALLED_MS + node->options.tick_ms;
+    ret->is_stalled = now_ms > node->driver->views->progress_ms + STALLED_MS + node->options.tick_ms;
     ret->readiness = node->driver->views->readiness;
 
     ret->self = node->options.id;
@@ -614,12 +642,13 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     ret->replica_count = node->published_replica_count;
     memcpy(ret->notice, node->notice, sizeof(ret->notice));
 
-    cluster_peers(node, now_ms, ret);
+    list_peers(node, now_ms, ret);
     peers_list_down(node, now_ms, ret->down, sizeof(ret->down));
     if (ret->notice[0] == 0 && node->peers_count > 1 && !time_is_known(node))
         (void)snprintf(ret->notice, sizeof(ret->notice),
                        "the time is unknown until the clocks of a majority agree (nodes that are down: %s)", ret->down);
 
+    /* Count the slots in each condition, and the slots that each peer leads. */
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct node_slot *view = &node->driver->views->slots[i];
         node_id leader = leader_of(node, view, now_ms);
@@ -664,11 +693,12 @@ void node_plan_leaders(struct node *node, struct arena *arena, struct node_leade
         capacity[ret->nodes_count++] = may_lead ? UINT32_MAX : 0;
     }
 
+    /* balance_add_slot also counts the slots that each node leads now. */
     for (uint32_t i = 0; i < slots_count; i++) {
         (void)node_try_get_slot(node, i, view);
         balance_add_slot(&slots[i], view, ret);
     }
-    balance_plan(slots, slots_count, capacity, slots_count, ret);
+    balance_plan(slots, slots_count, capacity, /* most */ slots_count, ret);
 }
 
 static void histogram_copy(struct stat_histogram *from, struct node_histogram *ret)
@@ -684,7 +714,8 @@ static uint64_t load_counter(const atomic_uint_fast64_t *counter)
     return atomic_load_explicit((atomic_uint_fast64_t *)(uintptr_t)counter, memory_order_relaxed);
 }
 
-static void metrics_store(struct node *node, struct node_metrics *ret)
+/* Sets the metrics that come from the store and from the cache of channels. */
+static void fill_store_metrics(struct node *node, struct node_metrics *ret)
 {
     struct store_stats store;
     store_stats(node->store, &store);
@@ -708,7 +739,8 @@ static void metrics_store(struct node *node, struct node_metrics *ret)
         ret->oldest_snapshot_s = NODE_UNKNOWN;
 }
 
-static void metrics_queues(struct node *node, struct node_metrics *ret)
+/* Sets the metrics of the queue of calls, and of the connections to other nodes. */
+static void fill_queue_and_link_metrics(struct node *node, struct node_metrics *ret)
 {
     calls_get_queue(node, ret);
 
@@ -750,6 +782,6 @@ void node_get_metrics(struct node *node, struct node_metrics *ret)
 
     ret->last_backup_s = node_last_backup_ms(node, NODE_BACKUP_ANY) / 1000;
     ret->last_full_backup_s = node_last_backup_ms(node, NODE_BACKUP_FULL) / 1000;
-    metrics_queues(node, ret);
-    metrics_store(node, ret);
+    fill_queue_and_link_metrics(node, ret);
+    fill_store_metrics(node, ret);
 }

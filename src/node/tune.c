@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Changes options while the node runs. node_tune stores the new values under a lock. The loop applies them at the
- * beginning of its next turn, so options are constant within a turn.
+/* Changes options while the node runs. node_tune stores the new values under a lock. The node's event loop applies
+ * them at the beginning of its next turn (iteration), so options are constant within a turn.
  *
- * Only the loop writes node->options. Other threads read single fields with TUNED, so they may see one new and one
- * old value of two options that were changed together. */
+ * Only the loop writes node->options. Other threads read single fields with the macro TUNED, so they may see one
+ * new and one old value of two options that were changed together. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -42,7 +42,7 @@ enum err node_tune(struct node *node, const struct node_options *options, struct
     return OK;
 }
 
-void tune_take(struct node *node)
+void tune_apply(struct node *node)
 {
     if (!atomic_load_explicit(&node->driver->tune->is_wanted, memory_order_relaxed))
         return;

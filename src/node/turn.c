@@ -1,7 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One turn of the node's event loop, and the shutdown of a node. A turn has a fixed order: new calls, then timers,
- * then the output of the Raft cores (ready.c), then one job for the disk thread. Packets are delivered before the turn,
- * so that after a pause a follower hears from its leader before its election timer advances. */
+/* One turn (iteration) of the node's event loop, and the shutdown of a node. A turn has a fixed order: new calls,
+ * then timers, then the output of the Raft cores (ready.c), then one job for the disk thread. Packets are delivered
+ * before the turn, so that after a pause a follower hears from its leader before its election timer advances.
+ *
+ * Terms: a *call* is a request that the loop carries out asynchronously. A *group* is this node's state for one slot
+ * (a shard), and its *core* is the Raft algorithm; the group is *dirty* if the core may have output. A *tick* is the
+ * period of the Raft timers. A node *drains* before it stops: it refuses new calls, and hands over its leaderships.
+ * Functions of other files that end in _turn, _tick or _second do the work of their part of the node that is due in
+ * each turn, at each tick, or once a second. */
 #include "node/disk/disk.h"
 #include "node/disk/reads.h"
 #include "node/health/fail.h"
@@ -12,21 +18,21 @@
 #include "node/time/cluster_time.h"
 #include "node/time/last_backup.h"
 
-/* Advances the Raft timers of all groups by n ticks. A group whose timeouts must not fire only gets older. */
-static void node_tick(struct node *node, unsigned n)
+/* Advances the Raft timers of all groups by this many ticks. Some groups must not start an election, for example
+ * because their replica is being removed. Their cores only learn that the time has passed (raft_slept). */
+static void tick_groups(struct node *node, unsigned ticks)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
         if (!members_may_tick(&node->groups[i])) {
-            raft_slept(node->groups[i].raft, n);
+            raft_slept(node->groups[i].raft, ticks);
             continue;
         }
-        raft_tick(node->groups[i].raft, n);
+        raft_tick(node->groups[i].raft, ticks);
         group_dirty(&node->groups[i]);
     }
 }
 
-/* Does the work that is due once a second. */
-static void node_second(struct node *node)
+static void run_work_of_each_second(struct node *node)
 {
     node->driver->second_ms = node->now_ms;
     peers_second(node);
@@ -37,11 +43,12 @@ static void node_second(struct node *node)
     checks_second(node);
     check_job_second(node);
     members_second(node);
-    outage_second(node);
+    outage_log_changes(node);
 }
 
-/* Tells the Raft cores for how many ticks the machine was suspended since the last call. The monotonic clock stands
- * still during a suspension, and boot_ms does not. The replicas grow out of date meanwhile. */
+/* Tells the Raft cores for how many ticks the machine was suspended since the last call, because the replicas grow
+ * out of date meanwhile. The monotonic clock (node->now_ms) stands still during a suspension, and boot_ms does not.
+ * So the difference between the two clocks grows by the length of each suspension. */
 static void count_suspension(struct node *node, uint64_t boot_ms)
 {
     int64_t suspended_ms = (int64_t)(boot_ms - node->now_ms);
@@ -54,32 +61,32 @@ static void count_suspension(struct node *node, uint64_t boot_ms)
         raft_slept(node->groups[i].raft, (uint64_t)ticks);
 }
 
-void node_wake(struct node *node)
+void node_update_clock(struct node *node)
 {
     uint64_t boot_ms = node->world.boot_ms(node->world.arg); /* first, so that a delay is not taken for a suspension */
     node->now_ms = node_now_us(node) / 1000;
     count_suspension(node, boot_ms);
 
     /* After a pause, all missed ticks at once would make the election timers expire. So skip all but the last few. */
-    uint64_t due = (node->now_ms - node->driver->ticked_ms) / node->options.tick_ms;
-    if (due <= NODE_TICKS_MAX)
+    uint64_t due_ticks = (node->now_ms - node->driver->ticked_ms) / node->options.tick_ms;
+    if (due_ticks <= NODE_TICKS_MAX)
         return;
-    uint64_t skipped = due - NODE_TICKS_MAX;
-    node->driver->ticked_ms += skipped * node->options.tick_ms;
-    disk_overslept(node, skipped * node->options.tick_ms);
+    uint64_t skipped_ticks = due_ticks - NODE_TICKS_MAX;
+    node->driver->ticked_ms += skipped_ticks * node->options.tick_ms;
+    disk_discount_pause(node, skipped_ticks * node->options.tick_ms);
     for (uint32_t i = 0; i < node->groups_count; i++)
-        raft_slept(node->groups[i].raft, skipped);
+        raft_slept(node->groups[i].raft, skipped_ticks);
 }
 
 /* Runs the ticks that are due, and the work that is done at each tick or once a second. */
-static void node_time(struct node *node)
+static void run_due_ticks(struct node *node)
 {
-    uint64_t due = (node->now_ms - node->driver->ticked_ms) / node->options.tick_ms;
-    if (due == 0)
+    uint64_t due_ticks = (node->now_ms - node->driver->ticked_ms) / node->options.tick_ms;
+    if (due_ticks == 0)
         return;
 
-    node->driver->ticked_ms += due * node->options.tick_ms;
-    node_tick(node, (unsigned)due);
+    node->driver->ticked_ms += due_ticks * node->options.tick_ms;
+    tick_groups(node, (unsigned)due_ticks);
 
     disk_watch(node);
     flush_tick(node);
@@ -89,7 +96,7 @@ static void node_time(struct node *node)
     purge_tick(node);
 
     if (node->now_ms - node->driver->second_ms >= NODE_SECOND_MS)
-        node_second(node);
+        run_work_of_each_second(node);
 }
 
 void node_turn(struct node *node)
@@ -98,28 +105,29 @@ void node_turn(struct node *node)
     if (node->is_failed)
         return;
 
-    node_wake(node);
+    node_update_clock(node);
     if (atomic_load_explicit(&node->read_failed, memory_order_relaxed)) {
         node_fail(node, ERR_DISK_FAILED, "the disk failed a read");
         return;
     }
 
+    /* Begin to drain, once, after another thread has called node_drain. */
     if (atomic_load_explicit(&node->draining, memory_order_relaxed) && !node->was_drained) {
         node->was_drained = true;
         route_drain(node);
         checks_end(node);
     }
 
-    /* Update the options and the cluster time before any call starts. Calls may have waited for the time to be
-     * known. */
-    tune_take(node);
+    /* Update the options and the cluster time (the wall-clock time on which a majority agrees) before any call
+     * starts. If that time has just become known, restart the calls that have waited for it. */
+    tune_apply(node);
     if (time_turn(node))
         route_retry_all(node);
     if (node->is_failed)
         return;
 
-    /* Start the new calls, and those whose rows have been read. read_ask comes last, so that all new reads of a
-     * group share one read index. */
+    /* Start the new calls, and those whose rows have been read from the disk. read_request_indexes comes last, so
+     * that all new reads of a group share one confirmation by the leader. */
     last_backup_turn(node);
     reads_turn(node);
     checked_turn(node);
@@ -128,10 +136,10 @@ void node_turn(struct node *node)
     compaction_turn(node);
     damage_run(node);
     check_job_turn(node);
-    read_ask(node);
+    read_request_indexes(node);
 
-    uint64_t ticked_ms = node->driver->ticked_ms;
-    node_time(node);
+    uint64_t ticked_before_ms = node->driver->ticked_ms;
+    run_due_ticks(node);
     if (node->is_failed) /* disk_watch has found that the disk hangs */
         return;
 
@@ -147,7 +155,7 @@ void node_turn(struct node *node)
         return;
 
     /* Other threads get a new copy of the state at each tick, and at once after a change of leader or readiness. */
-    bool has_ticked = node->driver->ticked_ms != ticked_ms;
+    bool has_ticked = node->driver->ticked_ms != ticked_before_ms;
     if (has_ticked || node->view_due) {
         node->view_due = false;
         stats_publish(node);
@@ -167,12 +175,13 @@ uint64_t node_next_deadline_ms(const struct node *node)
     if (node->is_failed)
         return UINT64_MAX;
 
-    /* If a core has output left, the next turn is due at once. But with a full disk job, that turn could do nothing. */
+    /* If a core has output left, the next turn is due at once. But while the next disk job is full, that turn could
+     * do nothing. */
     if (!list_is_empty(&node->dirty) && !disk_is_full(node))
         return 0;
 
     uint64_t next_ms = node->driver->ticked_ms + node->options.tick_ms;
-    uint64_t commits_ms = ready_commits_ms(node);
+    uint64_t commits_ms = ready_next_report_ms(node);
     next_ms = MIN(commits_ms, next_ms);
     uint64_t call_ms = calls_next_deadline_ms(node);
     return MIN(call_ms, next_ms);

@@ -119,7 +119,7 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all);
 
 /* ---- read.c ---------------------------------------------------------------------------------- */
 void read_start(struct group *group, struct node_call *call); /* NODE_CALL_READ */
-void read_ask(struct node *node); /* requests a read index for the new reads of each group */
+void read_request_indexes(struct node *node); /* requests a read index for the new reads of each group */
 void read_done(struct group *group, const struct raft_read_done *done);
 void read_publish_current(struct node *node); /* publishes how long each replica stays current (node_is_current) */
 void read_applied(struct group *group);       /* ends the reads that waited for group->applied to advance */

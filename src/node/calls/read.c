@@ -77,7 +77,7 @@ static void set_staleness(const struct group *group, struct node_call *call)
         status.stale_ticks == UINT64_MAX ? NODE_UNKNOWN : status.stale_ticks * group->node->options.tick_ms;
 }
 
-/* Makes the read wait for a read index. read_ask requests it later in this turn. */
+/* Makes the read wait for a read index. read_request_indexes requests it later in this turn. */
 static void read_confirm(struct group *group, struct node_call *call)
 {
     call->read.staleness_ms = 0;
@@ -189,7 +189,7 @@ static void read_ask_group(struct group *group)
     group_dirty(group);
 }
 
-void read_ask(struct node *node)
+void read_request_indexes(struct node *node)
 {
     for (struct list *item = list_first(&node->calls->asking); item != NULL; item = list_first(&node->calls->asking)) {
         list_remove(item);

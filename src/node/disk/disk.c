@@ -88,7 +88,7 @@ void disk_write_clear(struct disk_write *write)
 {
     write->tickets_count = write->compactions_count = 0;
     write->wants_sync = write->renews_log = write->continues_renewal = false;
-    write->since_ms = write->moved = 0;
+    write->since_ms = write->moved_slot_plus_1 = 0;
 }
 
 void disk_installed_clear(struct node_disk_job *job)
@@ -302,7 +302,7 @@ void disk_want_sync(struct node *node)
 
 void disk_move_log(struct node *node, slot_id slot)
 {
-    disk_filling(node)->moved = slot + 1;
+    disk_filling(node)->moved_slot_plus_1 = slot + 1;
 }
 
 void disk_renew_log(struct node *node)
@@ -351,13 +351,13 @@ static void move_runs(struct disk_apply *from, struct disk_apply *to, slot_id sl
         uint32_t first = old->first, count = old->count;
         if (is_waiting) { /* these entries follow the applied ones */
             first += old->count;
-            count = old->waiting;
+            count = old->unapplied_count;
         }
         if (old->slot != slot || count == 0)
             continue;
 
         struct disk_run *run = add_run(to, slot);
-        run->wants_state = old->wants_state;
+        run->wants_digest = old->wants_digest;
         for (uint32_t i = first; i < first + count; i++) {
             add_entry(to, run, from->entries[i]);
             from->entries[i].payload = NULL; /* `to` has taken over the reference */
@@ -538,7 +538,7 @@ void disk_report(struct node *node)
     }
 }
 
-void disk_overslept(struct node *node, uint64_t ms)
+void disk_discount_pause(struct node *node, uint64_t ms)
 {
     uint64_t age_ms = node->now_ms - node->disk->in_flight_since_ms;
 

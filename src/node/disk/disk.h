@@ -15,11 +15,15 @@
 
 struct group;
 
+/* The kind of a struct disk_entry that the disk thread must still read from the log. No raft_entry_kind is 0. */
+enum { DISK_ENTRY_NOT_LOADED = 0 };
+
+/* A committed log entry that is to be applied. */
 struct disk_entry {
     raft_index index;
     raft_term term;
-    struct blob *payload;            /* owned; NULL with kind 0: the disk thread reads it from the store */
-    uint8_t kind;                    /* enum raft_entry_kind; 0: the entry is not loaded yet */
+    struct blob *payload;            /* owned; NULL if the entry is empty or not loaded */
+    uint8_t kind;                    /* enum raft_entry_kind, or DISK_ENTRY_NOT_LOADED */
     bool is_from_log;                /* the disk thread has loaded the entry from the log on disk */
     bool is_wanted;                  /* a call waits for `result` */
     bool was_prefetched;             /* reads_for_parked has started a prefetch for the entry */
@@ -32,12 +36,12 @@ struct disk_entry {
 struct disk_run {
     slot_id slot;
     uint32_t first, count; /* in disk_apply.entries */
-    bool wants_state;      /* the disk thread must fill `applied`, for the comparison with other replicas */
+    bool wants_digest;     /* the disk thread must fill `applied`, for the comparison with other replicas */
     /* Owned; set by the disk thread if an entry needs a damaged row: the error text. count is then reduced to the
      * number of entries before that entry. */
     char *damage;
     /* Set by the disk thread: number of entries after the first `count` that it left unapplied to avoid a disk read */
-    uint32_t waiting;
+    uint32_t unapplied_count;
     struct row_applied applied; /* state after the last entry; set by the disk thread */
 };
 
@@ -77,7 +81,8 @@ struct disk_write {
     struct disk_compaction *compactions; /* owned */
     uint32_t tickets_count, tickets_capacity, compactions_count, compactions_capacity;
     bool wants_sync; /* a packet or a call waits for this batch */
-    uint32_t moved;  /* disk_move_log: 1 + the slot whose entries are written again; 0: none */
+    /* disk_move_log: 1 + the slot whose entries are written again; 0: none */
+    uint32_t moved_slot_plus_1;
     bool renews_log; /* disk_renew_log was called */
     /* Replacing the log's files takes several jobs. The loop sets this flag to request the next step; the disk thread
      * leaves it set if more steps remain */
@@ -199,7 +204,7 @@ void disk_installed_clear(struct node_disk_job *job);
 /* ---- detecting a slow disk ------------------------------------------------------------------- */
 void disk_watch(struct node *node); /* call it at each tick; raises and ends the alarm slow_disk */
 /* Reports that the loop was paused for ms, so that this time is not blamed on the running disk job. */
-void disk_overslept(struct node *node, uint64_t ms);
+void disk_discount_pause(struct node *node, uint64_t ms);
 bool disk_is_slow(const struct node *node);
 /* Reports to every Raft core whether this node may lead, and how much disk space is free. */
 void disk_report(struct node *node);
