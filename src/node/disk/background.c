@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Queues background jobs and passes them to the threads of their lanes. Also measures how long reads of the store
- * take, for disk_watch. background.h describes the interface. */
+/* Queues background jobs (slow work that must not run on the node's event loop), and passes them to threads. Also
+ * measures how long reads of the store take, so that disk_watch can detect a slow disk. background.h describes the
+ * interface.
+ *
+ * Terms: a *lane* is a thread that runs one job at a time. Each kind of job has its own lane, except reads, for
+ * which there are many *read lanes*. A *watched thread* is a thread of another module whose reads are timed too
+ * (node_watch_read_thread). Times are counted in *ticks*, the periods of the loop's timer. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -12,15 +17,15 @@ struct background {
     struct node_background_job *running[NODE_BACKGROUND_LANES]; /* NULL: none */
     uint64_t tick;                                              /* number of calls of background_tick_reads */
     struct read_lane {
-        atomic_uint reads;   /* incremented by the thread when a read of the store begins and when it ends */
-        unsigned seen_reads; /* `reads` at the last tick */
-        uint64_t moved_tick; /* when the lane's job began, or its last read ended */
+        atomic_uint reads;      /* incremented by the thread when a read of the store begins and when it ends */
+        unsigned seen_reads;    /* `reads` at the last tick */
+        uint64_t progress_tick; /* when the lane's job began, or its last read ended */
     } lanes[NODE_READ_LANES];
-    struct watched {
+    struct watched_thread {
         struct read_lane lane;
-        atomic_uint works;   /* number of calls of node_watch_read_thread */
-        unsigned seen_works; /* `works` at the last tick */
-        uint64_t free_tick;  /* when the thread began its current work, or was last seen outside a read */
+        atomic_uint works_begun;   /* number of calls of node_watch_read_thread */
+        unsigned seen_works_begun; /* works_begun at the last tick */
+        uint64_t work_began_tick;  /* when the thread began its current work, or was last seen outside a read */
     } read_threads[NODE_READ_THREADS_MAX];
 };
 
@@ -48,39 +53,41 @@ static struct read_lane *read_lane(const struct node *node, unsigned lane)
 void node_watch_read_thread(struct node *node, uint32_t number)
 {
     assert(number < NODE_READ_THREADS_MAX);
-    struct watched *thread = &node->background->read_threads[number];
-    atomic_fetch_add_explicit(&thread->works, 1, memory_order_relaxed);
-    store_count_reads(&thread->lane.reads);
+    struct watched_thread *thread = &node->background->read_threads[number];
+    atomic_fetch_add_explicit(&thread->works_begun, 1, memory_order_relaxed);
+    store_count_reads(&thread->lane.reads); /* from now on, the store counts the reads of this thread there */
 }
 
-/* Adds the read times of a thread of node_watch_read_thread to *ret. These threads also do other work, such as sending
- * a backup, so only the time inside reads counts. */
-static void tick_read_thread(struct watched *thread, uint64_t tick, uint64_t tick_ms, struct background_reads *ret)
+/* Raises the times in *ret to those of a watched thread, if they are longer. These threads also do other work, such
+ * as sending a backup, so only the time inside reads counts. */
+static void tick_read_thread(struct watched_thread *thread, uint64_t tick, uint64_t tick_ms,
+                             struct background_reads *ret)
 {
     unsigned reads = atomic_load_explicit(&thread->lane.reads, memory_order_relaxed);
-    unsigned works = atomic_load_explicit(&thread->works, memory_order_relaxed);
+    unsigned works_begun = atomic_load_explicit(&thread->works_begun, memory_order_relaxed);
 
-    /* The count is odd while the thread is inside a read (store_count_reads). */
+    /* The store increments the count before and after each read, so the count is odd while the thread is inside one. */
     bool is_reading = reads % 2 == 1;
     if (!is_reading || reads != thread->lane.seen_reads)
-        thread->lane.moved_tick = tick;
-    if (!is_reading || works != thread->seen_works)
-        thread->free_tick = tick;
+        thread->lane.progress_tick = tick;
+    if (!is_reading || works_begun != thread->seen_works_begun)
+        thread->work_began_tick = tick;
 
     thread->lane.seen_reads = reads;
-    thread->seen_works = works;
+    thread->seen_works_begun = works_begun;
 
-    ret->hung_ms = MAX((tick - thread->lane.moved_tick) * tick_ms, ret->hung_ms);
-    ret->oldest_ms = MAX((tick - thread->free_tick) * tick_ms, ret->oldest_ms);
+    ret->hung_ms = MAX((tick - thread->lane.progress_tick) * tick_ms, ret->hung_ms);
+    ret->oldest_ms = MAX((tick - thread->work_began_tick) * tick_ms, ret->oldest_ms);
 }
 
-/* Examines only the running jobs: queued jobs are newer, so they cannot be the oldest. */
+/* Of the jobs, examines only the running ones: queued jobs are newer, so they cannot be the oldest. */
 struct background_reads background_tick_reads(struct node *node)
 {
     struct background_reads ret = {0};
     uint64_t tick = ++node->background->tick, tick_ms = node->options.tick_ms;
 
-    /* For the read lanes, any change of the count shows that the job has made progress. */
+    /* The store increments a lane's count of reads before and after each read. So any change shows that the job has
+     * made progress. */
     for (unsigned lane = NODE_BACKGROUND_READ; lane < NODE_BACKGROUND_LANES; lane++) {
         const struct node_background_job *job = node->background->running[lane];
         if (job == NULL)
@@ -89,10 +96,10 @@ struct background_reads background_tick_reads(struct node *node)
         struct read_lane *state = read_lane(node, lane);
         unsigned reads = atomic_load_explicit(&state->reads, memory_order_relaxed);
         if (reads != state->seen_reads)
-            state->moved_tick = tick;
+            state->progress_tick = tick;
         state->seen_reads = reads;
 
-        ret.hung_ms = MAX((tick - state->moved_tick) * tick_ms, ret.hung_ms);
+        ret.hung_ms = MAX((tick - state->progress_tick) * tick_ms, ret.hung_ms);
         ret.oldest_ms = MAX((tick - job->submitted_tick) * tick_ms, ret.oldest_ms);
     }
 
@@ -108,7 +115,7 @@ static struct list *queue_of(struct node *node, uint8_t lane)
 }
 
 /* Starts the first queued job on the lane, unless the lane is busy or its queue is empty. */
-static void background_next(struct node *node, uint8_t lane)
+static void start_next_job(struct node *node, uint8_t lane)
 {
     struct list *item = list_first(queue_of(node, lane));
     if (node->background->running[lane] != NULL || item == NULL)
@@ -121,7 +128,7 @@ static void background_next(struct node *node, uint8_t lane)
     job->lane = lane;
     node->background->running[lane] = job;
     if (lane >= NODE_BACKGROUND_READ)
-        read_lane(node, lane)->moved_tick = node->background->tick;
+        read_lane(node, lane)->progress_tick = node->background->tick;
 
     node->world.background_submit(node->world.arg, job);
 }
@@ -147,7 +154,7 @@ void background_submit(struct node *node, struct node_background_job *job)
     if (lane == NODE_BACKGROUND_READ)
         while (lane + 1 < NODE_BACKGROUND_LANES && node->background->running[lane] != NULL)
             lane++;
-    background_next(node, lane);
+    start_next_job(node, lane);
 }
 
 bool background_cancel(struct node_background_job *job)
@@ -173,6 +180,8 @@ void background_free(struct node *node)
 
 void node_background_run(struct node_background_job *job)
 {
+    /* On a read lane, let the store count this thread's reads, so that background_tick_reads sees the job's
+     * progress. */
     store_count_reads(job->lane >= NODE_BACKGROUND_READ ? &read_lane(job->node, job->lane)->reads : NULL);
     job->run(job);
     store_count_reads(NULL);
@@ -188,7 +197,7 @@ void node_background_done(struct node *node, struct node_background_job *job)
     /* Time has passed since the last turn, and `done` may use now_ms. */
     node->now_ms = node_now_us(node) / 1000;
     job->done(job);
-    background_next(node, lane);
+    start_next_job(node, lane);
 }
 
 void node_background_abandon(struct node *node, struct node_background_job *job)

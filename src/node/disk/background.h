@@ -23,6 +23,7 @@ struct node_background_job {
 
 void background_new(struct node *node);
 void background_free(struct node *node); /* calls `forget` for each queued job */
+/* Queues the job for its lane, and starts it if the lane is free. The job must live until `done` or `forget`. */
 void background_submit(struct node *node, struct node_background_job *job);
 /* Removes a job from its queue without calling any of its functions. Returns false if the job has already started. */
 bool background_cancel(struct node_background_job *job);
@@ -34,6 +35,7 @@ struct background_reads {
     uint64_t hung_ms;   /* the longest time since a busy thread last finished a read */
     uint64_t oldest_ms; /* time since the oldest unfinished job was submitted */
 };
-struct background_reads background_tick_reads(struct node *node); /* call it at each tick */
+/* Advances the count of ticks, and returns the current waiting times. Call it at each tick. */
+struct background_reads background_tick_reads(struct node *node);
 
 #endif

@@ -13,7 +13,13 @@
  * APPLY does not sync its rows: after a power cut, the entries are applied again. WRITE syncs all rows before it
  * removes entries from a log, and when it has rows of its own.
  *
- * If a part fails, the node stops: a failed write is never retried (rule R18 in src/raft/README.md). */
+ * If a part fails, the node stops: a failed write is never retried (rule R18 in src/raft/README.md).
+ *
+ * Terms: there are two jobs; the node's event loop fills one (`filling`, the next job) while the disk thread runs
+ * the other (`in_flight`). A *group* is this node's state for one slot (a shard), and its *core* is the Raft
+ * algorithm. A *run* is a sequence of committed entries of one slot. A *task* is a callback that other code adds to
+ * a job. An *install* replaces the rows of a replica with those of the leader. In a *race*, a leader compares how
+ * soon it and its followers apply a parked entry; a node that keeps losing is *outrun*, and avoids leading. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -29,7 +35,7 @@
 
 /* Returns whether the job has the part. Also returns true for NODE_DISK_PARTS, which ends the loop in
  * disk_part_from. */
-static bool job_has(const struct node_disk_job *job, enum node_disk_part part)
+static bool job_has_part(const struct node_disk_job *job, enum node_disk_part part)
 {
     switch (part) {
     case NODE_DISK_INSTALL:
@@ -49,7 +55,7 @@ static bool job_has(const struct node_disk_job *job, enum node_disk_part part)
 uint8_t disk_part_from(const struct node_disk_job *job, unsigned part)
 {
     assert(part <= NODE_DISK_PARTS);
-    while (!job_has(job, part))
+    while (!job_has_part(job, part))
         part++;
     return (uint8_t)part;
 }
@@ -98,6 +104,7 @@ void disk_installed_clear(struct node_disk_job *job)
     job->installed_count = 0;
 }
 
+/* Drops the tasks in the list without running them. Each task's `forget` callback returns it to its owner. */
 static void forget_tasks(struct list *tasks)
 {
     for (struct list *item = list_first(tasks); item != NULL; item = list_first(tasks)) {
@@ -108,7 +115,7 @@ static void forget_tasks(struct list *tasks)
 }
 
 /* Frees all that `apply` owns, and leaves it empty. */
-static void apply_done(struct node *node, struct disk_apply *apply)
+static void apply_release(struct node *node, struct disk_apply *apply)
 {
     disk_apply_clear(node, apply);
     free(apply->entries);
@@ -116,11 +123,12 @@ static void apply_done(struct node *node, struct disk_apply *apply)
     *apply = (struct disk_apply){0};
 }
 
-static void job_done(struct node_disk_job *job)
+/* Frees all that the job owns. Its tasks must have been dropped before (disk_forget_tasks). */
+static void job_release(struct node_disk_job *job)
 {
     disk_installed_clear(job);
     free(job->installed);
-    apply_done(job->node, &job->apply);
+    apply_release(job->node, &job->apply);
     store_batch_free(job->write.batch);
     free(job->write.tickets);
     free(job->write.compactions);
@@ -150,16 +158,17 @@ void disk_forget_tasks(struct node *node)
 void disk_free(struct node *node)
 {
     assert(node->disk->in_flight == NULL);
-    job_done(&node->disk->jobs[0]);
-    job_done(&node->disk->jobs[1]);
+    job_release(&node->disk->jobs[0]);
+    job_release(&node->disk->jobs[1]);
     for (uint32_t i = 0; i < node->groups_count; i++)
-        apply_done(node, &node->disk->parked[i]);
+        apply_release(node, &node->disk->parked[i]);
     free(node->disk->parked);
     free(node->disk);
 }
 
 /* ---- filling the next job -------------------------------------------------------------------- */
 
+/* Appends an empty run for the slot. The result is valid until the next run is added. */
 static struct disk_run *add_run(struct disk_apply *apply, slot_id slot)
 {
     apply->runs = alloc_grow(apply->runs, apply->runs_count, &apply->runs_capacity, sizeof(struct disk_run));
@@ -168,6 +177,7 @@ static struct disk_run *add_run(struct disk_apply *apply, slot_id slot)
     return run;
 }
 
+/* Appends an entry to `run`, which must be the last run of `apply`. Takes ownership of the entry's payload. */
 static void add_entry(struct disk_apply *apply, struct disk_run *run, struct disk_entry entry)
 {
     assert(run == &apply->runs[apply->runs_count - 1]);
@@ -175,8 +185,8 @@ static void add_entry(struct disk_apply *apply, struct disk_run *run, struct dis
         alloc_grow(apply->entries, apply->entries_count, &apply->entries_capacity, sizeof(struct disk_entry));
     apply->entries[apply->entries_count++] = entry;
 
-    /* An entry of kind 0 is not in memory: the disk thread must read it from the log. */
-    if (entry.kind == 0)
+    /* Keep the totals that disk_is_full and node_disk_is_short use. */
+    if (entry.kind == DISK_ENTRY_NOT_LOADED)
         apply->reads_log = true;
     else
         apply->bytes += tail_entry_bytes(&(struct tail_entry){.payload = entry.payload});
@@ -184,7 +194,7 @@ static void add_entry(struct disk_apply *apply, struct disk_run *run, struct dis
 }
 
 /* Returns where the slot's next committed entries go. If entries are parked, later ones must not overtake them. */
-static struct disk_apply *apply_of(struct node *node, slot_id slot)
+static struct disk_apply *destination_of_entries(struct node *node, slot_id slot)
 {
     const struct group *group = node_group(node, slot);
     return disk_is_parked(group) ? disk_parked(group) : &node->disk->filling->apply;
@@ -192,16 +202,16 @@ static struct disk_apply *apply_of(struct node *node, slot_id slot)
 
 struct disk_run *disk_add_run(struct node *node, slot_id slot)
 {
-    return add_run(apply_of(node, slot), slot);
+    return add_run(destination_of_entries(node, slot), slot);
 }
 
 void disk_add_entry(struct node *node, struct disk_run *run, struct disk_entry entry)
 {
-    add_entry(apply_of(node, run->slot), run, entry);
+    add_entry(destination_of_entries(node, run->slot), run, entry);
 }
 
-/* Returns the write of the next job, and marks it as having something to write. */
-static struct disk_write *disk_filling(struct node *node)
+/* Returns the part WRITE of the next job, and marks it as having something to write. */
+static struct disk_write *schedule_write(struct node *node)
 {
     struct disk_write *write = &node->disk->filling->write;
     if (write->since_ms == 0)
@@ -211,7 +221,7 @@ static struct disk_write *disk_filling(struct node *node)
 
 struct disk_ticket *disk_add_ticket(struct node *node)
 {
-    struct disk_write *write = disk_filling(node);
+    struct disk_write *write = schedule_write(node);
     write->tickets =
         alloc_grow(write->tickets, write->tickets_count, &write->tickets_capacity, sizeof(struct disk_ticket));
     struct disk_ticket *ticket = &write->tickets[write->tickets_count++];
@@ -222,7 +232,7 @@ struct disk_ticket *disk_add_ticket(struct node *node)
 void disk_add_compaction(struct node *node, slot_id slot, raft_index to)
 {
     assert(to > node_group(node, slot)->base.index);
-    struct disk_write *write = disk_filling(node);
+    struct disk_write *write = schedule_write(node);
     write->compactions = alloc_grow(write->compactions, write->compactions_count, &write->compactions_capacity,
                                     sizeof(struct disk_compaction));
     write->compactions[write->compactions_count++] = (struct disk_compaction){slot, to};
@@ -243,7 +253,7 @@ void disk_add_task(struct node *node, enum node_disk_part part, struct disk_task
     assert(task->run != NULL && task->done != NULL && task->forget != NULL);
     list_init(&task->link);
     if (part == NODE_DISK_WRITE) {
-        (void)disk_filling(node);
+        (void)schedule_write(node); /* so that the job gets a part WRITE */
         list_append(&node->disk->filling->write_tasks, &task->link);
     } else {
         list_append(&node->disk->filling->install_tasks, &task->link);
@@ -275,7 +285,7 @@ static void drop_runs(struct group *group)
 void disk_drop_applies(struct group *group)
 {
     drop_runs(group);
-    apply_done(group->node, disk_parked(group));
+    apply_release(group->node, disk_parked(group));
 }
 
 void disk_drop_tasks(struct group *group)
@@ -292,29 +302,29 @@ void disk_drop_tasks(struct group *group)
 
 struct store_batch *disk_batch(struct node *node)
 {
-    return disk_filling(node)->batch;
+    return schedule_write(node)->batch;
 }
 
 void disk_want_sync(struct node *node)
 {
-    disk_filling(node)->wants_sync = true;
+    schedule_write(node)->wants_sync = true;
 }
 
 void disk_move_log(struct node *node, slot_id slot)
 {
-    disk_filling(node)->moved_slot_plus_1 = slot + 1;
+    schedule_write(node)->moved_slot_plus_1 = slot + 1;
 }
 
 void disk_renew_log(struct node *node)
 {
-    struct disk_write *write = disk_filling(node);
+    struct disk_write *write = schedule_write(node);
     write->renews_log = true;
     write->wants_sync = true;
 }
 
 void disk_continue_renewal(struct node *node)
 {
-    struct disk_write *write = disk_filling(node);
+    struct disk_write *write = schedule_write(node);
     write->continues_renewal = true;
     write->wants_sync = true;
 }
@@ -342,14 +352,15 @@ bool disk_is_parked(const struct group *group)
     return disk_parked(group)->runs_count > 0;
 }
 
-/* Moves the slot's entries from one job or parked list to another. With is_waiting, moves only the entries that the
- * disk thread has left unapplied. */
-static void move_runs(struct disk_apply *from, struct disk_apply *to, slot_id slot, bool is_waiting)
+/* Moves the slot's entries from one job or parked list to another. With only_unapplied, moves only the entries that
+ * the disk thread has left unapplied. The runs in `from` stay, but without the moved payloads: the caller removes
+ * them. */
+static void move_runs(struct disk_apply *from, struct disk_apply *to, slot_id slot, bool only_unapplied)
 {
     for (uint32_t r = 0; r < from->runs_count; r++) {
         struct disk_run *old = &from->runs[r];
         uint32_t first = old->first, count = old->count;
-        if (is_waiting) { /* these entries follow the applied ones */
+        if (only_unapplied) { /* these entries follow the applied ones */
             first += old->count;
             count = old->unapplied_count;
         }
@@ -371,29 +382,30 @@ void disk_park(struct group *group, struct disk_apply *from)
     assert(parked->runs_count == 0);
 
     /* Keep the log order: first what the finished job has left, then what is already in the next job. */
-    move_runs(from, parked, group->slot, true);
-    move_runs(&group->node->disk->filling->apply, parked, group->slot, false);
+    move_runs(from, parked, group->slot, /* only_unapplied */ true);
+    move_runs(&group->node->disk->filling->apply, parked, group->slot, /* only_unapplied */ false);
     drop_runs(group);
     assert(parked->entries[0].index == group->applied + 1);
 
-    /* Count the attempt, so that the disk thread finally blocks for this entry (NODE_PARKINGS_MAX). It was no attempt
-     * if the job ran out of time before it read the entry from the log. */
-    bool was_tried = parked->entries[0].kind != 0;
+    /* Count how often the first entry was parked: after NODE_PARKINGS_MAX times, the disk thread blocks to read its
+     * rows. It does not count if the job ran out of time before it even read the entry from the log. */
+    bool was_tried = parked->entries[0].kind != DISK_ENTRY_NOT_LOADED;
     parked->entries[0].parkings += was_tried;
     STAT_ADD(group->node, apply_pauses_total, 1);
 }
 
 void disk_resume(struct group *group)
 {
-    move_runs(disk_parked(group), &group->node->disk->filling->apply, group->slot, false);
-    apply_done(group->node, disk_parked(group));
+    move_runs(disk_parked(group), &group->node->disk->filling->apply, group->slot, /* only_unapplied */ false);
+    apply_release(group->node, disk_parked(group));
 }
 
 bool disk_uses_msg(const struct node *node)
 {
     const struct node_disk_job *job = node->disk->in_flight;
 
-    /* The parts INSTALL and APPLY use the state machine, and so may the tasks of WRITE. */
+    /* The parts INSTALL and APPLY use the state machine, and so may the tasks of WRITE. job->delivered is the first
+     * part whose end the loop has not seen yet. */
     return job != NULL && (job->delivered <= NODE_DISK_APPLY || !list_is_empty(&job->write_tasks));
 }
 
@@ -420,9 +432,9 @@ static bool is_first_of_slot(const struct list *tasks, const struct disk_task *t
     return item == &task->link;
 }
 
-/* Returns the first task that may run, or NULL. The tasks of a slot run in order, so a task that is held also blocks
- * the later ones of its slot. */
-static struct disk_task *find_free_task(const struct list *tasks)
+/* Returns the first task that may run, or NULL. A task is held (is_held) while its owner still prepares it. The
+ * tasks of a slot run in order, so a held task also blocks the later ones of its slot. */
+static struct disk_task *find_runnable_task(const struct list *tasks)
 {
     for (struct list *item = tasks->next; item != tasks; item = item->next) {
         struct disk_task *task = CONTAINER_OF(item, struct disk_task, link);
@@ -433,16 +445,16 @@ static struct disk_task *find_free_task(const struct list *tasks)
 }
 
 /* Returns whether the next job has work that should begin now. */
-static bool is_due(const struct node *node)
+static bool next_job_is_due(const struct node *node)
 {
     const struct disk *disk = node->disk;
-    return disk->filling->apply.runs_count > 0 || find_free_task(&disk->filling->install_tasks) != NULL ||
+    return disk->filling->apply.runs_count > 0 || find_runnable_task(&disk->filling->install_tasks) != NULL ||
            disk->upkeep_due || disk_write_is_due(node);
 }
 
 bool disk_is_idle(const struct node *node)
 {
-    return node->disk->in_flight == NULL && !is_due(node);
+    return node->disk->in_flight == NULL && !next_job_is_due(node);
 }
 
 /* Moves all tasks of from to the end of to, except `kept`, which may be NULL. */
@@ -459,7 +471,7 @@ static void move_tasks(struct list *from, struct list *to, const struct disk_tas
 void disk_hand_over(struct node *node)
 {
     struct disk *disk = node->disk;
-    if (disk->in_flight != NULL || node->is_failed || !is_due(node))
+    if (disk->in_flight != NULL || node->is_failed || !next_job_is_due(node))
         return;
 
     /* The two jobs alternate. The one that has just finished is empty, and is filled next. */
@@ -468,7 +480,7 @@ void disk_hand_over(struct node *node)
     assert(next->apply.runs_count == 0 && next->installed_count == 0);
     assert(list_is_empty(&next->install_tasks) && list_is_empty(&next->write_tasks));
     /* Run at most one chunk of an install per job: a chunk takes milliseconds, and delays the writes of all groups. */
-    move_tasks(&job->install_tasks, &next->install_tasks, find_free_task(&job->install_tasks));
+    move_tasks(&job->install_tasks, &next->install_tasks, find_runnable_task(&job->install_tasks));
 
     job->has_install = !list_is_empty(&job->install_tasks) || job->installed_count > 0;
     job->has_apply = job->apply.runs_count > 0;
@@ -481,7 +493,7 @@ void disk_hand_over(struct node *node)
         struct disk_write write = job->write;
         job->write = next->write;
         next->write = write;
-        move_tasks(&job->write_tasks, &next->write_tasks, NULL);
+        move_tasks(&job->write_tasks, &next->write_tasks, /* kept */ NULL);
     }
 
     disk->upkeep_due = false;
@@ -500,8 +512,8 @@ bool disk_is_slow(const struct node *node)
 }
 
 /* Returns whether this node may lead. A node that is stopping, or whose disk hangs now, must not. A node whose disk
- * was slow recently may lead as a last resort, because all disks can be slow at once. The same holds for a node that
- * lacks the time. */
+ * was slow recently may lead as a last resort, because all disks can be slow at once. So may a node whose clock no
+ * majority confirms, one that is outrun, and one with a damaged SST file. */
 static enum raft_may_lead may_lead_now(const struct node *node)
 {
     if (node->was_drained || node->disk->is_hanging)
@@ -511,6 +523,8 @@ static enum raft_may_lead may_lead_now(const struct node *node)
     return node->disk->is_outrun || node->has_damaged_table ? RAFT_LEAD_LAST : RAFT_LEAD_YES;
 }
 
+/* Tells the group's Raft core whether this node may lead and how much disk space is free, and remembers what was
+ * told. */
 static void report_to_core(struct group *group, enum raft_may_lead may_lead, uint32_t free_mb)
 {
     raft_may_lead(group->raft, may_lead, free_mb);
@@ -528,10 +542,10 @@ void disk_report(struct node *node)
             continue;
         }
 
-        /* A group whose only member is this node has no other leader to choose, so it may always lead. That needs to
-         * be reported only once. */
+        /* A group whose only member is this node has no other leader to choose, so it may always lead. That, with
+         * unlimited free space, needs to be reported only once. */
         if (group->may_lead != RAFT_LEAD_YES || group->free_mb != UINT32_MAX) {
-            report_to_core(group, RAFT_LEAD_YES, UINT32_MAX);
+            report_to_core(group, RAFT_LEAD_YES, /* free_mb */ UINT32_MAX);
             group_touch(group);
             group_dirty(group);
         }
@@ -557,9 +571,9 @@ static bool has_peer_applied(const struct group *group, raft_index index)
     return false;
 }
 
-/* Starts a race (see watch_race) for the next slot, round-robin, that this node leads and that has parked entries. A
- * node that has given up its leaderships after lost races also times slots in which it is a follower, to learn whether
- * it is still slow. */
+/* Starts a race for the next slot, round-robin, that this node leads and that has parked entries. A node that is
+ * outrun has given up its leaderships. It also times slots in which it is a follower, to learn whether it is still
+ * slow. */
 static void begin_race(struct node *node)
 {
     struct disk *disk = node->disk;
@@ -583,7 +597,8 @@ static void lose_race(struct node *node)
     disk->races_lost++;
     disk->race_lost_ms = node->now_ms;
 
-    /* While is_slow is set, the node already avoids leading, and disk_watch controls the alarm. */
+    /* While is_slow is set (a write or read has hung recently), the node already avoids leading, and disk_watch
+     * controls the alarm. */
     if (disk->races_lost < NODE_RACES_LOST_MAX || disk->is_slow)
         return;
 
@@ -594,10 +609,10 @@ static void lose_race(struct node *node)
                 "entries wait much longer for their rows than on other nodes: these lead the slots of this node");
 }
 
-/* Detects that this node reads more slowly than the others. A fixed time limit cannot distinguish a slow disk from
- * high load, but all replicas apply the same entries. So a leader *races* its followers: it loses if a follower
- * applies a parked entry quickly and the leader takes NODE_RACE_FACTOR times as long. If the followers are slow too,
- * races pause for a while, because some follower would eventually win by chance. */
+/* Called at each tick. Detects that this node reads more slowly than the others. A fixed time limit cannot
+ * distinguish a slow disk from high load, but all replicas apply the same entries. So a leader races its followers:
+ * it loses if a follower applies a parked entry quickly and the leader takes NODE_RACE_FACTOR times as long. If the
+ * followers are slow too, races pause for a while, because some follower would eventually win by chance. */
 static void watch_race(struct node *node)
 {
     struct disk *disk = node->disk;
@@ -630,9 +645,10 @@ static void watch_race(struct node *node)
         disk->race_resume_ms = node->now_ms + NODE_READ_CALM_MS;
 }
 
-/* Raises the alarm slow_disk while work waits long for reads, and ends it afterwards. Slow reads that do finish are
- * no reason to give up leadership: they can be slow on all nodes at once, and then no node would lead. While is_slow
- * is set, disk_watch controls the alarm. */
+/* Raises the alarm slow_disk while work waits long for reads, and ends it afterwards. oldest_ms: how long the oldest
+ * such work has waited. Slow reads that do finish are no reason to give up leadership: they can be slow on all nodes
+ * at once, and then no node would lead. While is_slow is set (a write or read has hung recently), disk_watch
+ * controls the alarm. */
 static void watch_late_reads(struct node *node, uint64_t oldest_ms)
 {
     struct disk *disk = node->disk;

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Jobs for the disk thread; disk.c describes their parts. The disk thread runs one job while the loop fills the next
  * one. A committed entry whose rows are not in memory is *parked*: the entry and the later entries of its slot are set
- * aside until a prefetch has read the rows. Private to the module.
+ * aside until a prefetch has read the rows. A *slot* is a shard with its own Raft log. An *install* replaces the rows
+ * of a replica with those of the leader. Private to the module.
  *
  * Thread: loop, unless a comment says otherwise. */
 #ifndef NODE_DISK_H
@@ -145,8 +146,8 @@ struct disk {
 };
 
 void disk_new(struct node *node);
-/* Calls `forget` for all tasks. Call it before the owners of the tasks are freed, and disk_free after that. No job
- * may be running. */
+/* Drops all unfinished tasks, and calls their `forget` callbacks. Call it before the owners of the tasks are freed, and
+ * disk_free after that. No job may be running. */
 void disk_forget_tasks(struct node *node);
 void disk_free(struct node *node);
 
@@ -155,11 +156,13 @@ void disk_free(struct node *node);
 struct disk_run *disk_add_run(struct node *node, slot_id slot);
 /* Adds an entry to `run`, which must be the last run that was added. Takes ownership of the payload. */
 void disk_add_entry(struct node *node, struct disk_run *run, struct disk_entry entry);
-struct disk_ticket *disk_add_ticket(struct node *node); /* returns a zeroed ticket for the caller to fill in */
+/* Adds a ticket to the next job: a note to tell a Raft core when its write is durable. Returns the ticket, zeroed, for
+ * the caller to fill in. */
+struct disk_ticket *disk_add_ticket(struct node *node);
 /* Records that the next batch removes the slot's log entries through `to`. */
 void disk_add_compaction(struct node *node, slot_id slot, raft_index to);
-/* Adds the last rows of an install, and takes ownership of batch. The install's ticket must be added in the same
- * turn. */
+/* Adds the last rows of an install, which brings the replica to the log position `target`. Takes ownership of batch.
+ * The install's ticket must be added in the same turn of the loop, so that the same job syncs the rows. */
 void disk_add_installed(struct node *node, slot_id slot, struct raft_pos target, struct store_batch *batch);
 /* Adds a task to the INSTALL or WRITE part of the next job. A WRITE task adds its rows to the job's batch. Tasks of
  * one part run in the order they were added. */
@@ -205,7 +208,7 @@ void disk_installed_clear(struct node_disk_job *job);
 void disk_watch(struct node *node); /* call it at each tick; raises and ends the alarm slow_disk */
 /* Reports that the loop was paused for ms, so that this time is not blamed on the running disk job. */
 void disk_discount_pause(struct node *node, uint64_t ms);
-bool disk_is_slow(const struct node *node);
+bool disk_is_slow(const struct node *node); /* whether a write or read has hung within NODE_DISK_CALM_MS */
 /* Reports to every Raft core whether this node may lead, and how much disk space is free. */
 void disk_report(struct node *node);
 

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Computes the rate limits of checks and full copies from the size of the store, and makes background jobs keep
- * to them (rates.h). */
+/* Computes rate limits from the size of the store, and makes background jobs keep to them (rates.h). Two kinds of
+ * work are limited: *checks*, which read all rows back to find damage, and *full copies*, which send all rows of a
+ * slot (a shard) to another node. Sending a copy is also called an *install*. A *pace* is the rate limiter of one
+ * job. */
 #include "node/disk/rates.h"
 
 #include "node/disk/space.h"
@@ -18,6 +20,7 @@ enum {
 /* Returns the bytes of rows per second that are needed to read the store within within_ms, but at least `least`. */
 static uint64_t rate_for(uint64_t store_bytes, uint64_t within_ms, uint64_t least)
 {
+    /* The rate is rounded up, and limited so that the product below cannot overflow. */
     uint64_t per_ms = MIN(store_bytes / within_ms + 1, UINT32_MAX);
     return MAX(per_ms * COMPRESSION * 1000, least);
 }
@@ -27,12 +30,12 @@ uint64_t rate_for_check(uint64_t store_bytes, uint64_t interval_ms)
     return rate_for(store_bytes, interval_ms == 0 ? DAY_MS : interval_ms, CHECK_MIN_BYTES_PER_S);
 }
 
-/* The rate must also let the copy of one slot finish within NODE_CATCHUP_PIN_MS, after which an install is abandoned,
- * even while NODE_CATCHUP_OUT_MAX installs share the rate. */
+/* The whole store is to be copied within a day. The rate must also let the copy of one slot finish within
+ * NODE_CATCHUP_PIN_MS, after which an install is abandoned, even while NODE_CATCHUP_OUT_MAX installs share the rate. */
 uint64_t rate_for_copy(uint64_t store_bytes, uint32_t slots)
 {
-    uint64_t sessions_ms = (uint64_t)NODE_CATCHUP_PIN_MS * MAX(slots, 1) / NODE_CATCHUP_OUT_MAX;
-    return rate_for(store_bytes, MIN(sessions_ms, DAY_MS), COPY_MIN_BYTES_PER_S);
+    uint64_t all_slots_ms = (uint64_t)NODE_CATCHUP_PIN_MS * MAX(slots, 1) / NODE_CATCHUP_OUT_MAX;
+    return rate_for(store_bytes, MIN(all_slots_ms, DAY_MS), COPY_MIN_BYTES_PER_S);
 }
 
 uint64_t rate_of_checks(const struct node *node)
@@ -45,6 +48,7 @@ uint64_t rate_of_copies(const struct node *node)
     if (node->options.catchup_bytes_per_s != 0)
         return node->options.catchup_bytes_per_s;
 
+    /* Count the slots of which this node has a replica. */
     uint32_t slots = 0;
     for (uint32_t i = 0; i < node->groups_count; i++)
         slots += atomic_load_explicit(&node->groups[i].holds, memory_order_relaxed);
@@ -59,6 +63,7 @@ void pace_add(const struct node *node, struct pace *pace, uint64_t bytes, uint64
     else if (pace->due_us + BURST_US < now_us) /* the job has fallen further behind than it may make up for */
         pace->due_us = now_us - BURST_US;
 
+    /* The job may read again when the time that these bytes take at this rate has passed. */
     pace->due_us += bytes * 1000000 / rate;
 }
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Prefetches the rows that a command needs (reads.h). A prefetch repeats two steps:
+/* Prefetches rows: brings the rows that a command needs into memory before the command is applied, so that neither
+ * the node's event loop nor the disk thread blocks on a read. A prefetch repeats two steps:
  *
  * 1. The loop makes the command's lookups without blocking on the disk (msg_look_ahead). The results stay in the
  *    caches of the state machine. The disk thread owns these caches while it applies entries or installs rows, so
@@ -7,7 +8,12 @@
  * 2. Read threads repeat the lookups that need the disk (msg_read_missing). This fills the store's cache.
  *
  * The prefetch ends when step 1 finds everything, after an error, or after NODE_PREFETCH_ROUNDS rounds, because the
- * cache may be too small for all rows. */
+ * cache may be too small for all rows.
+ *
+ * Terms: a *group* is this node's state for one slot (a shard). A committed entry is *parked* if the disk thread has
+ * left it unapplied because it needs a disk read. A prefetch is *held* while a caller has a pointer to it and waits
+ * for its result. To *withhold* is to remove from a command the payloads that must not reach the Raft log, such as
+ * those of blocked users. An *install* replaces the rows of a replica with those of the leader. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -17,12 +23,14 @@
 #include "node/limits.h"
 #include "node/state/node_state.h"
 
+enum { NOT_IN_LOG = 0 }; /* the log index of a prefetch that is not for a log entry */
+
 struct prefetch {
     struct group *group;
     struct list link;     /* in its slot's list in reads.prefetches, until the prefetch ends */
     struct list due;      /* in reads.due while it waits for step 1 */
     struct blob *command; /* owned; NULL: the entry has no command, or `read` is set */
-    raft_index index;     /* log index of the command; 0: it is not in the log */
+    raft_index index;     /* log index of the command, or NOT_IN_LOG */
     bool withholds;       /* a read thread calls msg_withhold once, instead of the two steps */
     reads_function *read; /* if set, a read thread calls this function once, instead of the two steps */
     uint64_t arg;
@@ -104,8 +112,8 @@ static void read_job_free(struct read_job *read)
     free(read);
 }
 
-/* Also cancels the queued reads. They keep the call's command in memory, and admission control (calls/admission.c) no
- * longer counts a call that has ended. So without cancelling, such commands could fill the memory. */
+/* The queued reads must be cancelled: they keep the call's command in memory, and the limit on commands in progress
+ * (calls/admission.c) no longer counts a call that has ended. So such commands could otherwise fill the memory. */
 void prefetch_release(struct prefetch *prefetch)
 {
     if (prefetch == NULL)
@@ -118,7 +126,7 @@ void prefetch_release(struct prefetch *prefetch)
         return;
     }
 
-    /* A read that has begun cannot be cancelled. The prefetch then continues in job_done. */
+    /* A read that has begun cannot be cancelled. The prefetch then continues in read_job_done. */
     LIST_EACH (item, &prefetch->jobs) {
         struct read_job *read = CONTAINER_OF(item, struct read_job, link);
         if (background_cancel(&read->job))
@@ -134,8 +142,8 @@ static struct bytes command_bytes(const struct blob *command)
 }
 
 /* Returns err if it is a disk failure or a damaged row, otherwise OK. Other errors, such as a malformed command, are
- * reported when the command is applied. */
-static enum err note_error(struct node *node, enum err err)
+ * reported when the command is applied. A disk failure also stops the node. */
+static enum err filter_read_error(struct node *node, enum err err)
 {
     if (err == ERR_DISK_FAILED)
         atomic_store(&node->read_failed, true); /* the next turn stops the node */
@@ -145,7 +153,7 @@ static enum err note_error(struct node *node, enum err err)
 /* ---- step 2: reads on the read threads ------------------------------------------------------- */
 
 /* Runs on a read thread: makes the reads of the prefetch, or this job's share of them. */
-static void job_run(struct node_background_job *job)
+static void read_job_run(struct node_background_job *job)
 {
     struct read_job *read = CONTAINER_OF(job, struct read_job, job);
     const struct prefetch *prefetch = read->prefetch;
@@ -154,6 +162,7 @@ static void job_run(struct node_background_job *job)
         return;
     }
 
+    /* The result is dropped: only the rows that it brings into the cache matter. */
     if (prefetch->withholds) {
         blob_unref(msg_withhold(job->node->msg, prefetch->group->slot, blob_bytes(prefetch->command)));
         return;
@@ -163,18 +172,21 @@ static void job_run(struct node_background_job *job)
                                  &prefetch->missing, read->share, read->shares, &read->why);
 }
 
-static void job_forget(struct node_background_job *job)
+/* Called instead of read_job_done if the node stops first. reads_free frees the prefetch. */
+static void read_job_forget(struct node_background_job *job)
 {
     read_job_free(CONTAINER_OF(job, struct read_job, job));
 }
 
-static void job_done(struct node_background_job *job)
+/* Called on the loop after a read job has run. When all jobs of the prefetch have, ends it or schedules step 1
+ * again. */
+static void read_job_done(struct node_background_job *job)
 {
     struct read_job *read = CONTAINER_OF(job, struct read_job, job);
     struct prefetch *prefetch = read->prefetch;
 
     /* The prefetch keeps only its first error. */
-    if (note_error(job->node, read->err) != OK && prefetch->why.err == OK)
+    if (filter_read_error(job->node, read->err) != OK && prefetch->why.err == OK)
         (void)why_set(&prefetch->why, read->err, "%s", read->why.text);
     read_job_free(read);
 
@@ -189,20 +201,25 @@ static void job_done(struct node_background_job *job)
         list_append(&prefetch->group->node->reads->due, &prefetch->due);
 }
 
-/* Starts step 2: divides the missing rows among up to NODE_PREFETCH_SHARES read jobs. */
-static void prefetch_read(struct prefetch *prefetch)
+/* Starts step 2: divides the missing rows among up to NODE_PREFETCH_SHARES read jobs. A prefetch without a list of
+ * missing rows gets one job. */
+static void start_read_jobs(struct prefetch *prefetch)
 {
     struct node *node = prefetch->group->node;
     uint32_t shares = MAX(MIN(prefetch->missing.count, (uint32_t)NODE_PREFETCH_SHARES), 1u);
+
+    /* A lookup has needed the disk, so for a while prefetch the rows of every new log entry (reads_expect). */
     node->reads->slow_until_ms = node->now_ms + NODE_READS_SLOW_MS;
 
     for (uint32_t i = 0; i < shares; i++) {
         struct read_job *read = alloc(sizeof(*read));
-        *read = (struct read_job){
-            .job = {.lane = NODE_BACKGROUND_READ, .run = job_run, .done = job_done, .forget = job_forget},
-            .prefetch = prefetch,
-            .share = i,
-            .shares = shares};
+        *read = (struct read_job){.job = {.lane = NODE_BACKGROUND_READ,
+                                          .run = read_job_run,
+                                          .done = read_job_done,
+                                          .forget = read_job_forget},
+                                  .prefetch = prefetch,
+                                  .share = i,
+                                  .shares = shares};
         list_append(&prefetch->jobs, &read->link);
         background_submit(node, &read->job);
     }
@@ -219,12 +236,13 @@ static enum err try_lookups(struct group *group, const struct blob *command, str
     assert(!disk_uses_msg(node));
     if (node->is_failed)
         return OK;
-    /* Do not cache rows that an install is about to replace. */
+    /* Do not cache rows that an install is about to replace, or those of a replica that has stopped applying
+     * (halted). */
     if (!replica_is_complete(group) || replica_is_halted(group))
         return OK;
 
     enum err err = msg_look_ahead(node->msg, group->slot, command_bytes(command), missing, why);
-    return err == ERR_WOULD_WAIT ? err : note_error(node, err);
+    return err == ERR_WOULD_WAIT ? err : filter_read_error(node, err);
 }
 
 /* Runs step 1. Starts step 2 if rows are missing, and otherwise ends the prefetch. */
@@ -236,7 +254,7 @@ static void prefetch_continue(struct prefetch *prefetch)
     bool is_needed = prefetch->is_held || prefetch->index > prefetch->group->applied;
     enum err err = is_needed ? try_lookups(prefetch->group, prefetch->command, &prefetch->missing, &why) : OK;
     if (err == ERR_WOULD_WAIT) {
-        prefetch_read(prefetch);
+        start_read_jobs(prefetch);
         return;
     }
 
@@ -268,13 +286,13 @@ struct prefetch *reads_check(struct group *group, struct blob *command, enum err
         return NULL;
     }
 
-    struct prefetch *prefetch = prefetch_new(group, 0, command);
+    struct prefetch *prefetch = prefetch_new(group, NOT_IN_LOG, command);
     prefetch->is_held = true;
     prefetch->missing = missing;
     if (is_postponed)
         list_append(&group->node->reads->due, &prefetch->due);
     else
-        prefetch_read(prefetch);
+        start_read_jobs(prefetch);
     return prefetch;
 }
 
@@ -292,11 +310,11 @@ struct prefetch *reads_fetch(struct group *group, reads_function *read, uint64_t
 {
     if (is_in_memory(group, read, arg))
         return NULL;
-    struct prefetch *prefetch = prefetch_new(group, 0, NULL);
+    struct prefetch *prefetch = prefetch_new(group, NOT_IN_LOG, /* command */ NULL);
     prefetch->is_held = true;
     prefetch->read = read;
     prefetch->arg = arg;
-    prefetch_read(prefetch);
+    start_read_jobs(prefetch);
     return prefetch;
 }
 
@@ -313,9 +331,9 @@ struct prefetch *reads_withhold(struct group *group, struct blob *command, struc
     blob_unref(*ret);
     *ret = NULL;
 
-    struct prefetch *prefetch = prefetch_new(group, 0, command);
+    struct prefetch *prefetch = prefetch_new(group, NOT_IN_LOG, command);
     prefetch->is_held = prefetch->withholds = true;
-    prefetch_read(prefetch);
+    start_read_jobs(prefetch);
     return prefetch;
 }
 
@@ -330,15 +348,15 @@ static struct prefetch *prefetch_soon(struct group *group, raft_index index, str
 void reads_expect(struct group *group, raft_index index, struct blob *command)
 {
     struct node *node = group->node;
-    bool is_slow = node->now_ms < node->reads->slow_until_ms || disk_is_parked(group);
+    bool expects_disk_reads = node->now_ms < node->reads->slow_until_ms || disk_is_parked(group);
 
     /* The only voter of a slot has prefetched the rows before it proposed the command (calls/checked.c). */
-    if (is_slow && !group_is_only_voter(group) && node->reads->prefetches_count < NODE_PREFETCHES_MAX)
+    if (expects_disk_reads && !group_is_only_voter(group) && node->reads->prefetches_count < NODE_PREFETCHES_MAX)
         (void)prefetch_soon(group, index, command);
 }
 
 /* Returns the running prefetch for a log entry, or starts one. */
-static struct prefetch *prefetch_entry(struct group *group, const struct disk_entry *entry)
+static struct prefetch *find_or_start_prefetch(struct group *group, const struct disk_entry *entry)
 {
     struct blob *command = entry->kind == RAFT_ENTRY_DATA ? entry->payload : NULL;
     LIST_EACH (item, &group->node->reads->prefetches[group->slot]) {
@@ -356,26 +374,28 @@ void reads_for_parked(struct group *group)
     group->node->reads->slow_until_ms = group->node->now_ms + NODE_READS_SLOW_MS;
 
     /* The entries resume as soon as the first one has its rows. */
-    prefetch_entry(group, &parked->entries[0])->is_awaited = true;
+    find_or_start_prefetch(group, &parked->entries[0])->is_awaited = true;
 
     /* Read the rows of the following entries in parallel, so that they need not be parked one after the other. */
     for (uint32_t i = 1; i < MIN(parked->entries_count, (uint32_t)NODE_PREFETCH_ENTRIES); i++) {
         struct disk_entry *entry = &parked->entries[i];
         if (entry->kind == RAFT_ENTRY_DATA && !entry->was_prefetched) {
             entry->was_prefetched = true;
-            (void)prefetch_entry(group, entry);
+            (void)find_or_start_prefetch(group, entry);
         }
     }
 }
 
-/* ---- periodic work --------------------------------------------------------------------------- */
+/* ---- periodic work: a *gate* postpones it until its rows are in memory ----------------------- */
 
+/* Runs on a read thread, for reads_pass: makes the reads that the periodic work will need. */
 static void gate_run(struct node_background_job *job)
 {
     const struct reads_gate *gate = CONTAINER_OF(job, struct reads_gate, job);
     gate->read(job->node, gate->slot, gate->arg);
 }
 
+/* Called on the loop when gate_run has finished, or when the node stops first. The next reads_pass tries again. */
 static void gate_done(struct node_background_job *job)
 {
     struct reads_gate *gate = CONTAINER_OF(job, struct reads_gate, job);

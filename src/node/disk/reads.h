@@ -33,15 +33,17 @@ void reads_for_parked(struct group *group);
  *         ERR_DISK_FAILED   the node will stop */
 struct prefetch *reads_check(struct group *group, struct blob *command, enum err *ret_err, struct why *why);
 /* Returns NULL if all rows that `read` needs are in memory. Otherwise a read thread calls `read`, and the caller
- * owns the returned prefetch until prefetch_release. */
+ * owns the returned prefetch until prefetch_release. arg is passed on to `read`. */
 struct prefetch *reads_fetch(struct group *group, reads_function *read, uint64_t arg);
-/* If the rows that msg_withhold needs are in memory, sets *ret to its result, and returns NULL. Otherwise a read thread
- * reads them, and the caller owns the returned prefetch until prefetch_release. */
+/* Removes from a command the payloads that must not reach the log (msg_withhold). If the rows that this needs are in
+ * memory, sets *ret to the result of msg_withhold, and returns NULL. Otherwise a read thread reads them, and the
+ * caller owns the returned prefetch until prefetch_release. */
 struct prefetch *reads_withhold(struct group *group, struct blob *command, struct blob **ret);
 /* Returns the result of a prefetch.
  * Errors: ERR_WOULD_WAIT (the prefetch has not ended), and those of reads_check */
 MUST_USE enum err prefetch_result(const struct prefetch *prefetch, struct why *why);
-void prefetch_release(struct prefetch *prefetch); /* also cancels queued reads; NULL is allowed */
+/* Gives up the caller's hold on a prefetch, and cancels its queued reads. NULL is allowed. */
+void prefetch_release(struct prefetch *prefetch);
 
 /* State of reads_pass, for periodic work of the loop that reads rows of a slot. The owner zeroes it, and frees it
  * after background_free. */

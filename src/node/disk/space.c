@@ -10,7 +10,12 @@
  * space is compared with the limits. So releasing or creating the ballast never moves the node across a limit.
  *
  * One second of requests can fill a disk. So between two measurements, the node accepts log entries only up to a
- * fraction of the free space, called the *share*. It measures again as soon as half of the share is used. */
+ * fraction of the free space, called the *share*. It measures again as soon as half of the share is used.
+ *
+ * Other terms: an *append* is a command that stores messages. The free space is *low* below the soft limit,
+ * storage.soft_free_bytes, and the disk is *full* below the hard limit. The *reserve* is a small amount that the
+ * node may still write once the disk has no room to flush the store; a node that has used it up is *exhausted*, and
+ * refuses deletes too. A *group* is this node's state for one slot (a shard with its own Raft log). */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -28,7 +33,7 @@ enum {
     BALLAST_LOG_MS = 60000, /* interval of the log line about a ballast that cannot be removed */
     /* The share is the free space divided by this number. It is small because each entry is also written to the
      * write-ahead log and to a table, and because the entries of the previous share may not be on the disk yet. */
-    SHARES = 32,
+    SHARE_DIVISOR = 32,
 };
 
 enum refusal {
@@ -91,9 +96,9 @@ static uint64_t hard_mb(const struct node *node)
     return node->options.disk_hard_free_bytes >> 20;
 }
 
-/* Compactions stop when only the hard limit is free, so that they do not cause the release of the ballast. Without a
- * ballast they continue down to half of that limit, because only a compaction can free the space of deleted
- * messages. */
+/* Tells the store how much space its compactions must leave free. They stop when only the hard limit is free, so
+ * that they do not cause the release of the ballast. Without a ballast they continue down to half of that limit,
+ * because only a compaction can free the space of deleted messages. */
 static void limit_compactions(struct node *node, uint64_t hard_bytes)
 {
     store_keep_free(node->store, node->space->ballast == BALLAST_PRESENT ? hard_bytes : hard_bytes / 2);
@@ -110,6 +115,8 @@ void space_new(struct node *node, const struct node_boot *boot)
 {
     node->space = alloc_zero(sizeof(*node->space));
     node->space->ballast = ballast_at_start(boot);
+
+    /* Until the first measurement, the share is small and fixed, and the node reports unlimited free space. */
     node->space->share_bytes = RESERVE_MAX_BYTES;
     atomic_init(&node->space->free_mb, UINT32_MAX);
     /* A compaction may begin before the first measurement. */
@@ -155,14 +162,16 @@ static bool is_exhausted(const struct node *node, const struct raft_status *stat
     /* A voter reports 0 MiB only when it has exhausted its reserve (usable_mb). */
     if (peer->disk_free_mb == 0)
         return true;
-    /* A full follower that has refused an append accepts no later entry, so it never exhausts its reserve. */
+    /* A full follower that has refused an append accepts no later entry, so it never exhausts its reserve. It shows
+     * by lacking entries that are committed. read_ready: this leader has committed an entry of its term, so
+     * status->commit is up to date. */
     bool is_full = peer->disk_free_mb <= hard_mb(node);
     bool lacks_committed = status->read_ready && peer->match < status->commit;
     return is_full && lacks_committed;
 }
 
-/* Whether so many followers refuse deletes that none could commit. The leader must then propose no delete: the entry
- * would block the first entry of the next term, and with it all reads. */
+/* Whether at least half of the voters refuse deletes, so that none could commit. The leader must then propose no
+ * delete: the entry would block the first entry of the next term, and with it all reads. */
 static bool are_most_exhausted(const struct group *group)
 {
     struct raft_status status;
@@ -185,7 +194,8 @@ bool space_is_exhausted_for(const struct group *group, uint8_t kind)
     return refuses(group->node, NO_DELETES) || are_most_exhausted(group);
 }
 
-/* Whether a leader that refuses appends also refuses this CONSUMER or DELETE_JOB command. */
+/* Whether a leader that refuses appends also refuses this command, which is a DELETE_JOB or a CONSUMER command. A
+ * consumer is a registered reader of the changes, whose progress the cluster stores. */
 static bool refuses_request(struct node *node, struct bytes encoded)
 {
     struct command command;
@@ -197,7 +207,7 @@ static bool refuses_request(struct node *node, struct bytes encoded)
     /* A new consumer stays on the disk, like a message. */
     if (command.consumer.action == CONSUMER_CREATE)
         return true;
-    /* A client can confirm without end. */
+    /* A client can confirm its progress without end, and each confirmation is a log entry. */
     if (command.consumer.action == CONSUMER_CONFIRM)
         return refuses(node, NO_REQUESTS);
     /* CONSUMER_REMOVE cannot fill the disk, because repeating it needs a CONSUMER_CREATE. */
@@ -220,7 +230,7 @@ bool space_refuses(const struct group *group, struct bytes encoded)
 }
 
 /* Appends a node and its free space to a comma-separated list. */
-static void list_node(struct buf *out, node_id id, uint32_t free_mb)
+static void append_node_space(struct buf *out, node_id id, uint32_t free_mb)
 {
     buf_printf(out, "%snode %" PRIu64 " has %u MiB", out->len > 0 ? ", " : "", id, free_mb);
 }
@@ -234,11 +244,11 @@ void space_explain(const struct group *group, struct why *why)
 
     /* List the voters whose disks are low, beginning with this node. */
     if (space_is_low(group->node))
-        list_node(&nodes, status.self, space_free_mb(group->node));
+        append_node_space(&nodes, status.self, space_free_mb(group->node));
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
         if (is_measured_voter(peer) && peer->disk_free_mb < low_mb)
-            list_node(&nodes, peer->peer, peer->disk_free_mb);
+            append_node_space(&nodes, peer->peer, peer->disk_free_mb);
     }
 
     (void)why_set(why, ERR_DISK_FULL,
@@ -287,6 +297,7 @@ void space_follow_options(struct node *node, const struct node_options *before)
         return;
     }
 
+    /* The Raft cores compare the free space of the voters with the soft limit. Also measure again at once. */
     for (uint32_t i = 0; i < node->groups_count; i++)
         raft_set_disk_low(node->groups[i].raft, space_low_mb(now));
     disk_want_upkeep(node);
@@ -294,7 +305,8 @@ void space_follow_options(struct node *node, const struct node_options *before)
 
 /* ---- measuring: disk thread ------------------------------------------------------------------ */
 
-/* Fills in the sizes of *ret from the store. */
+/* Fills in the sizes of *ret from the store. spare_bytes is the free space without what a released ballast has
+ * freed. */
 static void read_sizes(struct node *node, struct space_measurement *ret)
 {
     struct store_sizes sizes = store_get_sizes(node->store);
@@ -306,7 +318,7 @@ static void read_sizes(struct node *node, struct space_measurement *ret)
     ret->spare_bytes = ret->free_bytes > released ? ret->free_bytes - released : 0;
 }
 
-/* Returns whether the node must write from its reserve (space.h), because the disk has no space left for a flush. */
+/* Returns whether the node must write from its reserve, because the disk has no space left for a flush. */
 static bool needs_reserve(struct node *node, enum space_level level)
 {
     if (level == SPACE_ENOUGH)
@@ -314,7 +326,7 @@ static bool needs_reserve(struct node *node, enum space_level level)
     /* The space of the ballast is used first. */
     if (node->space->ballast == BALLAST_PRESENT)
         return false;
-    return !store_has_space(node->store, 0);
+    return !store_has_space(node->store, /* bytes */ 0);
 }
 
 /* Returns how much of the reserve the store has used. The size of the reserve is fixed when it comes into use. */
@@ -340,6 +352,7 @@ static enum space_reserve measure_reserve(struct node *node, const struct space_
     return RESERVE_IN_USE;
 }
 
+/* Removes the ballast file, so that deletes can use its space. After a failure, the next measurement tries again. */
 static void release_ballast(struct node *node)
 {
     struct why why;
@@ -387,6 +400,8 @@ static bool adjust_ballast(struct node *node, const struct space_measurement *me
     return true;
 }
 
+/* Compares the free space with the two limits. spare_bytes leaves out the space of a released ballast, and
+ * free_bytes includes it. So SPACE_SPENT means that even this space is used up. */
 static enum space_level level_of(const struct space_measurement *measured, uint64_t soft_bytes, uint64_t hard_bytes)
 {
     if (measured->free_bytes < hard_bytes)
@@ -426,7 +441,8 @@ static bool can_take_over(const struct raft_progress_status *peer)
     return peer->may_lead && peer->active && peer->state == RAFT_REPLICATE;
 }
 
-/* Returns the voter with the longest log among those that can lead and have more than least_mb free; 0: none. */
+/* Returns the voter with the longest log among those that can lead and have more than least_mb free. Returns 0 if
+ * there is none, or if a transfer or a change of the Raft configuration is under way. */
 static node_id find_successor(const struct group *group, uint64_t least_mb)
 {
     const struct raft_progress_status *best = NULL;
@@ -453,7 +469,8 @@ static bool others_can_commit(const struct group *group, uint64_t least_mb)
     struct raft_status status;
     raft_status(group->raft, &status);
 
-    uint32_t voters = 1, with_space = 0;
+    uint32_t voters = 1; /* this leader */
+    uint32_t with_space = 0;
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
         if (peer->peer == status.self || peer->learner)
@@ -472,8 +489,8 @@ static node_id choose_leader(const struct group *group)
     const struct node *node = group->node;
     bool refuses_deletes = refuses(node, NO_DELETES) && node->space->level >= SPACE_FULL;
     if (refuses_deletes) {
-        /* A leader with more than the hard limit can at least serve deletes. But a majority must have that much, or
-         * the new leader would log deletes that cannot commit (are_most_exhausted). */
+        /* A leader with more than the hard limit, and a margin of 1 MiB, can at least serve deletes. But a majority
+         * must have that much, or the new leader would log deletes that cannot commit (are_most_exhausted). */
         uint64_t least_mb = hard_mb(node) + 1;
         return others_can_commit(group, least_mb) ? find_successor(group, least_mb) : 0;
     }
@@ -484,7 +501,7 @@ static node_id choose_leader(const struct group *group)
 }
 
 /* Transfers the leadership of this node's slots to other nodes, because its own disk is low. */
-static void hand_over(struct node *node)
+static void transfer_leaderships(struct node *node)
 {
     uint32_t moved = 0;
     for (uint32_t i = 0; i < node->groups_count; i++) {
@@ -502,7 +519,8 @@ static void hand_over(struct node *node)
         log_warn("node", "handing over leadership to nodes with free disk space", "slots=%" PRIu32, moved);
 }
 
-/* Logs that the node has crossed the hard limit, and raises the alarm if the disk has become full. */
+/* Logs that the node has crossed the hard limit, and raises the alarm if the disk has become full. before: the level
+ * of the previous measurement. */
 static void report_full(struct node *node, const struct space_measurement *measured, enum space_level before)
 {
     bool is_full = measured->level >= SPACE_FULL;
@@ -526,7 +544,7 @@ static void report_full(struct node *node, const struct space_measurement *measu
 }
 
 /* Logs that the node has crossed the soft limit. Ends the alarm above that limit, and raises it between the two
- * limits. */
+ * limits. before: the level of the previous measurement. */
 static void report_low(struct node *node, const struct space_measurement *measured, enum space_level before)
 {
     if (measured->level == before)
@@ -571,20 +589,21 @@ bool space_update(struct node *node, const struct space_measurement *measured)
     space->reserve = measured->reserve;
 
     /* Begin a new share. A store in memory has no limit. */
-    space->share_bytes = measured->total_bytes == 0 ? UINT64_MAX : measured->free_bytes / SHARES;
+    space->share_bytes = measured->total_bytes == 0 ? UINT64_MAX : measured->free_bytes / SHARE_DIVISOR;
     space->taken_bytes = 0;
 
     report_full(node, measured, before);
     report_low(node, measured, before);
     disk_report(node);
     if (measured->level != SPACE_ENOUGH)
-        hand_over(node);
+        transfer_leaderships(node);
     return !had_share;
 }
 
 /* ---- a follower without free space: loop ------------------------------------------------------ */
 
-/* Whether a follower with NO_REPLICATION refuses this entry. */
+/* Whether a follower whose disk is full refuses this entry: always if it stores messages, and otherwise only once
+ * the reserve is overdrawn (NO_DELETE_ENTRIES). */
 static bool is_refused(const struct node *node, const struct raft_entry *entry)
 {
     if (entry->kind != RAFT_ENTRY_DATA || entry->payload == NULL)
@@ -595,7 +614,7 @@ static bool is_refused(const struct node *node, const struct raft_entry *entry)
     return refuses(node, NO_DELETE_ENTRIES) && !frees_space(kind);
 }
 
-/* Returns the number of the packet's entries before the first one that is_refused. */
+/* Returns how many entries at the beginning of the packet a follower with a full disk accepts. */
 static uint32_t count_acceptable(const struct node *node, const struct raft_packet *packet)
 {
     uint32_t count = 0;
@@ -604,20 +623,22 @@ static uint32_t count_acceptable(const struct node *node, const struct raft_pack
     return count;
 }
 
-/* Whether a full follower accepts entries after all, because the slot cannot commit them without it. `at` is the index
- * of the first entry that the follower would refuse.
+/* Whether a full follower accepts entries after all, because the slot cannot commit them without it. first_refused is
+ * the index of the first entry that the follower would refuse.
  *
  * While a majority has space, the slot continues without this follower, which catches up later. But the leader may have
  * logged appends before it learned of the full disks, and deletes wait behind them. So if a refused entry stays
  * uncommitted for NODE_SPACE_WAIT_MS, the follower accepts entries for NODE_SPACE_NEEDED_MS. */
-static bool is_needed(struct group *group, raft_index at)
+static bool is_needed(struct group *group, raft_index first_refused)
 {
     uint64_t now_ms = group->node->now_ms;
     if (refuses(group->node, NO_NEEDED_ENTRIES))
         return false;
 
+    /* group->refused is the index of the refused entry that is being timed. limit_if_full resets it to 0 once that
+     * entry is committed. */
     if (group->refused == 0) {
-        group->refused = at;
+        group->refused = first_refused;
         group->refused_ms = now_ms;
     } else if (now_ms - group->refused_ms >= NODE_SPACE_WAIT_MS) {
         group->needed_until_ms = now_ms + NODE_SPACE_NEEDED_MS;
@@ -625,8 +646,10 @@ static bool is_needed(struct group *group, raft_index at)
     return now_ms < group->needed_until_ms;
 }
 
-/* Like space_admit, but does not apply the limit between two measurements (the share). */
-static const struct raft_packet *admit(struct group *group, const struct raft_packet *packet, struct raft_packet *cut)
+/* Limits a packet to what a follower accepts if its disk is full. Returns packet unchanged, or a shortened copy
+ * stored in *shortened, or NULL if nothing can be accepted. */
+static const struct raft_packet *limit_if_full(struct group *group, const struct raft_packet *packet,
+                                               struct raft_packet *shortened)
 {
     if (!refuses(group->node, NO_REPLICATION)) {
         group->refused = 0;
@@ -638,36 +661,38 @@ static const struct raft_packet *admit(struct group *group, const struct raft_pa
     if (group->refused != 0 && packet->commit >= group->refused)
         group->refused = 0; /* the refused entry was committed without this replica */
 
-    uint32_t keep = count_acceptable(group->node, packet);
-    if (keep == packet->entries_count)
+    uint32_t acceptable_count = count_acceptable(group->node, packet);
+    if (acceptable_count == packet->entries_count)
         return packet;
-    raft_index first_refused = packet->pos.index + 1 + keep;
+    raft_index first_refused =
+        packet->pos.index + 1 + acceptable_count; /* pos is the entry before the packet's first one */
     if (is_needed(group, first_refused))
         return packet;
 
     /* Accept only the entries before the refused one, because a log can have no gap. */
-    if (keep == 0)
+    if (acceptable_count == 0)
         return NULL;
-    *cut = *packet;
-    cut->entries_count = keep;
-    return cut;
+    *shortened = *packet;
+    shortened->entries_count = acceptable_count;
+    return shortened;
 }
 
-const struct raft_packet *space_admit(struct group *group, const struct raft_packet *packet, struct raft_packet *cut)
+const struct raft_packet *space_admit(struct group *group, const struct raft_packet *packet,
+                                      struct raft_packet *shortened)
 {
-    const struct raft_packet *taken = admit(group, packet, cut);
-    if (taken == NULL)
+    const struct raft_packet *accepted = limit_if_full(group, packet, shortened);
+    if (accepted == NULL)
         return NULL;
 
     uint64_t bytes = 0;
-    for (uint32_t i = 0; i < taken->entries_count; i++)
-        bytes += taken->entries[i].size_bytes;
+    for (uint32_t i = 0; i < accepted->entries_count; i++)
+        bytes += accepted->entries[i].size_bytes;
     if (bytes == 0)
-        return taken;
+        return accepted;
     /* The entries must wait for the next measurement. The leader sends them again. */
     if (!space_has_share(group->node))
         return NULL;
 
     space_take(group->node, bytes);
-    return taken;
+    return accepted;
 }

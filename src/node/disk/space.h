@@ -64,9 +64,10 @@ bool space_refuses(const struct group *group, struct bytes encoded);
 /* Whether this node leads the slot, and space is so short that it refuses commands of this kind even if they store
  * no message, such as deletes. */
 bool space_is_exhausted_for(const struct group *group, uint8_t kind);
-/* Limits a packet to what this node can store as a follower. Returns packet unchanged, or a shortened copy stored in
- * *cut, or NULL if nothing can be accepted. */
-const struct raft_packet *space_admit(struct group *group, const struct raft_packet *packet, struct raft_packet *cut);
+/* Limits a Raft packet to what this node can store as a follower. Returns packet unchanged, or a shortened copy
+ * stored in *shortened, or NULL if nothing can be accepted. */
+const struct raft_packet *space_admit(struct group *group, const struct raft_packet *packet,
+                                      struct raft_packet *shortened);
 
 /* Between two measurements, a node accepts log entries only up to a fraction of the free space: its share. Returns
  * whether some of the share is left. If not, new entries must wait for the next measurement. */
