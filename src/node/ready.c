@@ -425,7 +425,7 @@ static void carry_out_update(struct group *group)
     if (update.apply_from != 0 && update.apply_from <= update.apply_to)
         add_entries_to_apply(group, update.apply_from, update.apply_to);
     for (uint32_t i = 0; i < update.reads_count; i++)
-        read_done(group, &update.reads[i]);
+        read_index_arrived(group, &update.reads[i]);
 
     copy_leader_and_role(group, &update);
     update_outgoing_installs(group, &update);

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The wire format of forwarded admin calls and their results (admin_codec.h). Each *_fields function both encodes
- * and decodes its value, depending on the codec (base/codec.h). */
+ * and decodes its value, depending on the codec (base/codec.h).
+ *
+ * An *admin call* is any call to a node except a command or a read: a request of an operator, or of another node.
+ * The last argument of codec_u8 and similar functions is the largest value that decoding accepts. */
 #include "node/calls/admin_codec.h"
 
 #include <stdlib.h>
@@ -12,8 +15,8 @@
 #include "raft/raft.h"
 #include "wire/limits.h"
 
-/* The arguments that belong to the kind of the call. Commands and reads are no admin calls, so they are malformed
- * here. */
+/* Encodes or decodes the arguments that belong to the kind of the call. Commands and reads are no admin calls, so
+ * they are malformed here. */
 static void argument_fields(struct codec *codec, struct node_call *call)
 {
     switch (call->kind) {
@@ -51,6 +54,7 @@ static void argument_fields(struct codec *codec, struct node_call *call)
     }
 }
 
+/* Encodes or decodes a whole request: the kind of the call, its arguments, and the bytes of call->command, if any. */
 static void request_fields(struct codec *codec, struct node_call *call)
 {
     uint8_t kind = (uint8_t)call->kind;
@@ -97,7 +101,8 @@ static void replica_fields(struct codec *codec, struct node_replica *replica)
                   &replica->transfer_eta_ms);
 }
 
-/* The status of a slot, as its leader reports it: only the fields that /v1/slots shows. The others arrive as zero. */
+/* Encodes or decodes the status of a slot, as its leader reports it: only the fields that /v1/slots shows. The
+ * others arrive as zero. */
 static void slot_fields(struct codec *codec, struct node_slot *slot)
 {
     codec_u32(codec, &slot->slot, SLOTS_MAX - 1);
@@ -123,6 +128,7 @@ static void slot_fields(struct codec *codec, struct node_slot *slot)
         replica_fields(codec, &slot->replicas[i]);
 }
 
+/* Encodes or decodes one member's part of the result of an admin call. */
 static void item_fields(struct codec *codec, struct node_admin_item *item)
 {
     CODEC_NUMBERS(codec, &item->node, &item->first_before, &item->first_after, &item->applied, &item->purged[PURGE_ALL],
@@ -134,6 +140,8 @@ static void item_fields(struct codec *codec, struct node_admin_item *item)
     codec_string(codec, item->skipped_reason, sizeof(item->skipped_reason));
 }
 
+/* Encodes or decodes the result of an admin call. All fields are sent, also those that the kind of the call does not
+ * use. */
 static void admin_fields(struct codec *codec, struct node_admin *admin)
 {
     CODEC_NUMBERS(codec, &admin->floor_before, &admin->floor_after, &admin->removed);
@@ -157,6 +165,7 @@ static void admin_encode(struct buf *buf, const struct node_admin *admin)
     admin_fields(&codec, (struct node_admin *)admin);
 }
 
+/* Returns the decoded result, which the caller frees, or NULL if the bytes are malformed. */
 static struct node_admin *admin_decode(struct bytes bytes)
 {
     struct node_admin *admin = alloc_zero(sizeof(*admin));
@@ -171,7 +180,7 @@ static struct node_admin *admin_decode(struct bytes bytes)
 /* ---- the result of a call of any kind -------------------------------------------------------- */
 
 /* Returns whether the result of a call of this kind is a struct node_admin, in call->admin. */
-static bool has_admin(enum node_call_kind kind)
+static bool has_admin_result(enum node_call_kind kind)
 {
     return kind == NODE_CALL_COMPACT || kind == NODE_CALL_COLLECT || kind == NODE_CALL_REPLICAS ||
            kind == NODE_CALL_SLOT || kind == NODE_CALL_CHECK;
@@ -183,7 +192,7 @@ void admin_encode_result(struct buf *buf, const struct node_call *call)
         return;
     if (call->kind == NODE_CALL_COMMAND)
         msg_encode_result(buf, call->result);
-    else if (has_admin(call->kind))
+    else if (has_admin_result(call->kind))
         admin_encode(buf, call->admin);
     else
         buf_append_bytes(buf, blob_bytes(call->answer));
@@ -195,7 +204,7 @@ bool admin_decode_result(struct bytes bytes, struct node_call *call)
         call->result = msg_decode_result(bytes);
         return call->result != NULL;
     }
-    if (has_admin(call->kind)) {
+    if (has_admin_result(call->kind)) {
         call->admin = admin_decode(bytes);
         return call->admin != NULL;
     }
@@ -210,9 +219,9 @@ void node_call_free_result(struct node_call *call)
 {
     if (call->kind == NODE_CALL_COMMAND)
         msg_result_free(call->result);
-    else if (has_admin(call->kind))
+    else if (has_admin_result(call->kind))
         free(call->admin);
     else
         blob_unref(call->answer);
-    call->answer = NULL;
+    call->answer = NULL; /* also clears result and admin, which share a union with it */
 }

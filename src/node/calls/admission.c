@@ -6,11 +6,13 @@
  * The limit is at most `submit_max_commands`. At each tick it shrinks by an eighth if more than one in 16 commands
  * took longer than NODE_ADMIT_TARGET_MS, and by half if most did. Otherwise it grows by an eighth. It never falls
  * below NODE_ADMIT_MIN, so that a slow disk alone cannot lock out a few clients. The limit does not change while no
- * command is answered, for example without a leader. */
+ * command is answered, for example without a leader.
+ *
+ * Terms: a *command* is a call that writes. The *window* is the current limit. A *tick* is the period of the timers
+ * of the node's event loop. A command is *late* if it took longer than NODE_ADMIT_TARGET_MS. */
 #include "node/calls/state.h"
 #include "node/limits.h"
 
-/* Returns the current limit for commands in progress. */
 static uint64_t admission_window(const struct node *node)
 {
     return atomic_load_explicit(&node->calls->window, memory_order_relaxed);
@@ -43,7 +45,7 @@ void admission_release(struct node *node, struct node_call *call)
     }
 }
 
-void admission_note(struct node *node, const struct node_call *call)
+void admission_note_latency(struct node *node, const struct node_call *call)
 {
     if (!call->priv.is_admitted)
         return;
@@ -58,21 +60,21 @@ void admission_tick(struct node *node)
     if (calls->answered == 0)
         return;
 
-    uint64_t most = node->options.submit_max_commands;
-    uint64_t least = MIN(most, NODE_ADMIT_MIN);
+    uint64_t window_max = node->options.submit_max_commands;
+    uint64_t window_min = MIN(window_max, NODE_ADMIT_MIN);
     uint64_t window = atomic_load_explicit(&calls->window, memory_order_relaxed);
 
-    bool is_late = calls->late * NODE_ADMIT_LATE_ONE_OF > calls->answered;
+    bool are_many_late = calls->late * NODE_ADMIT_LATE_ONE_OF > calls->answered;
     bool are_most_late = calls->late * 2 > calls->answered;
-    if (!is_late)
+    if (!are_many_late)
         window += window / 8 + 1;
     else if (are_most_late)
         window -= window / 2;
     else
         window -= window / 8;
 
-    window = MIN(window, most);
-    window = MAX(window, least);
+    window = MIN(window, window_max);
+    window = MAX(window, window_min);
     atomic_store_explicit(&calls->window, window, memory_order_relaxed);
 
     calls->answered = calls->late = 0;

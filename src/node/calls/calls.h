@@ -2,7 +2,11 @@
 /* Handles the calls (struct node_call) of clients, operators and other nodes: routes each call, tracks what it waits
  * for, and ends it. A call belongs to its caller again when on_done runs. Private to the module.
  *
- * Thread: loop, unless a comment says otherwise. */
+ * Thread: loop, unless a comment says otherwise.
+ *
+ * Terms: a *slot* is a shard with its own Raft log, and a *group* is this node's state for one slot. A call is
+ * *open* from its start until it ends. A *read index* is the log index that must be applied before a linearizable
+ * read is answered. */
 #ifndef NODE_CALLS_H
 #define NODE_CALLS_H
 
@@ -23,6 +27,7 @@ void calls_free(struct node *node); /* call calls_end first */
 /* Starts the calls that other threads have queued. Returns whether one of them is a command. */
 bool calls_take(struct node *node);
 void checked_turn(struct node *node); /* resumes the calls whose rows were prefetched; call it after reads_turn */
+/* Does the periodic work for calls, such as retrying those that wait for a leader. Call it at each Raft tick. */
 void calls_tick(struct node *node);
 void calls_expire(struct node *node);                     /* ends the calls whose deadline has passed */
 uint64_t calls_next_deadline_ms(const struct node *node); /* UINT64_MAX: no call is open */
@@ -39,7 +44,7 @@ void calls_get_queue(const struct node *node, struct node_metrics *ret);
 /* ---- route.c --------------------------------------------------------------------------------- */
 /* Opens the call and runs its handler. call must live until on_done. */
 void route_call(struct node *node, struct node_call *call);
-/* Runs the handler of an open call that has had no effect yet */
+/* Runs the handler for the kind of the call. The call must be open, and must have had no effect yet. */
 void route_again(struct group *group, struct node_call *call);
 /* Routes a call that only the slot's leader can carry out. Returns false if this node leads: the caller continues.
  * Returns true if the call was forwarded, waits for the next leader, or was refused. */
@@ -47,8 +52,10 @@ bool route_to_leader(struct group *group, struct node_call *call);
 /* Restarts a call at the next tick, because this leader cannot carry it out yet. The call must have had no effect. Ends
  * it with err and text if it may not wait, or has waited too long (leaderless.c). */
 void route_postpone(struct group *group, struct node_call *call, enum err err, const char *text);
-void route_command(struct group *group, struct node_call *call);  /* NODE_CALL_COMMAND */
-void route_transfer(struct group *group, struct node_call *call); /* NODE_CALL_TRANSFER */
+/* Carries out NODE_CALL_COMMAND: the leader proposes the command, and other nodes forward it to the leader. */
+void route_command(struct group *group, struct node_call *call);
+/* Carries out NODE_CALL_TRANSFER: hands the leadership of the slot to another node. */
+void route_transfer(struct group *group, struct node_call *call);
 /* Proposes a command that the leader creates itself, such as a delete for retention. Sets *ret_pos to its position
  * in the log.
  * Errors: ERR_BUSY   the cluster time is unknown, or disk space is short: try again later
@@ -85,6 +92,7 @@ void waiter_add_command(struct group *group, struct node_call *call);
 struct node_call *waiter_first_command(const struct group *group);
 struct node_call *waiter_next_command(const struct group *group, const struct node_call *call);
 void waiter_pend(struct node *node, struct node_call *call); /* lets an open call wait in the stage WAITER_PENDING */
+/* Returns the call of waiter_pend that has this kind and priv.id, or NULL if it has ended. */
 struct node_call *waiter_find_pending(const struct node *node, enum node_call_kind kind, uint64_t id);
 void waiter_end_list(struct node *node, struct list *list); /* ends all calls in the list because the node stops */
 #define WAITER_OF(item) CONTAINER_OF(item, struct node_call, priv.link)
@@ -94,15 +102,18 @@ void waiter_end_list(struct node *node, struct list *list); /* ends all calls in
  * blocking. Otherwise a read thread runs `read`, and the call is then restarted. After NODE_PREFETCH_ROUNDS such
  * restarts, returns true in any case. */
 bool checked_has_rows(struct group *group, struct node_call *call, reads_function *read, uint64_t arg);
-/* Returns the call's command as it may enter the log (msg_withhold); the caller owns the reference. Returns NULL if the
- * call first waits for rows, as with checked_has_rows. */
-struct blob *checked_entry(struct group *group, struct node_call *call);
+/* Returns the call's command as it may enter the log: without the payloads that msg_withhold removes, such as those
+ * of blocked users. The caller owns the reference. Returns NULL if the call first waits for rows, as with
+ * checked_has_rows. */
+struct blob *checked_payload(struct group *group, struct node_call *call);
 
 /* ---- forward.c ------------------------------------------------------------------------------- */
 /* Sends the call to the node `to`. Returns false if nothing was sent; the call is then unchanged. */
 bool forward_call(struct group *group, struct node_call *call, node_id to);
 /* Returns the node that has made this call, which can be this node. */
 node_id forward_sender(const struct node *node, const struct node_call *call);
+/* Starts a call for a request that the node `from` has forwarded. Sends the response when the call ends, or at once if
+ * the request is refused. */
 void forward_receive(struct node *node, node_id from, const struct call_request *request);
 /* Handles a broken link: ends the calls that were forwarded to peer, and sends such reads to another member. */
 void forward_lost(struct node *node, node_id peer);
@@ -120,7 +131,8 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all);
 /* ---- read.c ---------------------------------------------------------------------------------- */
 void read_start(struct group *group, struct node_call *call); /* NODE_CALL_READ */
 void read_request_indexes(struct node *node); /* requests a read index for the new reads of each group */
-void read_done(struct group *group, const struct raft_read_done *done);
+/* Passes a read index from the Raft core, or its failure to get one, to the reads that have asked for it. */
+void read_index_arrived(struct group *group, const struct raft_read_done *done);
 void read_publish_current(struct node *node); /* publishes how long each replica stays current (node_is_current) */
 void read_applied(struct group *group);       /* ends the reads that waited for group->applied to advance */
 void read_leave(struct group *group); /* redirects all waiting reads, because the replica is no longer readable */

@@ -5,12 +5,18 @@
  * if a row is damaged. Once in the log, such a command would halt the slot. Later commands of the slot wait behind a
  * command that is being checked, so that they keep their order.
  *
- * Other calls wait here so that the loop does not block on the disk. They need not keep their order. */
+ * Other calls wait here so that the loop does not block on the disk. They need not keep their order.
+ *
+ * Terms: a *call* is a request that the node's event loop carries out, and a *command* is a call that writes. A
+ * *slot* is a shard with its own Raft log, and a *group* is this node's state for one slot. A *prefetch* makes other
+ * threads read rows into memory. To *check* a command is to look up its rows, which shows whether they are damaged.
+ * A slot *halts* when it cannot apply an entry of its log. */
 #include "node/calls/state.h"
 #include "node/disk/reads.h"
 #include "node/health/fail.h"
 #include "node/limits.h"
 
+/* Returns why a command is refused after the read of its rows has failed with err. */
 static const char *refusal_text(const struct group *group, enum err err)
 {
     if (err != ERR_CORRUPT)
@@ -20,13 +26,14 @@ static const char *refusal_text(const struct group *group, enum err err)
     return "a row that it needs is damaged";
 }
 
-/* Ends a command whose rows could not be read. `found` is the error of that read. */
-static void refuse(struct group *group, struct node_call *call, enum err err, const struct why *found)
+/* Refuses a command whose rows could not be read, and reports a damaged row to the node. err and read_error are the
+ * error of that read. */
+static void refuse(struct group *group, struct node_call *call, enum err err, const struct why *read_error)
 {
     struct why why;
     if (err == ERR_CORRUPT)
         damage_found(group->node, group->slot);
-    (void)why_set(&why, ERR_UNREADY, "not stored: %s: %s", refusal_text(group, err), found->text);
+    (void)why_set(&why, ERR_UNREADY, "not stored: %s: %s", refusal_text(group, err), read_error->text);
     waiter_finish(group->node, call, ERR_UNREADY, why.text);
 }
 
@@ -34,12 +41,13 @@ bool checked_allows(struct group *group, struct node_call *call)
 {
     struct group_calls *calls = group->calls;
 
-    /* With other voters no check is needed, but a command must not overtake those that wait. */
+    /* With other voters no check is needed, but a command must not overtake those that wait. A command whose turn
+     * has come after waiting here has is_checked set. */
     bool is_first = list_is_empty(&calls->unchecked);
     if (call->priv.is_checked || (is_first && !group_is_only_voter(group)))
         return true;
 
-    /* Without a prefetch, the rows were in memory, and err is the result of the check. */
+    /* reads_check returns no prefetch if the rows were in memory. err is then the result of the check. */
     struct why why = {0};
     enum err err;
     call->priv.prefetch = reads_check(group, call->command, &err, &why);
@@ -53,12 +61,14 @@ bool checked_allows(struct group *group, struct node_call *call)
     /* Wait for the prefetch, or only for the earlier commands. */
     call->priv.stage = WAITER_UNCHECKED;
     list_append(&calls->unchecked, &call->priv.link);
+
+    /* Put the slot on the list that checked_turn visits, unless it is there already. */
     if (list_is_empty(&calls->checking))
         list_append(&group->node->calls->checking, &calls->checking);
     return false;
 }
 
-/* Makes the call wait for call->priv.prefetch. */
+/* Makes the call wait for call->priv.prefetch, in no order with other calls. checked_turn starts it again. */
 static void wait_for_rows(struct group *group, struct node_call *call)
 {
     call->priv.fetches++;
@@ -80,9 +90,10 @@ bool checked_has_rows(struct group *group, struct node_call *call, reads_functio
     return false;
 }
 
-struct blob *checked_entry(struct group *group, struct node_call *call)
+struct blob *checked_payload(struct group *group, struct node_call *call)
 {
-    /* After the last prefetch, read the rows on the loop, even if that blocks. */
+    /* msg_withhold returns a copy of the command without the payloads that must not reach the log, or NULL if there
+     * are none. It may need rows. After the last allowed prefetch, read them on the loop, even if that blocks. */
     struct blob *withheld = NULL;
     if (call->priv.fetches >= NODE_PREFETCH_ROUNDS)
         withheld = msg_withhold(group->node->msg, group->slot, blob_bytes(call->command));
@@ -96,16 +107,16 @@ struct blob *checked_entry(struct group *group, struct node_call *call)
     return withheld != NULL ? withheld : blob_ref(call->command);
 }
 
-void checked_forget(struct node_call *call)
+void checked_release_prefetch(struct node_call *call)
 {
     prefetch_release(call->priv.prefetch);
     call->priv.prefetch = NULL;
 }
 
-/* Starts a call again whose prefetch has ended. */
-static void route_checked(struct group *group, struct node_call *call)
+/* Starts a call again that has waited for a prefetch, or behind the checks of earlier commands. */
+static void restart_call(struct group *group, struct node_call *call)
 {
-    checked_forget(call);
+    checked_release_prefetch(call);
     list_remove(&call->priv.link);
     call->priv.stage = WAITER_NEW;
     call->priv.is_checked = true;
@@ -113,7 +124,7 @@ static void route_checked(struct group *group, struct node_call *call)
 }
 
 /* Starts or refuses the waiting commands of a slot in their order, up to the first whose prefetch still runs. */
-static void resume_checked(struct group_calls *calls)
+static void resume_commands(struct group_calls *calls)
 {
     for (struct list *item = list_first(&calls->unchecked); item != NULL; item = list_first(&calls->unchecked)) {
         struct node_call *call = WAITER_OF(item);
@@ -126,23 +137,24 @@ static void resume_checked(struct group_calls *calls)
             refuse(calls->group, call, err, &why);
             continue;
         }
-        route_checked(calls->group, call);
+        restart_call(calls->group, call);
     }
 
+    /* No command waits any more, so checked_turn need not visit this slot. */
     list_remove(&calls->checking);
 }
 
 void checked_turn(struct node *node)
 {
     LIST_EACH (item, &node->calls->checking)
-        resume_checked(CONTAINER_OF(item, struct group_calls, checking));
+        resume_commands(CONTAINER_OF(item, struct group_calls, checking));
 
-    /* The other calls ignore the result of their prefetch. They meet an error again when they read the rows
-     * themselves. */
+    /* The calls of wait_for_rows ignore the result of their prefetch. They meet an error again when they read the
+     * rows themselves. */
     LIST_EACH (item, &node->calls->fetching) {
         struct node_call *call = WAITER_OF(item);
         struct why why;
         if (prefetch_result(call->priv.prefetch, &why) != ERR_WOULD_WAIT)
-            route_checked(node_group(node, call->slot), call);
+            restart_call(node_group(node, call->slot), call);
     }
 }

@@ -1,7 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Calls that every member of a slot carries out: log compactions, checks, and the status of replicas. Each member
  * gets its own call (a *part*), and the original call ends when all parts have ended. A call that asks whether a delete
- * is purged also goes to the nodes that may have held the slot before. */
+ * is purged also goes to the nodes that may have held the slot before.
+ *
+ * Terms: a *call* is a request that the node's event loop carries out. A *slot* is a shard with its own Raft group;
+ * its *members* are the nodes in that group, and a *former replica* is a node that was in it. A *fan* is the state
+ * of one original call, whose result has one *item* for each node. A delete is *purged* on a node when the bytes of
+ * the deleted messages have left its files. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,8 +21,8 @@ struct fan {
     struct group *group;
     fan_out_done *on_all;
     struct node_admin *admin; /* owned until on_all: the answers so far */
-    uint32_t left;            /* unfinished parts, plus 1 while parts are being started */
-    uint32_t room;            /* items of admin that are still free for nodes that are not members of the slot */
+    uint32_t unfinished;      /* unfinished parts, plus 1 while parts are being started */
+    uint32_t free_items;      /* items of admin that are still free for nodes that are not members of the slot */
 };
 
 struct fan_part {
@@ -27,11 +32,12 @@ struct fan_part {
     bool is_member; /* `to` is a member of the slot, not a former replica */
 };
 
-/* Counts one part as ended. After the last one, ends the original call and frees the fan. */
+/* Counts one part as ended, or the end of the starting of parts. After the last of these, ends the original call (or
+ * lets on_all do so), and frees the fan. */
 static void fan_release(struct fan *fan)
 {
-    assert(fan->left > 0);
-    if (--fan->left > 0)
+    assert(fan->unfinished > 0);
+    if (--fan->unfinished > 0)
         return;
 
     if (fan->on_all != NULL) {
@@ -43,9 +49,10 @@ static void fan_release(struct fan *fan)
     free(fan);
 }
 
-/* Returns whether a node that is not a member of the slot may still have the deleted messages in its files. Such a node
- * serves no reads of the slot, so the item reports the delete as applied there, and only the purge as pending. */
-static bool take_former(const struct fan *fan, struct node_admin_item *item)
+/* Returns whether a former replica belongs into the result, because it may still have the deleted messages in its
+ * files. Such a node serves no reads of the slot, so this function changes its item to report the delete as applied
+ * there, and only the purge as pending. */
+static bool adjust_former_item(const struct fan *fan, struct node_admin_item *item)
 {
     raft_index index = fan->call->replicas.delete_index;
     if (item->purged[PURGE_ALL] >= index || strcmp(item->skipped_reason, NODE_NO_REPLICA) == 0)
@@ -55,6 +62,7 @@ static bool take_former(const struct fan *fan, struct node_admin_item *item)
     return true;
 }
 
+/* Returns the word with which the API explains that a node's part has failed with err. */
 static const char *skipped_reason_of(enum err err)
 {
     if (err == ERR_OUTCOME_UNKNOWN)
@@ -64,8 +72,8 @@ static const char *skipped_reason_of(enum err err)
     return err_slug(err);
 }
 
-/* The on_done of a part: adds the node's answer, or the reason why there is none, to the result of the original
- * call. */
+/* Called when a part has ended: adds the node's answer, or the reason why there is none, to the result of the
+ * original call. */
 static void part_done(struct node_call *call, void *arg)
 {
     struct fan_part *part = arg;
@@ -80,10 +88,10 @@ static void part_done(struct node_call *call, void *arg)
     item.is_former = !part->is_member;
 
     /* Every member gets an item. A former replica gets one only if it may still have the deleted messages. */
-    if (part->is_member || (fan->room > 0 && take_former(fan, &item))) {
+    if (part->is_member || (fan->free_items > 0 && adjust_former_item(fan, &item))) {
         assert(fan->admin->items_count < ARRAY_LEN(fan->admin->items));
         fan->admin->items[fan->admin->items_count++] = item;
-        fan->room -= !part->is_member;
+        fan->free_items -= !part->is_member;
     }
 
     free(call->admin);
@@ -108,7 +116,7 @@ static void start_part(struct group *group, struct fan *fan, node_id to, bool is
 {
     struct node *node = group->node;
     struct fan_part *part = alloc_zero(sizeof(*part));
-    fan->left++;
+    fan->unfinished++;
     part->fan = fan;
     part->to = to;
     part->is_member = is_member;
@@ -134,13 +142,15 @@ static void start_part(struct group *group, struct fan *fan, node_id to, bool is
     call->priv.started_us = node_now_us(node);
 
     /* A member that does not answer must not delay the status of the others for long. */
-    uint64_t soon_ms = call->priv.started_us / 1000 + NODE_REPLICAS_WAIT_MS;
-    if (call->kind == NODE_CALL_REPLICAS && soon_ms < call->deadline_ms)
-        call->deadline_ms = soon_ms;
+    uint64_t replicas_deadline_ms = call->priv.started_us / 1000 + NODE_REPLICAS_WAIT_MS;
+    if (call->kind == NODE_CALL_REPLICAS && replicas_deadline_ms < call->deadline_ms)
+        call->deadline_ms = replicas_deadline_ms;
 
     call->on_done = part_done;
     call->arg = part;
     waiter_open(node, call);
+
+    /* This node runs its own part directly. A part that cannot be sent ends at once, as if the link had closed. */
     if (to == node->options.id)
         route_again(group, call);
     else if (!may_be_up(group, to) || !forward_call(group, call, to))
@@ -154,22 +164,22 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all)
     fan->group = group;
     fan->on_all = on_all;
     fan->admin = alloc_zero(sizeof(*fan->admin));
-    fan->left = 1;
+    fan->unfinished = 1; /* so that parts that end at once cannot free the fan before all have started */
     waiter_pend(group->node, call);
 
-    node_id seen[GROUP_NODES_MAX];
-    uint8_t count = group_list_nodes(group, seen);
-    fan->room = ARRAY_LEN(fan->admin->items) - count;
+    node_id members[GROUP_NODES_MAX];
+    uint8_t count = group_list_nodes(group, members);
+    fan->free_items = ARRAY_LEN(fan->admin->items) - count;
     for (uint32_t i = 0; i < count; i++)
-        start_part(group, fan, seen[i], true);
+        start_part(group, fan, members[i], true);
 
     /* To prove that a delete is purged, also ask the nodes that may have held the slot before. */
     bool is_about_delete = call->kind == NODE_CALL_REPLICAS && call->replicas.delete_index != 0;
     for (uint32_t i = 0; is_about_delete && i < group->node->peers_count; i++) {
         node_id id = group->node->peers[i].member.id;
-        if (!wire_ids_have(seen, count, id) && group->node->may_be_former_replica(group, id))
+        if (!wire_ids_have(members, count, id) && group->node->may_be_former_replica(group, id))
             start_part(group, fan, id, false);
     }
 
-    fan_release(fan);
+    fan_release(fan); /* all parts have started */
 }

@@ -6,7 +6,11 @@
  * the other node has refused was certainly not applied. If the refusal names another leader, the call is sent there,
  * at most FORWARD_HOPS_MAX times in all.
  *
- * A request that arrives here becomes a call of this node, with this node's limits. */
+ * A request that arrives here becomes a call of this node, with this node's limits.
+ *
+ * Terms: a *call* is a request that the node's event loop carries out: a *command* (a write), a read, or else an
+ * *admin call*. A *slot* is a shard with its own Raft log and leader, and a *group* is this node's state for one
+ * slot. A *link* is a connection to another node. Each forwarding of a call is one *hop*. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -20,7 +24,10 @@
 #include "wire/command.h"
 #include "wire/limits.h"
 
-enum { FORWARD_HOPS_MAX = 3 };
+enum {
+    FORWARD_HOPS_MAX = 3,
+    FAULT_LOG_MS = 100 /* least time between two log lines about failed calls */
+};
 static_assert((int)FORWARD_HOPS_MAX <= (int)WIRE_HOPS_MAX, "the other node must accept it");
 
 /* ---- requests to other nodes ----------------------------------------------------------------- */
@@ -69,7 +76,7 @@ bool forward_call(struct group *group, struct node_call *call, node_id to)
     return true;
 }
 
-void forward_forget(struct node *node, const struct node_call *call)
+void forward_stop_waiting(struct node *node, const struct node_call *call)
 {
     (void)map_remove_u64(node->calls->forwarded_by_id, call->priv.id);
 }
@@ -81,7 +88,7 @@ void forward_lost(struct node *node, node_id peer)
         if (call->priv.forwarded_to != peer)
             continue;
         if (call->kind == NODE_CALL_READ) {
-            query_lost(node_group(node, call->slot), call, "the link to it broke");
+            query_ask_another(node_group(node, call->slot), call, "the link to it broke");
         } else {
             waiter_finish(node, call, ERR_OUTCOME_UNKNOWN,
                           call->kind == NODE_CALL_JOB ? "the link to that node broke before it answered"
@@ -90,8 +97,9 @@ void forward_lost(struct node *node, node_id peer)
     }
 }
 
-/* Shortens the deadline of calls that were sent to a former leader, and redirects such reads. The former leader
- * either answers soon, or is cut off and never answers. */
+/* Called when the slot has a new leader. Shortens the deadline of calls that were sent to a former leader, and
+ * redirects such reads. The former leader either answers soon, or is cut off and never answers. A NODE_CALL_JOB is
+ * for one node, whoever leads. */
 void forward_leader_changed(struct group *group)
 {
     struct node *node = group->node;
@@ -102,7 +110,7 @@ void forward_leader_changed(struct group *group)
         if (call->kind == NODE_CALL_READ)
             query_leader_changed(group, call);
         else
-            waiter_hurry(node, call, node->now_ms + NODE_FORWARD_GRACE_MS);
+            waiter_shorten_deadline(node, call, node->now_ms + NODE_FORWARD_GRACE_MS);
     }
 }
 
@@ -133,14 +141,14 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
     }
 
     enum err err = response->err;
-    /* Only a call for the slot's leader can be routed again. A job request or a part of a fan_out is for one node,
-     * and no other may answer in its place. */
+    /* Only a call for the slot's leader can be routed again. A NODE_CALL_JOB, or one member's part of a call to all
+     * members (fan_out.c), is for one node, and no other may answer in its place. */
     bool is_for_leader = call->kind != NODE_CALL_JOB && !call->priv.is_part;
 
     /* A refused call was certainly not applied. If the refusal names another leader, send the call there. */
     bool names_third_node = response->leader != 0 && response->leader != from && response->leader != node->options.id;
     if (is_for_leader && err_kind(err) == ERR_KIND_REFUSED && names_third_node) {
-        forward_forget(node, call);
+        forward_stop_waiting(node, call);
         list_remove(&call->priv.link);
         if (forward_call(node_group(node, call->slot), call, response->leader))
             return;
@@ -151,9 +159,9 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
     bool starts_or_stops = err == ERR_STARTING || err == ERR_STOPPING;
     bool may_succeed_soon = does_not_lead || starts_or_stops || err == ERR_CONFIG_PENDING;
     if (is_for_leader && may_succeed_soon) {
-        forward_forget(node, call);
+        forward_stop_waiting(node, call);
         list_remove(&call->priv.link);
-        if (leaderless_refused(node_group(node, call->slot), call))
+        if (leaderless_wait_to_retry(node_group(node, call->slot), call))
             return;
     }
     if (is_for_leader && starts_or_stops)
@@ -167,6 +175,7 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
     if (err == OK && !admin_decode_result(response->result, call))
         err = ERR_OUTCOME_UNKNOWN; /* carried out, but the result cannot be decoded */
 
+    /* The text of the error in the response has no terminating NUL. */
     char text[256];
     size_t len = response->text.len < sizeof(text) ? response->text.len : sizeof(text) - 1;
     if (len > 0)
@@ -178,7 +187,7 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
 /* ---- requests from other nodes --------------------------------------------------------------- */
 
 /* A call that this node carries out for another node, which has sent the request with this id. */
-struct remote {
+struct remote_call {
     struct node_call call;
     struct node *node;
     node_id from;
@@ -186,8 +195,8 @@ struct remote {
     char request_id[ORIGIN_ID_MAX_BYTES + 1], trace_id[ORIGIN_TRACE_BYTES + 1];
 };
 
-/* Sends the response for a call that has ended or was refused. */
-static void remote_answer(struct node *node, node_id to, uint64_t id, const struct node_call *call)
+/* Sends the response for a call from the node `to` that has ended or was refused. id: the id of its request. */
+static void send_response_for(struct node *node, node_id to, uint64_t id, const struct node_call *call)
 {
     struct buf encoded = BUF_INIT;
     admin_encode_result(&encoded, call);
@@ -205,9 +214,9 @@ static void remote_answer(struct node *node, node_id to, uint64_t id, const stru
     buf_done(&encoded);
 }
 
-/* Logs a forwarded call with the id of the client's request: faults as errors, admin calls at level info, and other
- * calls at level debug. */
-static void remote_log(const struct remote *remote)
+/* Logs a forwarded call with the id of the client's request: failures of this node as errors, most admin calls that
+ * change something at level info, and other calls at level debug. */
+static void log_remote_call(const struct remote_call *remote)
 {
     const struct node_call *call = &remote->call;
     bool is_admin = call->kind == NODE_CALL_TRANSFER || call->kind == NODE_CALL_FULL_SYNC ||
@@ -216,7 +225,7 @@ static void remote_log(const struct remote *remote)
     bool is_fault = err_kind(call->err) == ERR_KIND_BROKEN;
 
     if (is_fault) {
-        log_every(100, LOG_LEVEL_ERROR, "node", "a call from another node failed",
+        log_every(FAULT_LOG_MS, LOG_LEVEL_ERROR, "node", "a call from another node failed",
                   "slot=%u peer=%" PRIu64 " code=%s why=%s " ORIGIN_FIELDS, call->slot, remote->from,
                   err_slug(call->err), LOG_QUOTED(call->why.text), ORIGIN_ARGS(remote->request_id, remote->trace_id));
     } else if (is_admin) {
@@ -229,9 +238,10 @@ static void remote_log(const struct remote *remote)
 }
 
 /* Copies the ids of the client's request, so that the log lines of both nodes have them. */
-static void remote_origin(struct remote *remote, const struct call_request *request)
+static void copy_trace_ids(struct remote_call *remote, const struct call_request *request)
 {
-    /* call_decode_request has checked the lengths. */
+    /* call_decode_request has checked the lengths. The buffers were zeroed by forward_receive, so the copies end with
+     * a NUL. */
     if (request->request_id.len > 0)
         memcpy(remote->request_id, request->request_id.data, request->request_id.len);
     if (request->trace_id.len > 0)
@@ -240,12 +250,12 @@ static void remote_origin(struct remote *remote, const struct call_request *requ
     remote->call.trace_id = remote->trace_id;
 }
 
-/* The on_done of a call from another node: sends the response, and frees the call. */
+/* Called when a call from another node has ended: logs it, sends the response, and frees the call. */
 static void remote_done(struct node_call *call, void *arg)
 {
-    struct remote *remote = arg;
-    remote_log(remote);
-    remote_answer(remote->node, remote->from, remote->id, call);
+    struct remote_call *remote = arg;
+    log_remote_call(remote);
+    send_response_for(remote->node, remote->from, remote->id, call);
     node_call_free_result(call);
     free(remote);
 }
@@ -254,7 +264,7 @@ static void remote_done(struct node_call *call, void *arg)
  *
  * A command is decoded completely, because a malformed command in the log would halt the slot on every replica.
  * COMMAND_MEMBERS is rejected: only the leader creates member tables, and a wrong table could stop all nodes. */
-static bool remote_read(struct node *node, const struct call_request *request, struct node_call *call)
+static bool decode_request(struct node *node, const struct call_request *request, struct node_call *call)
 {
     if (request->kind == CALL_COMMAND) {
         struct command command;
@@ -274,10 +284,12 @@ static bool remote_read(struct node *node, const struct call_request *request, s
 
 node_id forward_sender(const struct node *node, const struct node_call *call)
 {
-    return call->on_done == remote_done ? ((const struct remote *)call->arg)->from : node->options.id;
+    /* A call from another node is recognized by its callback, whose argument has the sender. */
+    return call->on_done == remote_done ? ((const struct remote_call *)call->arg)->from : node->options.id;
 }
 
-/* Returns whether the request is a NODE_CALL_ANNOUNCE, which has a member table. */
+/* Returns whether the request is a NODE_CALL_ANNOUNCE, with which a node passes on the member table (the list of the
+ * cluster's nodes). */
 static bool is_announcement(const struct call_request *request)
 {
     struct node_call call = {0};
@@ -287,16 +299,18 @@ static bool is_announcement(const struct call_request *request)
     return ret;
 }
 
+/* Answers a request with the error err and its standard text, without starting a call. */
 static void refuse(struct node *node, node_id from, const struct call_request *request, enum err err)
 {
     struct node_call refused = {.err = err};
     (void)why_set(&refused.why, err, "%s", err_sentence(err));
-    remote_answer(node, from, request->id, &refused);
+    send_response_for(node, from, request->id, &refused);
 }
 
 void forward_receive(struct node *node, node_id from, const struct call_request *request)
 {
-    /* A node that is not a member here can only bring a newer member table: see member_announcement. */
+    /* A node that this node does not know as a member may have been added recently. The only request accepted from
+     * it is one that brings the newer member table. */
     if (node_find_peer(node, from) == NULL && !is_announcement(request)) {
         refuse(node, from, request, ERR_NO_LEADER); /* a new member then retries */
         return;
@@ -311,29 +325,29 @@ void forward_receive(struct node *node, node_id from, const struct call_request 
         return;
     }
 
-    struct remote *remote = alloc_zero(sizeof(*remote));
+    struct remote_call *remote = alloc_zero(sizeof(*remote));
     struct node_call *call = &remote->call;
-    *remote = (struct remote){.node = node, .from = from, .id = request->id};
+    *remote = (struct remote_call){.node = node, .from = from, .id = request->id};
     call->slot = request->slot;
     call->deadline_ms = node->now_ms + request->deadline_ms;
     call->priv.hops = request->hops;
     call->priv.is_remote = true;
     call->on_done = remote_done;
     call->arg = remote;
-    remote_origin(remote, request);
+    copy_trace_ids(remote, request);
 
     /* After a successful start, remote_done sends the response. After an error, on_done is not called. */
     struct why why = {0};
     enum err err;
-    if (remote_read(node, request, call))
+    if (decode_request(node, request, call))
         err = node_submit(node, call, &why);
     else
         err = why_set(&why, ERR_BAD_FORMAT, "%s", err_sentence(ERR_BAD_FORMAT));
     if (err != OK) {
         call->err = err;
         call->why = why;
-        remote_log(remote);
-        remote_answer(node, from, request->id, call);
+        log_remote_call(remote);
+        send_response_for(node, from, request->id, call);
         free(remote);
     }
 }

@@ -6,7 +6,10 @@
  * Only a call that was certainly not proposed waits, so it can still be refused safely. A forwarded call waits on
  * the node that it came from. A call waits in the same way if the leader is not ready for it (route_postpone).
  *
- * If the slot has had no leader for longer, calls are refused at once, because this node may be cut off. */
+ * If the slot has had no leader for longer, calls are refused at once, because this node may be cut off.
+ *
+ * Terms: a *call* is a request that the node's event loop carries out. A *slot* is a shard with its own Raft log and
+ * leader. A *group* is this node's state for one slot, and its *core* is the Raft algorithm. */
 #include "node/calls/state.h"
 #include "node/limits.h"
 
@@ -31,9 +34,9 @@ static bool is_between_leaders(const struct group *group)
     return group->leader_since_ms != 0 && node->now_ms - group->leader_since_ms <= NODE_LEADERLESS_MS;
 }
 
-/* Adds the call to the group's waiting calls. Returns false if the call may not wait, for example because
- * NODE_LEADERLESS_MS have passed since it first had to wait. */
-static bool wait_longer(struct group *group, struct node_call *call)
+/* Adds the call to the group's calls that wait for a leader. Returns false if the call may not wait, for example
+ * because NODE_LEADERLESS_MS have passed since it first had to wait. */
+static bool try_to_wait(struct group *group, struct node_call *call)
 {
     /* A waiting call may be refused later, so its command must not be in the log */
     assert(call->kind != NODE_CALL_COMMAND || call->priv.stage != WAITER_PROPOSED);
@@ -41,7 +44,7 @@ static bool wait_longer(struct group *group, struct node_call *call)
 
     if (call->priv.wait_until_ms == 0)
         call->priv.wait_until_ms = node->now_ms + NODE_LEADERLESS_MS;
-    if (call->priv.is_remote) /* it waits on the node that it came from */
+    if (call->priv.is_remote) /* a forwarded call waits on the node that it came from */
         return false;
     if (node->is_ending || call->priv.wait_until_ms <= node->now_ms)
         return false;
@@ -56,13 +59,13 @@ static bool wait_longer(struct group *group, struct node_call *call)
 
 bool leaderless_wait(struct group *group, struct node_call *call)
 {
-    return is_between_leaders(group) && wait_longer(group, call);
+    return is_between_leaders(group) && try_to_wait(group, call);
 }
 
-bool leaderless_refused(struct group *group, struct node_call *call)
+bool leaderless_wait_to_retry(struct group *group, struct node_call *call)
 {
-    call->priv.hops = 0; /* no other node is working on the call, so it starts afresh */
-    return wait_longer(group, call);
+    call->priv.hops = 0; /* no other node is working on the call, so it may be forwarded as often as a new one */
+    return try_to_wait(group, call);
 }
 
 void leaderless_retry(struct group *group)
@@ -70,15 +73,15 @@ void leaderless_retry(struct group *group)
     struct node *node = group->node;
 
     /* Move the calls to another list first, because a restarted call may begin to wait again. */
-    struct list again;
-    list_init(&again);
+    struct list to_restart;
+    list_init(&to_restart);
     for (struct list *item = list_first(&group->calls->leaderless); item != NULL;
          item = list_first(&group->calls->leaderless)) {
         list_remove(item);
-        list_append(&again, item);
+        list_append(&to_restart, item);
     }
 
-    for (struct list *item = list_first(&again); item != NULL; item = list_first(&again)) {
+    for (struct list *item = list_first(&to_restart); item != NULL; item = list_first(&to_restart)) {
         struct node_call *call = WAITER_OF(item);
         assert(call->priv.stage == WAITER_LEADERLESS && node->calls->leaderless_count > 0);
         list_remove(item);

@@ -11,7 +11,13 @@
  * read thread. A short read of rows in memory is done on the loop instead, because waking a thread and returning from
  * it costs more than that read.
  *
- * All answers of a call must fit into one frame. One page or list always does (MSG_PAGE_MAX_BYTES). */
+ * All answers of a call must fit into one frame. One page or list always does (MSG_PAGE_MAX_BYTES).
+ *
+ * Terms: a *call* is a request that the node's event loop carries out, and a *query* describes what to read. A
+ * *slot* is a shard with its own Raft log, and a *group* is this node's state for one slot; the node *holds* the
+ * slot if it has a replica. An *install* replaces a replica's rows with the leader's. A *quarantined* replica has
+ * wrong rows, and one in *amnesia* has lost log entries. Each forwarding of a read is one *hop*. A *page* is a range
+ * of a channel's messages. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -24,17 +30,18 @@
 #include "wire/limits.h"
 
 enum {
-    READ_RETRY_MS = 1000,
+    READ_RETRY_MS = 1000,         /* a client whose read is refused should try again after this time */
     QUERY_HOPS_MAX = 3,           /* as in forward.c; the last node asked may take until the deadline */
     BODY_MAX_BYTES = 1024 * 1024, /* fits the largest request, a lookup of 2,001 client_msg_no values in one channel */
-    ANSWER_HEAD_BYTES = 64,
-    SHORT_PAGE_MESSAGES = 100, /* limits of a page that the loop reads itself */
+    ANSWER_HEAD_BYTES = 64,       /* kept free in a frame, besides the answers */
+    SHORT_PAGE_MESSAGES = 100,    /* limits of a page that the loop reads itself */
     SHORT_PAGE_BYTES = 64 * 1024,
     BLOCK_LENGTH_MAX_BYTES = 10 /* the varint that buf_put_block writes before a block */
 };
 
 /* ---- requests to other nodes ----------------------------------------------------------------- */
 
+/* Ends a read with an error, and tells the client when to try again. */
 static void refuse(struct group *group, struct node_call *call, enum err err, const char *text)
 {
     call->retry_after_ms = READ_RETRY_MS;
@@ -42,7 +49,7 @@ static void refuse(struct group *group, struct node_call *call, enum err err, co
 }
 
 /* Sends the read to the node `to`. Returns false if nothing was sent. */
-static bool ask(struct group *group, struct node_call *call, node_id to)
+static bool send_read(struct group *group, struct node_call *call, node_id to)
 {
     call->priv.asked_ms = group->node->now_ms;
     return forward_call(group, call, to);
@@ -50,23 +57,23 @@ static bool ask(struct group *group, struct node_call *call, node_id to)
 
 /* Sends the read to the leader or, failing that, to any member that may be up. Skips the node that last failed to
  * answer this read. Returns whether the read was sent. */
-static bool ask_member(struct group *group, struct node_call *call)
+static bool send_to_some_member(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
-    node_id first = group_route(group);
-    if (first != 0 && first != call->priv.avoided && ask(group, call, first))
+    node_id leader = group_route(group);
+    if (leader != 0 && leader != call->priv.avoided && send_read(group, call, leader))
         return true;
 
     const struct members_place *place = &group->place;
     for (uint8_t i = 0; i < place->count; i++) {
         node_id id = place->ids[i];
-        if (id == node->options.id || id == first || id == call->priv.avoided)
+        if (id == node->options.id || id == leader || id == call->priv.avoided)
             continue;
 
         /* Test only whether the link broke (`lost`), not node_peer_is_up: followers seldom exchange packets, so a
          * silent peer may be up. */
         const struct peer *peer = node_find_peer(node, id);
-        if (peer != NULL && !peer->lost && ask(group, call, id))
+        if (peer != NULL && !peer->lost && send_read(group, call, id))
             return true;
     }
     return false;
@@ -79,7 +86,7 @@ static void refuse_unready(struct group *group, struct node_call *call, enum err
     char text[256];
     if (atomic_load(&group->holds)) {
         (void)snprintf(text, sizeof(text), "%s%s", READ_UNREADY, outcome);
-    } else if (group->node->published_identity[0] == 0) {
+    } else if (group->node->published_identity[0] == 0) { /* the node has no cluster identity */
         (void)snprintf(text, sizeof(text), "node %u is not part of the cluster yet: ask another node",
                        (unsigned)group->node->options.id);
     } else {
@@ -109,7 +116,7 @@ void query_elsewhere(struct group *group, struct node_call *call)
     /* During an election, wait for its winner. */
     if (to == 0 && atomic_load(&group->holds) && leaderless_wait(group, call))
         return;
-    if (!ask_member(group, call))
+    if (!send_to_some_member(group, call))
         refuse_unready(group, call, ERR_UNREADY, "; no other member can be reached");
 }
 
@@ -120,26 +127,26 @@ void query_encode_request(struct buf *buf, const struct node_call *call)
     msg_encode_queries(buf, call->read.queries, call->read.queries_count);
 }
 
-/* Stops waiting for the node that the read was sent to, and avoids that node in the next attempt. */
-static void take_back(struct node *node, struct node_call *call)
+/* Stops waiting for the node that the read was sent to, and records that node so that it is not asked next. */
+static void stop_waiting_for_node(struct node *node, struct node_call *call)
 {
-    forward_forget(node, call);
+    forward_stop_waiting(node, call);
     list_remove(&call->priv.link);
     call->priv.avoided = call->priv.forwarded_to;
     call->priv.stage = WAITER_NEW;
 }
 
-void query_lost(struct group *group, struct node_call *call, const char *text)
+void query_ask_another(struct group *group, struct node_call *call, const char *text)
 {
     struct node *node = group->node;
     node_id from = call->priv.forwarded_to;
-    take_back(node, call);
-    if (ask_member(group, call))
+    stop_waiting_for_node(node, call);
+    if (send_to_some_member(group, call))
         return;
 
     /* No other member can be asked. Wait for the next leader, which may be the node that has just failed. */
     call->priv.avoided = 0;
-    if (leaderless_refused(group, call))
+    if (leaderless_wait_to_retry(group, call))
         return;
 
     char outcome[160];
@@ -152,20 +159,21 @@ void query_leader_changed(struct group *group, struct node_call *call)
     struct node *node = group->node;
     node_id leader = group_route(group);
 
-    /* Keep the last of the QUERY_HOPS_MAX attempts for the case that the node that was asked fails. */
+    /* Ask the new leader only if another of the QUERY_HOPS_MAX hops remains after that, in case the new leader
+     * fails. */
     if (leader == 0 || leader == call->priv.forwarded_to || call->priv.hops >= QUERY_HOPS_MAX - 1)
         return; /* the node that was asked may still answer */
 
-    node_id before = call->priv.forwarded_to;
-    take_back(node, call);
-    if (!ask(group, call, leader)) {
-        call->priv.forwarded_to = before;
-        query_lost(group, call, "it no longer leads, and the new leader cannot be reached");
+    node_id old_target = call->priv.forwarded_to;
+    stop_waiting_for_node(node, call);
+    if (!send_read(group, call, leader)) {
+        call->priv.forwarded_to = old_target;
+        query_ask_another(group, call, "it no longer leads, and the new leader cannot be reached");
     }
 }
 
-/* Sends reads to another member if they have had no response for NODE_QUERY_PATIENCE_MS. Reads with min_index are
- * exempt, because they may rightly wait for that index. */
+/* Called at each tick. Sends reads to another member if they have had no response for NODE_QUERY_PATIENCE_MS. Reads
+ * with min_index are exempt, because they may rightly wait until that log index is applied. */
 void query_tick(struct node *node)
 {
     LIST_EACH (item, &node->calls->forwarded) { /* a read that is sent again moves to the end of the list */
@@ -175,12 +183,13 @@ void query_tick(struct node *node)
 
         bool is_overdue = node->now_ms - call->priv.asked_ms >= NODE_QUERY_PATIENCE_MS;
         if (is_overdue && call->priv.hops < QUERY_HOPS_MAX)
-            query_lost(node_group(node, call->slot), call, "it did not answer");
+            query_ask_another(node_group(node, call->slot), call, "it did not answer");
     }
 }
 
-/* Reads the header of a response: the staleness and the number of answers. Returns false if it is malformed. */
-static bool read_head(struct reader *reader, const struct node_call *call, uint64_t *ret_staleness)
+/* Reads the header of a response: how stale the rows may be, in milliseconds, and the number of answers. Returns
+ * false if it is malformed, or if there is not one answer for each query of the call. */
+static bool read_response_header(struct reader *reader, const struct node_call *call, uint64_t *ret_staleness)
 {
     *ret_staleness = reader_varint(reader);
     return reader_varint(reader) == call->read.queries_count && !reader->failed;
@@ -190,8 +199,8 @@ static bool read_head(struct reader *reader, const struct node_call *call, uint6
 static void query_answered(struct group *group, struct node_call *call, const struct call_response *response)
 {
     struct reader reader = reader_of(response->result);
-    if (!read_head(&reader, call, &call->read.staleness_ms)) {
-        query_lost(group, call, "its answer is malformed");
+    if (!read_response_header(&reader, call, &call->read.staleness_ms)) {
+        query_ask_another(group, call, "its answer is malformed");
         return;
     }
 
@@ -218,7 +227,7 @@ void query_response(struct group *group, struct node_call *call, const struct ca
     char text[256];
     (void)snprintf(text, sizeof(text), "%.*s", (int)response->text.len,
                    response->text.len == 0 ? "" : (const char *)response->text.data);
-    const char *said = text[0] == '\0' ? err_sentence(err) : text;
+    const char *reason = text[0] == '\0' ? err_sentence(err) : text;
 
     if (err == OK) {
         query_answered(group, call, response);
@@ -226,22 +235,23 @@ void query_response(struct group *group, struct node_call *call, const struct ca
     }
 
     if (may_succeed_elsewhere(err)) {
-        query_lost(group, call, said);
+        query_ask_another(group, call, reason);
         return;
     }
 
     /* The slot has no leader, so other members would fail too. Wait for the next one. */
     if (err == ERR_NO_LEADER) {
-        take_back(node, call);
+        stop_waiting_for_node(node, call);
         call->priv.avoided = 0;
-        if (leaderless_refused(group, call))
+        if (leaderless_wait_to_retry(group, call))
             return;
     }
 
-    waiter_finish(node, call, err, said);
+    waiter_finish(node, call, err, reason);
 }
 
-/* Whether the number of items in another node's answer is one that the query allows. */
+/* Whether the number of items in another node's answer is one that the query allows. This is checked only for the
+ * two kinds below, whose items belong to the elements of a list in the query. */
 static bool fits_query(const struct msg_answer *answer, const struct msg_query *query)
 {
     if (query->kind == MSG_QUERY_CHANGES)
@@ -261,16 +271,16 @@ enum err node_answer(struct node *node, const struct node_call *call, uint32_t a
     /* Another node did the read. Its response has one block for each query: skip to the block `at`. */
     struct reader reader = reader_of(blob_bytes(call->answer));
     uint64_t staleness_ms;
-    bool is_sound = read_head(&reader, call, &staleness_ms);
+    bool is_well_formed = read_response_header(&reader, call, &staleness_ms);
     struct bytes block = BYTES_NONE;
-    for (uint32_t i = 0; is_sound && i <= at; i++) {
+    for (uint32_t i = 0; is_well_formed && i <= at; i++) {
         block = reader_block(&reader);
-        is_sound = !reader.failed;
+        is_well_formed = !reader.failed;
     }
 
     const struct msg_query *query = &call->read.queries[at];
-    is_sound = is_sound && msg_decode_answer(block, query->kind, arena, ret, NULL) == OK;
-    if (!is_sound || !fits_query(ret, query)) {
+    is_well_formed = is_well_formed && msg_decode_answer(block, query->kind, arena, ret, NULL) == OK;
+    if (!is_well_formed || !fits_query(ret, query)) {
         *ret = (struct msg_answer){.err = ERR_UNREADY};
         return why_set(why, ERR_UNREADY, "node %u sent a malformed answer", (unsigned)call->served_by);
     }
@@ -283,7 +293,7 @@ enum err node_answer(struct node *node, const struct node_call *call, uint32_t a
 /* ---- requests from other nodes --------------------------------------------------------------- */
 
 /* A read that this node carries out for another node, which has sent the request with this id. */
-struct asked {
+struct remote_read {
     struct node_background_job job;
     struct node_call call;
     struct node *node;
@@ -296,18 +306,20 @@ struct asked {
     struct why why;
 };
 
-static void asked_free(struct asked *asked)
+/* Frees the read, and stops counting it towards the limits of query_receive. */
+static void remote_read_free(struct remote_read *remote)
 {
-    asked->node->calls->queries_open--;
-    asked->node->calls->queries_bytes -= asked->body->len;
+    remote->node->calls->queries_open--;
+    remote->node->calls->queries_bytes -= remote->body->len;
 
-    blob_unref(asked->call.answer);
-    blob_unref(asked->body);
-    arena_done(&asked->arena);
-    buf_done(&asked->encoded);
-    free(asked);
+    blob_unref(remote->call.answer);
+    blob_unref(remote->body);
+    arena_done(&remote->arena);
+    buf_done(&remote->encoded);
+    free(remote);
 }
 
+/* Sends a response to the node `to` or, if that fails, tries to send ERR_BUSY in its place. */
 static void respond(struct node *node, node_id to, const struct call_response *response)
 {
     if (node->world.send_response(node->world.arg, to, response))
@@ -320,24 +332,25 @@ static void respond(struct node *node, node_id to, const struct call_response *r
     (void)node->world.send_response(node->world.arg, to, &busy);
 }
 
-/* Sends the response, with `result` or with asked->err, and frees `asked`. */
-static void asked_respond(struct asked *asked, struct bytes result)
+/* Sends the response, with `result` or with remote->err, and frees `remote`. */
+static void remote_read_respond(struct remote_read *remote, struct bytes result)
 {
-    const struct node_call *call = &asked->call;
-    bool is_ok = asked->err == OK;
-    respond(asked->node, asked->from,
-            &(struct call_response){.id = asked->id,
-                                    .err = asked->err,
+    const struct node_call *call = &remote->call;
+    bool is_ok = remote->err == OK;
+    respond(remote->node, remote->from,
+            &(struct call_response){.id = remote->id,
+                                    .err = remote->err,
                                     .leader = call->leader,
                                     .served_by = call->served_by,
                                     .applied_index = call->applied_index,
-                                    .text = is_ok ? BYTES_NONE : bytes_of_string(asked->why.text),
+                                    .text = is_ok ? BYTES_NONE : bytes_of_string(remote->why.text),
                                     .result = is_ok ? result : BYTES_NONE});
-    asked_free(asked);
+    remote_read_free(remote);
 }
 
-/* Appends the answer to one query to asked->encoded, which may grow to at most max bytes. */
-static enum err answer_one(struct asked *asked, const struct msg_query *query, size_t max)
+/* Reads the answer to one query from this node's store, and appends it to remote->encoded, which may grow to at most
+ * max bytes. Returns only errors that fail the whole request. */
+static enum err answer_one(struct remote_read *remote, const struct msg_query *query, size_t max)
 {
     struct arena scratch;
     struct msg_answer answer;
@@ -345,31 +358,31 @@ static enum err answer_one(struct asked *asked, const struct msg_query *query, s
     arena_init(&scratch);
 
     /* If this replica or its disk is at fault, the whole request fails, so that the other node asks elsewhere. */
-    enum err err = node_ask(asked->node, query, &scratch, &answer, &asked->why);
-    bool is_refusal = err == ERR_UNREADY || err_kind(err) == ERR_KIND_BROKEN;
-    err = is_refusal ? err : OK; /* other errors are encoded as the query's answer */
+    enum err err = node_ask(remote->node, query, &scratch, &answer, &remote->why);
+    bool fails_request = err == ERR_UNREADY || err_kind(err) == ERR_KIND_BROKEN;
+    err = fails_request ? err : OK; /* other errors are encoded as the query's answer */
 
     if (err == OK)
         msg_encode_answer(&block, query->kind, &answer);
-    if (err == OK && asked->encoded.len + block.len + BLOCK_LENGTH_MAX_BYTES > max) {
-        err = why_set(&asked->why, ERR_TOO_LARGE,
+    if (err == OK && remote->encoded.len + block.len + BLOCK_LENGTH_MAX_BYTES > max) {
+        err = why_set(&remote->why, ERR_TOO_LARGE,
                       "the answer is larger than %zu bytes, the limit between nodes: read "
                       "less at a time, or send the request to node %u",
-                      max, (unsigned)asked->node->options.id);
+                      max, (unsigned)remote->node->options.id);
     }
     if (err == OK)
-        buf_put_block(&asked->encoded, buf_bytes(&block));
+        buf_put_block(&remote->encoded, buf_bytes(&block));
 
     arena_done(&scratch);
     buf_done(&block);
     return err;
 }
 
-/* Appends the header that read_head reads. */
-static void put_head(struct asked *asked)
+/* Appends the header of the response, which read_response_header reads. */
+static void put_response_header(struct remote_read *remote)
 {
-    buf_put_varint(&asked->encoded, asked->call.read.staleness_ms);
-    buf_put_varint(&asked->encoded, asked->call.read.queries_count);
+    buf_put_varint(&remote->encoded, remote->call.read.staleness_ms);
+    buf_put_varint(&remote->encoded, remote->call.read.queries_count);
 }
 
 /* Answers a query if that takes little time and needs no disk. Returns false otherwise, and after any error. */
@@ -388,23 +401,24 @@ static bool try_short_query(struct node *node, struct msg_query query, struct ar
     return !ret->page.more || ret->page.messages_count == query.page.limit;
 }
 
-/* Fills asked->encoded if the read is a single short query. Returns false if a read thread must answer. */
-static bool answer_on_loop(struct asked *asked)
+/* Answers on the loop, into remote->encoded, if the read is a single short query. Returns false if a read thread
+ * must answer. */
+static bool answer_on_loop(struct remote_read *remote)
 {
-    if (asked->call.read.queries_count != 1)
+    if (remote->call.read.queries_count != 1)
         return false;
 
-    const struct msg_query *query = &asked->call.read.queries[0];
+    const struct msg_query *query = &remote->call.read.queries[0];
     struct msg_answer answer;
     struct arena scratch;
     arena_init(&scratch);
-    bool is_answered = try_short_query(asked->node, *query, &scratch, &answer);
+    bool is_answered = try_short_query(remote->node, *query, &scratch, &answer);
 
     if (is_answered) {
         struct buf block = BUF_INIT;
         msg_encode_answer(&block, query->kind, &answer);
-        put_head(asked);
-        buf_put_block(&asked->encoded, buf_bytes(&block));
+        put_response_header(remote);
+        buf_put_block(&remote->encoded, buf_bytes(&block));
         buf_done(&block);
     }
 
@@ -413,75 +427,79 @@ static bool answer_on_loop(struct asked *asked)
 }
 
 /* Answers all queries of a forwarded read from this node's store. Thread: background */
-static void asked_run(struct node_background_job *job)
+static void remote_read_run(struct node_background_job *job)
 {
-    struct asked *asked = CONTAINER_OF(job, struct asked, job);
-    const struct node_call *call = &asked->call;
+    struct remote_read *remote = CONTAINER_OF(job, struct remote_read, job);
+    const struct node_call *call = &remote->call;
 
     /* The job may have waited for a read thread so long that the other node has given up. */
-    if (node_now_us(asked->node) / 1000 >= call->deadline_ms) {
-        asked->err = why_set(&asked->why, ERR_BUSY, "too many reads for other nodes are waiting");
+    if (node_now_us(remote->node) / 1000 >= call->deadline_ms) {
+        remote->err = why_set(&remote->why, ERR_BUSY, "too many reads for other nodes are waiting");
         return;
     }
 
     size_t max = call_max_body_bytes() - ANSWER_HEAD_BYTES;
-    put_head(asked);
-    for (uint32_t i = 0; i < call->read.queries_count && asked->err == OK; i++)
-        asked->err = answer_one(asked, &call->read.queries[i], max);
+    put_response_header(remote);
+    for (uint32_t i = 0; i < call->read.queries_count && remote->err == OK; i++)
+        remote->err = answer_one(remote, &call->read.queries[i], max);
 }
 
-static void asked_done(struct node_background_job *job)
+/* Called on the loop when the answers are ready: sends the response, and frees the read. */
+static void remote_read_done(struct node_background_job *job)
 {
-    struct asked *asked = CONTAINER_OF(job, struct asked, job);
-    STAT_ADD(asked->node, reads_for_others_total, asked->err == OK);
-    asked_respond(asked, buf_bytes(&asked->encoded));
+    struct remote_read *remote = CONTAINER_OF(job, struct remote_read, job);
+    STAT_ADD(remote->node, reads_for_others_total, remote->err == OK);
+    remote_read_respond(remote, buf_bytes(&remote->encoded));
 }
 
-static void asked_forget(struct node_background_job *job)
+/* Called instead of remote_read_done if the node stops first: frees the read without a response. */
+static void remote_read_forget(struct node_background_job *job)
 {
-    asked_free(CONTAINER_OF(job, struct asked, job));
+    remote_read_free(CONTAINER_OF(job, struct remote_read, job));
 }
 
-/* on_done of the READ call. Reads the store, or starts the background job that does. Responds without a read if the
- * call was refused, or if a third node has answered it. */
-static void asked_may_read(struct node_call *call, void *arg)
+/* Called when the READ call has ended, which means that this node's store is as up to date as requested. Reads the
+ * store, or starts the background job that does. Responds without a read if the call was refused, or if a third node
+ * has answered it. */
+static void on_read_call_done(struct node_call *call, void *arg)
 {
-    struct asked *asked = arg;
-    asked->err = call->err;
-    asked->why = call->why;
+    struct remote_read *remote = arg;
+    remote->err = call->err;
+    remote->why = call->why;
     if (call->err != OK || call->answer != NULL) {
-        asked_respond(asked, call->answer == NULL ? BYTES_NONE : blob_bytes(call->answer));
+        remote_read_respond(remote, call->answer == NULL ? BYTES_NONE : blob_bytes(call->answer));
         return;
     }
 
-    if (answer_on_loop(asked)) {
-        asked_done(&asked->job);
+    if (answer_on_loop(remote)) {
+        remote_read_done(&remote->job);
         return;
     }
 
-    asked->job = (struct node_background_job){
-        .lane = NODE_BACKGROUND_READ, .run = asked_run, .done = asked_done, .forget = asked_forget};
-    background_submit(asked->node, &asked->job);
+    remote->job = (struct node_background_job){
+        .lane = NODE_BACKGROUND_READ, .run = remote_read_run, .done = remote_read_done, .forget = remote_read_forget};
+    background_submit(remote->node, &remote->job);
 }
 
-/* Fills the call from the request. */
-static enum err asked_read(struct asked *asked, slot_id slot, struct why *why)
+/* Decodes remote->body, which query_encode_request has written, into remote->call. Checks that all queries are for
+ * `slot`. */
+static enum err decode_request(struct remote_read *remote, slot_id slot, struct why *why)
 {
-    struct node_call *call = &asked->call;
-    struct bytes body = blob_bytes(asked->body);
+    struct node_call *call = &remote->call;
+    struct bytes body = blob_bytes(remote->body);
     struct reader reader = reader_of(body);
     uint8_t consistency = reader_u8(&reader);
     call->read.min_index = reader_varint(&reader);
 
     /* A local read is never forwarded. */
-    if (reader.failed || consistency >= NODE_LOCAL || slot >= asked->node->groups_count)
+    if (reader.failed || consistency >= NODE_LOCAL || slot >= remote->node->groups_count)
         return why_set(why, ERR_BAD_FORMAT, "malformed read request");
     call->read.consistency = (enum node_consistency)consistency;
 
     struct bytes left = bytes_of(reader.at, reader_left(&reader));
-    enum err err = msg_decode_queries(left, &asked->arena, &call->read.queries, &call->read.queries_count, why);
+    enum err err = msg_decode_queries(left, &remote->arena, &call->read.queries, &call->read.queries_count, why);
     for (uint32_t i = 0; err == OK && i < call->read.queries_count; i++)
-        if (!query_is_of_slot(asked->node, &call->read.queries[i], slot))
+        if (!query_is_of_slot(remote->node, &call->read.queries[i], slot))
             return why_set(why, ERR_BAD_FORMAT, "a query is not for slot %u", slot);
     return err;
 }
@@ -498,30 +516,31 @@ void query_receive(struct node *node, node_id from, const struct call_request *r
         return;
     }
 
-    struct asked *asked = alloc_zero(sizeof(*asked));
-    asked->node = node;
-    asked->from = from;
-    asked->id = request->id;
-    asked->body = blob_copy(request->body);
-    arena_init(&asked->arena);
-    buf_init(&asked->encoded);
+    struct remote_read *remote = alloc_zero(sizeof(*remote));
+    remote->node = node;
+    remote->from = from;
+    remote->id = request->id;
+    remote->body = blob_copy(request->body);
+    arena_init(&remote->arena);
+    buf_init(&remote->encoded);
     node->calls->queries_open++;
-    node->calls->queries_bytes += asked->body->len;
+    node->calls->queries_bytes += remote->body->len;
 
-    struct node_call *call = &asked->call;
+    /* First a READ call waits until the store is up to date. on_read_call_done then reads the rows. */
+    struct node_call *call = &remote->call;
     call->kind = NODE_CALL_READ;
     call->slot = request->slot;
     call->deadline_ms = node_now_us(node) / 1000 + request->deadline_ms;
     call->priv.hops = request->hops;
     call->priv.is_remote = true;
-    call->on_done = asked_may_read;
-    call->arg = asked;
+    call->on_done = on_read_call_done;
+    call->arg = remote;
 
-    enum err err = asked_read(asked, request->slot, &asked->why);
+    enum err err = decode_request(remote, request->slot, &remote->why);
     if (err == OK)
-        err = node_submit(node, call, &asked->why);
-    if (err != OK) { /* after OK, `asked` may have been freed already */
-        asked->err = err;
-        asked_respond(asked, BYTES_NONE);
+        err = node_submit(node, call, &remote->why);
+    if (err != OK) { /* after OK, `remote` may have been freed already */
+        remote->err = err;
+        remote_read_respond(remote, BYTES_NONE);
     }
 }

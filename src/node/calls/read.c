@@ -10,7 +10,12 @@
  * read of a current replica waits only for min_index. On any other replica it is carried out like a linearizable read,
  * because that replica may have missed a delete.
  *
- * If this node has no readable replica, query.c sends the read to another member. */
+ * If this node has no readable replica, query.c sends the read to another member.
+ *
+ * Terms: a *call* is a request that the node's event loop carries out, and a *turn* is one iteration of that loop. A
+ * *slot* is a shard with its own Raft log. A *group* is this node's state for one slot, and its *core* is the Raft
+ * algorithm. A *tick* is the period of the Raft timers. min_index is a log index that the client wants to be
+ * applied. */
 #include "node/calls/state.h"
 
 /* How long a replica stays current without news from a leader: the longer of these two. An election takes less. */
@@ -25,6 +30,8 @@ void read_publish_current(struct node *node)
         struct group *group = &node->groups[i];
         struct raft_status status;
         raft_status(group->raft, &status);
+
+        /* stale_ticks: how long ago the replica was last known to have applied all committed entries. */
         if (status.stale_ticks >= limit_ms / tick_ms)
             continue;
 
@@ -56,7 +63,7 @@ static bool is_satisfied(const struct group *group, const struct node_call *call
 }
 
 /* Makes the read wait until call->priv.index is applied. Ends it at once if that index is applied already. */
-static void read_wait(struct group *group, struct node_call *call)
+static void wait_until_applied(struct group *group, struct node_call *call)
 {
     assert(call->kind == NODE_CALL_READ);
 
@@ -66,9 +73,10 @@ static void read_wait(struct group *group, struct node_call *call)
     }
 
     call->priv.stage = WAITER_APPLYING;
-    waiter_add(&group->calls->reads_waiting, call);
+    waiter_insert_sorted(&group->calls->reads_waiting, call);
 }
 
+/* For a read that does not ask for a read index: reports to the caller how far the rows may be out of date. */
 static void set_staleness(const struct group *group, struct node_call *call)
 {
     struct raft_status status;
@@ -78,20 +86,25 @@ static void set_staleness(const struct group *group, struct node_call *call)
 }
 
 /* Makes the read wait for a read index. read_request_indexes requests it later in this turn. */
-static void read_confirm(struct group *group, struct node_call *call)
+static void wait_for_read_index(struct group *group, struct node_call *call)
 {
     call->read.staleness_ms = 0;
     list_append(&group->calls->reads_new, &call->priv.link);
+
+    /* Put the slot on the list that read_request_indexes visits, unless it is there already. */
     if (list_is_empty(&group->calls->asking))
         list_append(&group->node->calls->asking, &group->calls->asking);
 }
 
-/* Carries out a read with the consistency NODE_LOCAL. */
+/* Carries out a read with the consistency NODE_LOCAL, which asks no other node as long as the replica is current. */
 static void read_local(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
     struct raft_status status;
     raft_status(group->raft, &status);
+
+    /* The replica has lost entries, is being replaced, or has wrong rows. A local read is never forwarded, so
+     * query_elsewhere refuses it. */
     if (status.amnesia || status.installing || status.quarantined) {
         query_elsewhere(group, call);
         return;
@@ -105,12 +118,12 @@ static void read_local(struct group *group, struct node_call *call)
 
     /* A replica that is not current may have missed a delete, so the read must ask the leader after all. */
     if (!node_is_current(node, group->slot)) {
-        read_confirm(group, call);
+        wait_for_read_index(group, call);
         return;
     }
 
     call->priv.index = call->read.min_index;
-    read_wait(group, call);
+    wait_until_applied(group, call);
 }
 
 /* Returns whether this node leads, and was confirmed as the leader a short time ago. It must also have applied an entry
@@ -134,7 +147,8 @@ void read_start(struct group *group, struct node_call *call)
 {
     assert(call->kind == NODE_CALL_READ);
     struct node *node = group->node;
-    STAT_ADD(node, reads_total, call->priv.wait_until_ms == 0); /* do not count a retry */
+    STAT_ADD(node, reads_total,
+             call->priv.wait_until_ms == 0); /* a call that has waited for a leader is counted already */
 
     if (replica_is_absent(group)) {
         query_elsewhere(group, call);
@@ -147,16 +161,17 @@ void read_start(struct group *group, struct node_call *call)
     } else if (call->read.consistency == NODE_LEADER && is_current_leader(group)) {
         set_staleness(group, call);
         call->priv.index = call->read.min_index;
-        read_wait(group, call);
+        wait_until_applied(group, call);
     } else {
         /* Linearizable read. A read with consistency `leader` on a follower or a new leader also comes here: the
          * result is stronger than requested, and the read need not be forwarded. */
-        read_confirm(group, call);
+        wait_for_read_index(group, call);
     }
 }
 
-/* Asks for one read index for all new reads of the group. */
-static void read_ask_group(struct group *group)
+/* Asks the Raft core for one read index for all new reads of the group. If the core refuses, each read waits for a
+ * leader, goes to another member, or ends with the error. */
+static void request_read_index(struct group *group)
 {
     struct node *node = group->node;
     uint64_t tag = ++node->calls->read_tag;
@@ -179,7 +194,7 @@ static void read_ask_group(struct group *group)
             continue;
         }
 
-        /* Wait for the read index, which read_done brings with the same tag. */
+        /* Wait for the read index, which read_index_arrived brings with the same tag. */
         call->priv.id = tag;
         call->priv.stage = WAITER_ASKED;
         list_remove(item);
@@ -193,13 +208,13 @@ void read_request_indexes(struct node *node)
 {
     for (struct list *item = list_first(&node->calls->asking); item != NULL; item = list_first(&node->calls->asking)) {
         list_remove(item);
-        read_ask_group(CONTAINER_OF(item, struct group_calls, asking)->group);
+        request_read_index(CONTAINER_OF(item, struct group_calls, asking)->group);
     }
 }
 
-/* Gives the read index to the reads that have asked for it, which have the request number done->tag. reads_asked is
- * sorted by tag; some of these reads may have timed out and left the list. */
-void read_done(struct group *group, const struct raft_read_done *done)
+/* done->tag is the number of the request for the read index, which each of its reads has in priv.id. reads_asked is
+ * sorted by that number; some of the reads may have timed out and left the list. */
+void read_index_arrived(struct group *group, const struct raft_read_done *done)
 {
     struct list *item = group->calls->reads_asked.next;
     while (item != &group->calls->reads_asked && WAITER_OF(item)->priv.id < done->tag)
@@ -211,13 +226,13 @@ void read_done(struct group *group, const struct raft_read_done *done)
         item = item->next;
         list_remove(&call->priv.link);
         if (done->err != OK) {
-            if (!leaderless_refused(group, call))
+            if (!leaderless_wait_to_retry(group, call))
                 waiter_finish(group->node, call, ERR_NO_LEADER, NULL);
             continue;
         }
 
         call->priv.index = MAX(done->index, call->read.min_index);
-        read_wait(group, call);
+        wait_until_applied(group, call);
     }
 }
 

@@ -3,7 +3,12 @@
  * other nodes forward them to the leader.
  *
  * A command that is refused here was certainly not applied. Once a command is proposed or forwarded, only the log
- * shows whether it is applied. */
+ * shows whether it is applied.
+ *
+ * Terms: a *call* is a request that the node's event loop carries out, and a *command* is a call that writes. To
+ * *propose* a command is to append it to the Raft log of its *slot* (a shard). A *group* is this node's state for
+ * one slot, and its *core* is the Raft algorithm. The *cluster time* is the wall-clock time on which a majority
+ * agrees. A replica is *halted* if applying has stopped at a damaged row. */
 #include "msg/jobs.h"
 #include "node/calls/state.h"
 #include "node/disk/disk.h"
@@ -12,17 +17,23 @@
 #include "node/state/clock.h"
 #include "wire/command.h"
 
-/* Gives an encoded command its time, and proposes it. Takes the caller's reference. Errors: those of raft_propose */
+enum { OPEN_BYTES_FACTOR = 4 }; /* the commands of all open calls may take this many times buffer_bytes */
+
+/* Stamps an encoded command with the cluster time, and proposes it. Sets *ret_pos to its position in the log. Takes
+ * the caller's reference. Errors: those of raft_propose */
 static enum err propose(struct group *group, struct blob *payload, struct raft_pos *ret_pos)
 {
     command_set_time(payload, node_time_ms(group->node));
     struct raft_entry entry = {.kind = RAFT_ENTRY_DATA, .size_bytes = payload->len, .payload = payload};
     enum err err = raft_propose(group->raft, &entry, 1, ret_pos);
     if (err == OK) {
+        /* These two commands erase names. upkeep/sender_sweep.c must not bring a name that it has read earlier back
+         * into the log. */
         uint8_t kind = command_kind_of(blob_bytes(payload));
         if (kind == COMMAND_DELETE_JOB || kind == COMMAND_FORGET)
             group->last_name_removal = ret_pos->index;
 
+        /* Count the entry against the free disk space. The core only borrows the payload, so the group keeps it. */
         space_take(group->node, payload->len);
         group_keep_payload(group, payload);
         group_dirty(group);
@@ -47,7 +58,7 @@ enum err route_propose_own(struct group *group, const struct command *command, s
 
 void route_postpone(struct group *group, struct node_call *call, enum err err, const char *text)
 {
-    if (!leaderless_refused(group, call))
+    if (!leaderless_wait_to_retry(group, call))
         waiter_finish(group->node, call, err, text);
 }
 
@@ -69,22 +80,22 @@ static void pass_to_leader(struct group *group, struct node_call *call)
 
 /* Returns whether this leader has applied no entry beyond the log that it had at its start. Until it has, it may not
  * know all blocked users and deletes that it knew before the restart. It would then let payloads into the log that
- * must be withheld from it (msg_withhold). */
-static bool is_starting(const struct group *group)
+ * must be kept out of it, such as those of blocked users (msg_withhold). */
+static bool is_replaying_log(const struct group *group)
 {
     return group->last_at_start > 0 && group->applied <= group->last_at_start;
 }
 
 /* Proposes the command of a call on the leader, or else refuses the call or makes it wait. */
-static void route_propose(struct group *group, struct node_call *call)
+static void propose_call(struct group *group, struct node_call *call)
 {
     assert(group->role == RAFT_LEADER);
     assert(call->command != NULL && call->priv.stage != WAITER_PROPOSED);
     struct node *node = group->node;
 
-    /* Check the core's backlog too: a call that has timed out no longer counts in open_bytes, but its entry stays in
-     * memory until it is applied. */
-    if (node->calls->open_bytes > 4 * node->options.buffer_bytes || raft_has_backlog(group->raft)) {
+    /* open_bytes is the size of the commands of all open calls. Check the core's backlog too: a call that has timed
+     * out no longer counts in open_bytes, but its entry stays in memory until it is applied. */
+    if (node->calls->open_bytes > OPEN_BYTES_FACTOR * node->options.buffer_bytes || raft_has_backlog(group->raft)) {
         waiter_finish(node, call, ERR_BUSY, "too many bytes of commands are waiting to be applied");
         return;
     }
@@ -110,12 +121,13 @@ static void route_propose(struct group *group, struct node_call *call)
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
         return;
     }
-    if (is_starting(group) && command_kind_of(blob_bytes(call->command)) == COMMAND_APPEND) {
+    if (is_replaying_log(group) && command_kind_of(blob_bytes(call->command)) == COMMAND_APPEND) {
         route_postpone(group, call, ERR_BUSY, "the leader has just started, and is still applying its log");
         return;
     }
 
-    /* The only voter first checks the rows that the command needs (checked.c). */
+    /* If this node is the only voter, it first checks that the rows which the command needs are not damaged
+     * (checked.c). The call may have to wait for that, or be refused. */
     if (!checked_allows(group, call))
         return;
 
@@ -127,6 +139,7 @@ static void route_propose(struct group *group, struct node_call *call)
         return;
     }
 
+    /* Only so many bytes may enter the log between two measurements of the free disk space. */
     if (!space_has_share(node)) {
         route_postpone(group, call, ERR_BUSY, "too many bytes of commands are under way for the free disk space");
         return;
@@ -134,7 +147,7 @@ static void route_propose(struct group *group, struct node_call *call)
 
     /* Remove the payloads that must not reach the log. That may need a disk read, and the call is then started
      * again. */
-    struct blob *payload = checked_entry(group, call);
+    struct blob *payload = checked_payload(group, call);
     if (payload == NULL)
         return;
 
@@ -143,7 +156,7 @@ static void route_propose(struct group *group, struct node_call *call)
     if (err != OK) {
         /* The core may have stepped down in this turn, or be transferring the leadership. The call then waits for
          * the next leader. */
-        if (err == ERR_NOT_LEADER && leaderless_refused(group, call))
+        if (err == ERR_NOT_LEADER && leaderless_wait_to_retry(group, call))
             return;
         if (err == ERR_TRANSFERRING && leaderless_wait(group, call))
             return;
@@ -161,18 +174,19 @@ void route_command(struct group *group, struct node_call *call)
     if (group->role != RAFT_LEADER)
         pass_to_leader(group, call);
     else if (time_is_known(group->node))
-        route_propose(group, call);
+        propose_call(group, call);
     else
         route_postpone(group, call, ERR_NO_LEADER,
                        "the leader does not know the time: see its alarm clock_unconfirmed");
 }
 
-/* Returns whether `peer` is more up to date than `other`. The applied index counts first: a node whose reads hang
- * has all entries but does not apply them, and needs some seconds to notice that itself. */
+/* Returns whether `peer` is more up to date than `other`. The applied index counts first, and then the last entry
+ * that they have received (match). That is because a node whose reads hang has all entries but does not apply them,
+ * and needs some seconds to notice that itself. */
 static bool is_further(const struct raft_progress_status *peer, const struct raft_progress_status *other)
 {
-    raft_index own = MIN(peer->applied, peer->match), others = MIN(other->applied, other->match);
-    return own != others ? own > others : peer->match > other->match;
+    raft_index peer_applied = MIN(peer->applied, peer->match), other_applied = MIN(other->applied, other->match);
+    return peer_applied != other_applied ? peer_applied > other_applied : peer->match > other->match;
 }
 
 node_id route_successor(const struct group *group)
@@ -197,7 +211,8 @@ void route_transfer(struct group *group, struct node_call *call)
         return;
     }
 
-    /* Choose the text of a refusal now, because transfer.to is about to be filled in. */
+    /* transfer.to 0 leaves the choice of the new leader to this node. Choose the text of a refusal now, because that
+     * field is about to be filled in. */
     const char *text = call->transfer.to != 0 ? "that node cannot lead this slot: it must be a voter that is up, "
                                                 "has not lost data, and has no slow disk"
                                               : "no other voter of this slot is up and has all entries";
@@ -243,7 +258,7 @@ bool route_to_leader(struct group *group, struct node_call *call)
     return true;
 }
 
-/* Ends the transfers whose target has become the leader. */
+/* Ends the calls that have asked for a leadership transfer, if their target has become the leader. */
 static void end_transfers(struct group *group)
 {
     LIST_EACH (item, &group->calls->transfers) {

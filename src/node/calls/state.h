@@ -70,44 +70,50 @@ struct group_calls {
 bool admission_take(struct node *node, struct node_call *call);
 bool admission_is_full(const struct node *node);
 void admission_release(struct node *node, struct node_call *call);
-void admission_note(struct node *node, const struct node_call *call); /* records whether a finished call was slow */
-void admission_tick(struct node *node);
+void admission_note_latency(struct node *node,
+                            const struct node_call *call); /* records whether a finished call was slow */
+void admission_tick(struct node *node);                    /* adapts the limit to the latency since the last tick */
 
 /* ---- waiter.c -------------------------------------------------------------------------------- */
-void waiter_add(struct list *list, struct node_call *call); /* inserts the call in the order of call->priv.index */
+void waiter_insert_sorted(struct list *list,
+                          struct node_call *call); /* inserts the call in the order of call->priv.index */
 /* Shortens the call's deadline to by_ms, unless the deadline is earlier already. */
-void waiter_hurry(struct node *node, struct node_call *call, uint64_t by_ms);
+void waiter_shorten_deadline(struct node *node, struct node_call *call, uint64_t by_ms);
 void waiter_end_all(struct node *node); /* ends all open calls because the node stops */
 
 /* ---- checked.c ------------------------------------------------------------------------------- */
 /* Returns whether the command may be proposed now. If not, the call was refused, or waits for a prefetch and is then
  * restarted. */
 bool checked_allows(struct group *group, struct node_call *call);
-void checked_forget(struct node_call *call); /* releases the call's prefetch */
+void checked_release_prefetch(struct node_call *call); /* releases the call's prefetch */
 
 /* ---- leaderless.c ---------------------------------------------------------------------------- */
 /* These functions let a call wait for the next leader. They return false if it cannot wait: the caller must then
  * refuse it. leaderless_wait is for a node that knows no leader, and waits only if the slot had one recently.
- * leaderless_refused is for a call that a supposed leader has refused without proposing it. */
+ * leaderless_wait_to_retry is for a call that a supposed leader has refused without proposing it. */
 bool leaderless_wait(struct group *group, struct node_call *call);
-bool leaderless_refused(struct group *group, struct node_call *call);
+bool leaderless_wait_to_retry(struct group *group, struct node_call *call);
 void leaderless_retry(struct group *group); /* restarts the group's waiting calls */
 
 /* ---- forward.c ------------------------------------------------------------------------------- */
-/* Stops expecting a response for the call. */
-void forward_forget(struct node *node, const struct node_call *call);
+/* Stops expecting a response for a forwarded call: one that still arrives is ignored. The call stays in its list. */
+void forward_stop_waiting(struct node *node, const struct node_call *call);
 void forward_leader_changed(struct group *group);
 
 /* ---- query.c: reads that another node carries out -------------------------------------------- */
 /* Sends a read to another member because the replica here is not readable, or refuses the read. Removes the call
  * from the list that it is in, if any. */
 void query_elsewhere(struct group *group, struct node_call *call);
+/* Appends the body of the request for a forwarded read. */
 void query_encode_request(struct buf *buf, const struct node_call *call);
+/* Handles the response to a forwarded read: ends the call, asks another member, or waits for the next leader. */
 void query_response(struct group *group, struct node_call *call, const struct call_response *response);
+/* Starts to carry out a read that the node `from` has forwarded, or refuses it. */
 void query_receive(struct node *node, node_id from, const struct call_request *request);
 /* Sends a read to yet another member, because the node that was asked will not answer. text gives the reason. */
-void query_lost(struct group *group, struct node_call *call, const char *text);
+void query_ask_another(struct group *group, struct node_call *call, const char *text);
 void query_tick(struct node *node);
+/* Sends a forwarded read to the slot's new leader, instead of waiting for the node that was asked. */
 void query_leader_changed(struct group *group, struct node_call *call);
 
 /* ---- read.c ---------------------------------------------------------------------------------- */
@@ -116,6 +122,7 @@ void query_leader_changed(struct group *group, struct node_call *call);
 #define READ_NO_REPLICA "this node has no replica of the slot: send the request to another one"
 
 /* ---- store_reads.c --------------------------------------------------------------------------- */
+/* Returns whether the slot exists, and the query reads its rows. */
 bool query_is_of_slot(const struct node *node, const struct msg_query *query, uint32_t slot);
 
 #endif

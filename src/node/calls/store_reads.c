@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads this node's own store for node_ask and for backups, and checks that the replica was readable. The functions
- * run on the caller's thread. Thread: any. */
+ * run on the caller's thread. Thread: any.
+ *
+ * Terms: a *slot* is a shard of the channels, its *replica* is its copy on this node, and a *group* is this node's
+ * state for one slot. A *query* describes what to read from one slot. An *install* replaces the rows of a replica
+ * with those of the leader. The *history* is an id of the cluster that changes with each restore from a backup. */
 #include <string.h>
 
 #include "msg/backup.h"
@@ -8,7 +12,7 @@
 #include "node/health/fail.h"
 #include "backup/backup.h"
 
-/* Returns why the replica here may not be read, or NULL. */
+/* Returns the error text that says why this node's replica may not be read, or NULL if it may. */
 static const char *unready_reason(const struct group *group)
 {
     if (replica_may(group, REPLICA_READ))
@@ -31,7 +35,8 @@ static enum err check_read(struct node *node, uint32_t slot, enum err err, struc
     if (slot >= node->groups_count || err == ERR_DISK_FAILED)
         return err;
 
-    /* Damage is only reported as such for the only copy. Otherwise the client is sent to another node. */
+    /* A node that the cluster does not accept (rejection) serves nothing. Damage is reported as such only if this is
+     * the only copy. Otherwise the client is sent to another node. */
     const struct group *group = &node->groups[slot];
     enum err rejection = node_rejection(node);
     if (rejection != OK)
@@ -65,7 +70,7 @@ static uint32_t query_slot(const struct node *node, const struct msg_query *quer
     case MSG_QUERY_RULES:
         return query->slot;
     case MSG_QUERY_CONSUMERS:
-        return 0;
+        return 0; /* slot 0 stores all consumers */
     case MSG_QUERY_FEED:
         return query->feed.slot;
     case MSG_QUERY_CHANGES:
@@ -100,22 +105,22 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
     uint32_t slot = query_slot(node, query);
 
     /* Complete a copy of the query with what only the node knows. */
-    struct msg_query own_query = *query;
+    struct msg_query completed = *query;
     /* Answer despite damaged rows only if this is the only copy. Otherwise fail, because another member may have the
      * rows intact. */
     bool has_only_copy = slot < node->groups_count && group_has_only_copy(&node->groups[slot]);
     if (query->kind == MSG_QUERY_PAGE)
-        own_query.page.lists_damaged &= has_only_copy;
+        completed.page.lists_damaged &= has_only_copy;
     else if (query->kind == MSG_QUERY_CHANNEL || query->kind == MSG_QUERY_CHANNELS)
-        own_query.channels.takes_damaged = has_only_copy;
+        completed.channels.takes_damaged = has_only_copy;
     else if (query->kind == MSG_QUERY_CHANGES)
-        own_query.changes.history = node_history(node);
+        completed.changes.history = node_history(node);
     else if (query->kind == MSG_QUERY_FEED)
-        own_query.feed.history = node_history(node);
+        completed.feed.history = node_history(node);
     else if (query->kind == MSG_QUERY_RULES)
-        own_query.rules.now_ms = node_time_ms(node);
+        completed.rules.now_ms = node_time_ms(node);
 
-    enum err err = msg_ask(node->msg, &own_query, arena, ret, why);
+    enum err err = msg_ask(node->msg, &completed, arena, ret, why);
     if (store_would_have_waited()) { /* the query skipped rows that are not in memory; do not report them as damaged */
         *ret = (struct msg_answer){.err = ERR_WOULD_WAIT};
         return why_set(why, ERR_WOULD_WAIT, "%s", err_sentence(ERR_WOULD_WAIT));
@@ -124,11 +129,11 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
         damage_found(node, slot);
 
     /* The replica may have become unreadable during the read. The answer is then discarded. */
-    struct why own = {.err = OK};
-    enum err checked = check_read(node, slot, err, &own);
-    if (checked != err) {
-        *ret = (struct msg_answer){.err = checked, .text = arena_copy(arena, bytes_of_string(own.text))};
-        return why_set(why, checked, "%s", own.text);
+    struct why check_why = {.err = OK};
+    enum err check_err = check_read(node, slot, err, &check_why);
+    if (check_err != err) {
+        *ret = (struct msg_answer){.err = check_err, .text = arena_copy(arena, bytes_of_string(check_why.text))};
+        return why_set(why, check_err, "%s", check_why.text);
     }
     return err;
 }

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Where calls enter the node. Calls from other threads go through a queue that the loop empties in each turn; calls
- * from other nodes start at once. This file also creates and frees the state of calls/. */
+ * from other nodes start at once. This file also creates and frees the state of calls/.
+ *
+ * Terms: a *call* is a request that the node's event loop carries out asynchronously; a *turn* is one iteration of
+ * that loop. A *command* is a call that writes, and also the encoded bytes that some other kinds of calls carry
+ * (call->command). A *slot* is a shard with its own Raft log, and a *group* is this node's state for one slot. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -17,13 +21,14 @@ static enum err refuse(struct node_call *call, enum err err, const char *text, s
     return why_set(why, err, "%s", text == NULL ? err_sentence(err) : text);
 }
 
+/* Returns whether calls of this kind carry encoded bytes in call->command. */
 static bool has_command(enum node_call_kind kind)
 {
     return kind == NODE_CALL_COMMAND || kind == NODE_CALL_MEMBER || kind == NODE_CALL_ANNOUNCE || kind == NODE_CALL_JOB;
 }
 
 /* Returns whether calls of this kind must name slot 0, because they concern the whole cluster or one node. */
-static bool is_of_first_slot(enum node_call_kind kind)
+static bool must_name_slot_0(enum node_call_kind kind)
 {
     return kind == NODE_CALL_MEMBER || kind == NODE_CALL_PLACEMENT || kind == NODE_CALL_ANNOUNCE ||
            kind == NODE_CALL_JOB;
@@ -33,13 +38,14 @@ static bool is_well_formed(const struct node *node, const struct node_call *call
 {
     if (call->slot >= node->groups_count || call->kind >= NODE_CALL_KINDS)
         return false;
-    if (is_of_first_slot(call->kind) && call->slot != 0)
+    if (must_name_slot_0(call->kind) && call->slot != 0)
         return false;
     return has_command(call->kind) == (call->command != NULL);
 }
 
-/* Makes the checks that need no state of the loop. If the call is refused, frees its command. */
-static enum err check(const struct node *node, struct node_call *call, struct why *why)
+/* Returns OK if the call may start: it is well formed, and this node is neither stopping nor rejected by the
+ * cluster. Uses no state that only the loop may read. If the call is refused, frees its command. */
+static enum err check_call(const struct node *node, struct node_call *call, struct why *why)
 {
     if (!is_well_formed(node, call))
         return refuse(call, ERR_BAD_PARAMETER, NULL, why);
@@ -53,6 +59,8 @@ static enum err check(const struct node *node, struct node_call *call, struct wh
     if (err == ERR_REPLACED && call->kind == NODE_CALL_JOB)
         return OK; /* an operator lists and clears the alarms of all nodes through one of them */
 
+    /* is_disputed: a node of 'cluster.members' has data of another cluster, so a write here might go to the wrong
+     * one. */
     if (err == OK && call->kind == NODE_CALL_COMMAND &&
         atomic_load_explicit(&node->is_disputed, memory_order_relaxed)) {
         return refuse(call, ERR_UNREADY,
@@ -65,10 +73,11 @@ static enum err check(const struct node *node, struct node_call *call, struct wh
 
 enum err node_call_start(struct node *node, struct node_call *call, struct why *why)
 {
-    enum err err = check(node, call, why);
+    enum err err = check_call(node, call, why);
     if (err != OK)
         return err;
 
+    /* Count a command as in progress, unless too many are (admission.c). */
     if (!admission_take(node, call)) {
         STAT_ADD(node, proposals_refused_total, 1);
         return refuse(call, ERR_QUEUE_FULL, "too many writes are under way at this node", why);
@@ -98,10 +107,11 @@ bool node_refuses_command(struct node *node)
 enum err node_submit(struct node *node, struct node_call *call, struct why *why)
 {
     ASSERT_THREAD(&node->loop);
-    enum err err = check(node, call, why);
+    enum err err = check_call(node, call, why);
     if (err != OK)
         return err;
 
+    /* The limit on commands in progress is only for this node's own clients. */
     call->priv.is_admitted = false;
     call->priv.started_us = node_now_us(node);
     route_call(node, call);

@@ -1,7 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tracks open calls and their deadlines, and ends them. The stage of a call (enum waiter_stage in calls.h) decides its
  * error at the deadline. A command that was not proposed or forwarded yet was certainly not applied, so it is refused.
- * In later stages its outcome is unknown. */
+ * In later stages its outcome is unknown.
+ *
+ * Terms: a *call* is a request that the node's event loop carries out asynchronously. It is *open* from its start
+ * until its on_done is called, and meanwhile waits in the list of its stage. A *command* is a call that writes; to
+ * *propose* it is to append it to the Raft log of its *slot* (a shard). A *group* is this node's state for one slot. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -21,7 +25,7 @@ void waiter_open(struct node *node, struct node_call *call)
         node->calls->open_bytes += call->command->len;
 }
 
-void waiter_hurry(struct node *node, struct node_call *call, uint64_t by_ms)
+void waiter_shorten_deadline(struct node *node, struct node_call *call, uint64_t by_ms)
 {
     if (call->deadline_ms <= by_ms)
         return;
@@ -30,9 +34,9 @@ void waiter_hurry(struct node *node, struct node_call *call, uint64_t by_ms)
     heap_push(&node->calls->deadlines, &call->priv.deadline, by_ms);
 }
 
-/* Sets call->why. If there is no leader, the text also names the nodes that are down, unless it goes to another
- * node. */
-static void explain(const struct node *node, struct node_call *call, enum err err, const char *text)
+/* Sets call->why to err and text; NULL: the standard text of err. If there is no leader, the text also names the
+ * nodes that are down, unless the call came from another node. */
+static void set_error_text(const struct node *node, struct node_call *call, enum err err, const char *text)
 {
     char down[64];
     peers_list_down(node, node->now_ms, down, sizeof(down));
@@ -60,12 +64,13 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
         text = "this node's replica may have missed deletes, and it reaches no leader: ask another node";
     }
 
+    /* Remove the call from all that tracks it: the deadlines, the list of its stage, and the counts. */
     heap_remove(&calls->deadlines, &call->priv.deadline);
     list_remove(&call->priv.link);
     if (call->priv.stage == WAITER_FORWARDED)
-        forward_forget(node, call);
+        forward_stop_waiting(node, call);
     if (call->priv.stage == WAITER_UNCHECKED)
-        checked_forget(call);
+        checked_release_prefetch(call);
     calls->leaderless_count -= call->priv.stage == WAITER_LEADERLESS;
     calls->open_count--;
     if (call->command != NULL) {
@@ -73,9 +78,11 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
         blob_unref(call->command);
         call->command = NULL;
     }
-    admission_note(node, call);
+    admission_note_latency(node, call);
     admission_release(node, call);
 
+    /* Fill in the results. A node without a replica of the slot knows the leader only from other nodes
+     * (group_route). */
     const struct group *group = &node->groups[call->slot];
     call->err = err;
     if (err != OK || call->served_by == 0) { /* otherwise the response of another node has set both fields */
@@ -87,9 +94,10 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
         call->leader = call->transfer.to; /* this node's core may not know the new leader yet */
     if (err != OK) {
         node_call_free_result(call);
-        explain(node, call, err, text);
+        set_error_text(node, call, err, text);
     }
 
+    /* ANNOUNCE and GONE are calls that the nodes make by themselves, so they do not count. */
     if (err == ERR_OUTCOME_UNKNOWN && call->kind != NODE_CALL_ANNOUNCE && call->kind != NODE_CALL_GONE)
         STAT_ADD(node, outcome_unknown_total, 1);
     else if (err != OK && call->kind == NODE_CALL_COMMAND)
@@ -103,13 +111,13 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
     call->on_done(call, call->arg);
 }
 
-void waiter_add(struct list *list, struct node_call *call)
+void waiter_insert_sorted(struct list *list, struct node_call *call)
 {
     /* Search from the end, because a new call usually has the highest index. */
     struct list *before = list->previous;
     while (before != list && WAITER_OF(before)->priv.index > call->priv.index)
         before = before->previous;
-    list_append(before->next, &call->priv.link);
+    list_append(before->next, &call->priv.link); /* inserts the call directly after `before` */
 }
 
 /* Ends an unfinished call at its deadline, with the error that fits its stage. */
@@ -156,7 +164,7 @@ static void end_at_shutdown(struct node *node, struct node_call *call)
 }
 
 /* Returns the open call with the earliest deadline, or NULL. */
-static struct node_call *soonest(const struct node *node)
+static struct node_call *earliest_call(const struct node *node)
 {
     struct heap_node *first = heap_peek(&node->calls->deadlines);
     return first == NULL ? NULL : CONTAINER_OF(first, struct node_call, priv.deadline);
@@ -164,19 +172,19 @@ static struct node_call *soonest(const struct node *node)
 
 uint64_t calls_next_deadline_ms(const struct node *node)
 {
-    const struct node_call *first = soonest(node);
+    const struct node_call *first = earliest_call(node);
     return first == NULL ? UINT64_MAX : first->deadline_ms;
 }
 
 void calls_expire(struct node *node)
 {
     while (calls_next_deadline_ms(node) <= node->now_ms)
-        end_at_deadline(node, soonest(node));
+        end_at_deadline(node, earliest_call(node));
 }
 
 void waiter_end_all(struct node *node)
 {
-    for (struct node_call *call = soonest(node); call != NULL; call = soonest(node))
+    for (struct node_call *call = earliest_call(node); call != NULL; call = earliest_call(node))
         end_at_shutdown(node, call);
 }
 
@@ -193,7 +201,7 @@ void waiter_add_command(struct group *group, struct node_call *call)
     assert(raft_role(group->raft) == RAFT_LEADER);
     assert(call->slot == group->slot && call->priv.index > 0);
     call->priv.stage = WAITER_PROPOSED;
-    waiter_add(&group->calls->commands, call);
+    waiter_insert_sorted(&group->calls->commands, call);
 }
 
 struct node_call *waiter_first_command(const struct group *group)
