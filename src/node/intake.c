@@ -139,8 +139,8 @@ void node_peer_down(struct node *node, node_id id, bool is_gone)
 {
     ASSERT_THREAD(&node->loop);
 
-    /* Mark the peer as down, and give up on the calls that were forwarded to it and on the installs that it was
-     * receiving. */
+    /* Mark the peer as down. The calls that were forwarded to it, and the chunks of installs that were sent to it, may
+     * be lost. */
     peers_lost(node, id);
     forward_lost(node, id);
     sender_lost(node, id);

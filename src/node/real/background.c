@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The thread of one background lane (driver.h): runs one job at a time, and wakes the loop when the job is done.
+/* A thread for slow work that must not run on the node's event loop. Each kind of work has its own thread, called a
+ * *lane* (driver.h). The thread runs one job at a time, and wakes the loop when the job is done.
  *
- * The thread has normal priority. It takes RocksDB's mutex, for which the loop would wait while a busy machine starves
- * the thread. */
+ * The thread has normal priority, because it takes RocksDB's mutex. With a low priority, a busy machine could starve
+ * it while it holds that mutex, and the loop would have to wait. */
 #include "node/real/real.h"
 
 /* Waits for the next job. Returns NULL when the thread must end. */
-static struct node_background_job *background_wait(struct real_background *background)
+static struct node_background_job *wait_for_job(struct real_background *background)
 {
     mutex_lock(&background->lock);
     while (background->job == NULL && !background->is_stopped)
@@ -18,11 +19,11 @@ static struct node_background_job *background_wait(struct real_background *backg
     return job;
 }
 
-static void background_run(void *arg)
+/* The thread's main function: runs jobs until real_background_stop. */
+static void background_thread_main(void *arg)
 {
     struct real_background *background = arg;
-    for (struct node_background_job *job = background_wait(background); job != NULL;
-         job = background_wait(background)) {
+    for (struct node_background_job *job = wait_for_job(background); job != NULL; job = wait_for_job(background)) {
         node_background_run(job);
         atomic_store(&background->is_done, true);
         background->on_done(background->arg);
@@ -36,7 +37,7 @@ enum err real_background_start(struct real_background *background, const char *n
     cond_init(&background->has_job);
     background->on_done = on_done;
     background->arg = arg;
-    return thread_start(&background->thread, name, background_run, background);
+    return thread_start(&background->thread, name, background_thread_main, background);
 }
 
 void real_background_submit(struct real_background *background, struct node_background_job *job)

@@ -25,17 +25,18 @@ enum {
     CHECK_MS = 500, /* interval at which the disk thread checks whether the loop hangs */
 };
 
-/* Runs the event loop on the disk thread if the loop's own thread hangs in a job. Call it under disk->lock, which it
- * releases while it runs the loop. */
+/* Called by the idle disk thread. If the loop's own thread hangs in a disk job, runs the event loop in its place
+ * until that thread is back (take_loop_back). Call it under disk->lock, which it releases while it runs the loop. */
 static void stand_in(struct real_disk *disk)
 {
     struct real *real = disk->arg;
-    uint64_t since_ms = atomic_load(&disk->here_since_ms);
+    uint64_t since_ms = atomic_load(&disk->loop_part_since_ms);
     if (since_ms == 0 || clock_mono_ms() - since_ms < STALLED_US / 1000)
         return;
 
-    /* The loop's thread may finish its part at this moment. The thread that resets here_since_ms continues the loop. */
-    if (!atomic_compare_exchange_strong(&disk->here_since_ms, &since_ms, 0))
+    /* The loop's thread may finish its part at this moment. The thread that resets loop_part_since_ms continues the
+     * loop. */
+    if (!atomic_compare_exchange_strong(&disk->loop_part_since_ms, &since_ms, 0))
         return;
 
     mutex_unlock(&disk->lock);
@@ -43,13 +44,14 @@ static void stand_in(struct real_disk *disk)
     node_claim_loop(real->node);
     net_loop_stand_in(real->loop, &disk->is_back);
 
+    /* take_loop_back waits for this signal. It shares the condition variable with the submission of jobs. */
     mutex_lock(&disk->lock);
     disk->is_returned = true;
     cond_signal(&disk->has_job);
 }
 
 /* Waits for the next job, and meanwhile checks whether the loop hangs. Returns NULL when the thread must end. */
-static struct node_disk_job *disk_wait(struct real_disk *disk)
+static struct node_disk_job *wait_for_job(struct real_disk *disk)
 {
     mutex_lock(&disk->lock);
     while (disk->job == NULL && !disk->is_stopped) {
@@ -63,7 +65,8 @@ static struct node_disk_job *disk_wait(struct real_disk *disk)
     return job;
 }
 
-/* Reports the part that has just finished, then runs and reports the remaining parts of the job. */
+/* Reports the part that has just finished, then runs and reports the remaining parts of the job. has_more: the
+ * result of node_disk_run for the finished part. */
 static void finish_job(struct real_disk *disk, struct node_disk_job *job, bool has_more)
 {
     for (;;) {
@@ -75,15 +78,17 @@ static void finish_job(struct real_disk *disk, struct node_disk_job *job, bool h
     }
 }
 
-static void disk_run(void *arg)
+/* The disk thread's main function: runs jobs until real_disk_stop. */
+static void disk_thread_main(void *arg)
 {
     struct real_disk *disk = arg;
-    for (struct node_disk_job *job = disk_wait(disk); job != NULL; job = disk_wait(disk))
+    for (struct node_disk_job *job = wait_for_job(disk); job != NULL; job = wait_for_job(disk))
         finish_job(disk, job, node_disk_run(job));
 }
 
-/* Makes the disk thread stop running the event loop, and resumes the loop on its own thread. */
-static void take_back(struct real_disk *disk)
+/* Called by the loop's own thread after the job in which it hung. Makes the disk thread stop running the event loop
+ * (stand_in), waits until it has, and resumes the loop on this thread. */
+static void take_loop_back(struct real_disk *disk)
 {
     struct real *real = disk->arg;
     atomic_store(&disk->is_back, true);
@@ -100,10 +105,12 @@ static void take_back(struct real_disk *disk)
     node_claim_loop(real->node);
 }
 
+/* Returns whether the loop should run short jobs itself. disk_jobs is the option storage.disk_jobs; with "auto", the
+ * number of processors decides. */
 static bool prefers_loop(const char *disk_jobs)
 {
     if (strcmp(disk_jobs, "auto") == 0)
-        return process_get_limits("").processors <= FEW_PROCESSORS;
+        return process_get_limits(/* root */ "").processors <= FEW_PROCESSORS;
     return strcmp(disk_jobs, "loop") == 0;
 }
 
@@ -114,18 +121,20 @@ enum err real_disk_start(struct real_disk *disk, const char *disk_jobs, void (*o
     disk->on_part = on_part;
     disk->arg = arg;
     disk->prefers_loop = prefers_loop(disk_jobs);
-    return thread_start(&disk->thread, "lethe-disk", disk_run, disk);
+    return thread_start(&disk->thread, "lethe-disk", disk_thread_main, disk);
 }
 
-static bool is_loop_faster(const struct real_disk *disk, const struct node_disk_job *job)
+/* Returns whether the loop should run this job itself: it may do so in general, the job is short, and no job that it
+ * ran was slow recently. */
+static bool should_run_on_loop(const struct real_disk *disk, const struct node_disk_job *job)
 {
     return disk->prefers_loop && node_disk_is_short(job) && clock_mono_ms() >= disk->thread_until_ms;
 }
 
 void real_disk_submit(struct real_disk *disk, struct node_disk_job *job)
 {
-    if (is_loop_faster(disk, job)) {
-        disk->here = job;
+    if (should_run_on_loop(disk, job)) {
+        disk->loop_job = job;
         return;
     }
 
@@ -152,36 +161,41 @@ void real_disk_took(struct real_disk *disk, enum node_disk_part part, uint64_t t
         disk->thread_until_ms = until_ms;
 }
 
-bool real_disk_run_here(struct real_disk *disk, struct node *node)
+bool real_disk_run_on_loop(struct real_disk *disk, struct node *node)
 {
-    struct node_disk_job *job = disk->here;
+    struct real *real = disk->arg;
+    struct node_disk_job *job = disk->loop_job;
     if (job == NULL)
         return false;
-    disk->here = NULL;
+    disk->loop_job = NULL;
 
     bool has_more = true;
     while (has_more) {
         enum node_disk_part part = node_disk_next(job);
-        if (part != NODE_DISK_APPLY)
-            node_notify_listener(node); /* wake clients first, so that they do not wait for an unrelated sync */
 
-        /* While here_since_ms is set, the disk thread may take over the loop. So this thread must not touch the
+        /* Every part except APPLY may sync. So first wake the clients whose calls have ended, and do not let them
+         * wait for that. */
+        if (part != NODE_DISK_APPLY)
+            node_notify_listener(node);
+
+        /* While loop_part_since_ms is set, the disk thread may take over the loop. So this thread must not touch the
          * state of the loop until it has reset that value. */
         uint64_t began_us = clock_mono_us();
-        atomic_store(&disk->here_since_ms, began_us / 1000);
+        atomic_store(&disk->loop_part_since_ms, began_us / 1000);
         has_more = node_disk_run(job);
-        if (atomic_exchange(&disk->here_since_ms, 0) == 0) { /* the disk thread has taken over the loop (stand_in) */
+        if (atomic_exchange(&disk->loop_part_since_ms, 0) ==
+            0) { /* the disk thread has taken over the loop (stand_in) */
             finish_job(disk, job, has_more);
-            take_back(disk);
+            take_loop_back(disk);
             return true;
         }
 
         uint64_t now_us = clock_mono_us();
         real_disk_took(disk, part, now_us - began_us, now_us / 1000);
         if (node_disk_done(node, job))
-            ((struct real *)disk->arg)->job = NULL;
+            real->job = NULL; /* that was the last part */
         if (has_more)
-            links_flush(disk->arg); /* send replies to other nodes now, because the next part may sync */
+            links_flush(real); /* send replies to other nodes now, because the next part may sync */
     }
     return true;
 }

@@ -1,6 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Connects the node to src/net: passes network events to the node, and implements the functions of struct node_world
- * that send. Also stores the incarnation and start counter of each peer. Thread: loop. */
+/* Connects the node to src/net: passes network events to the node (the on_* callbacks), and implements the functions
+ * of struct node_world that send (links_*; world.h describes them). Also stores the incarnation and start counter of
+ * each peer. Thread: the node's event loop.
+ *
+ * Terms: a *peer* is another node, and a *link* is a connection to it. A *packet* is a Raft message, and a *frame*
+ * is any other message. An *incarnation* is a random number that identifies a data directory. The *start counter*
+ * (`boot`) says how often a node has started with that directory, and the *nonce* is a random value of one start;
+ * they reveal an old copy of the directory. The *member table* lists the nodes of the cluster. A node is *blank* if
+ * it belongs to no cluster yet. Two clusters are *relatives* if one descends from the other, or both from a third,
+ * through restores from a backup. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,9 +27,9 @@
 _Static_assert((int)PEER_NONCE_BYTES == (int)NET_NONCE_BYTES && (int)STORE_NONCE_BYTES == (int)NET_NONCE_BYTES,
                "the nonce of a start");
 
-/* Stores and syncs a peer's incarnation and start counter before its connection is accepted, so that no vote or
- * acknowledgement from the peer arrives before the row is durable. This happens once per start of the peer, not for
- * each connection.
+/* Called during the handshake of a peer that is new or has restarted. Stores and syncs its incarnation and start
+ * counter before the connection is accepted, so that no vote or acknowledgement from the peer arrives before the row
+ * is durable. This happens once per start of the peer, not for each connection.
  *
  * The loop blocks on the disk here. If the disk hangs, this node is silent, but it could not vote or acknowledge
  * entries during that time anyway. */
@@ -29,7 +37,8 @@ static enum err on_peer_learn(const struct net_identity *peer, struct why *why, 
 {
     struct real *real = arg;
     /* Check again, because src/net may have an older member table than the node. */
-    enum err err = node_admits(real->node, peer->id, peer->incarnation, peer->feature_level, true, why);
+    enum err err =
+        node_admits(real->node, peer->id, peer->incarnation, peer->feature_level, /* has_identity */ true, why);
     if (err != OK)
         return err;
 
@@ -37,7 +46,7 @@ static enum err on_peer_learn(const struct net_identity *peer, struct why *why, 
     memcpy(row.nonce, peer->nonce, sizeof(row.nonce));
     struct store_batch *batch = store_batch_new(real->store);
     store_put_peer(batch, peer->id, &row);
-    err = store_write(real->store, batch, true, why);
+    err = store_write(real->store, batch, /* sync */ true, why);
     store_batch_free(batch);
     if (err != OK) /* the row may or may not be on disk */
         real_fatal(real, err, why->text);
@@ -46,7 +55,7 @@ static enum err on_peer_learn(const struct net_identity *peer, struct why *why, 
 
 /* Loads a peer's stored incarnation and start counter, if any, into *member. A damaged row is an error: treating the
  * peer as unknown would accept any node with its id. */
-static enum err recall_peer(struct real *real, struct net_member *member, struct why *why)
+static enum err load_stored_peer(struct real *real, struct net_member *member, struct why *why)
 {
     struct row_peer row;
     enum err err = store_get_peer(real->store, member->id, &row);
@@ -72,10 +81,12 @@ static enum err recall_peer(struct real *real, struct net_member *member, struct
 static void on_packet(const struct raft_packet *packet, void *arg)
 {
     struct real *real = arg;
-    real_watch_step(&real->watch);
+    real_watch_step(&real->watch); /* tells the watchdog that the loop makes progress */
     node_receive(real->node, packet);
 }
 
+/* Called for each frame from a peer. Decodes forwarded calls and their responses; the node decodes all other kinds
+ * itself. After an error, src/net closes the link. */
 static enum err on_frame(node_id from, uint8_t kind, struct bytes body, struct why *why, void *arg)
 {
     struct real *real = arg;
@@ -98,6 +109,7 @@ static enum err on_frame(node_id from, uint8_t kind, struct bytes body, struct w
     return err;
 }
 
+/* Called when the links to and from a peer both work. Passes on what the peer said about itself in the handshake. */
 static void on_peer_up(const struct net_peer_info *info, void *arg)
 {
     struct real *real = arg;
@@ -111,6 +123,7 @@ static void on_peer_up(const struct net_peer_info *info, void *arg)
                                            .feature_level = info->feature_level});
 }
 
+/* Called when a link to a peer has broken. is_gone: the peer closed it, so its process has probably ended. */
 static void on_peer_down(node_id peer, bool is_gone, void *arg)
 {
     struct real *real = arg;
@@ -118,12 +131,15 @@ static void on_peer_down(node_id peer, bool is_gone, void *arg)
     node_peer_down(real->node, peer, is_gone);
 }
 
+/* Called when a handshake was refused: by the peer if is_by_peer, and otherwise by this node. */
 static void on_peer_refused(node_id peer, bool is_by_peer, enum err err, const char *text, void *arg)
 {
     struct real *real = arg;
     node_peer_refused(real->node, peer, is_by_peer, err, text);
 }
 
+/* Called when a node of a relative of this cluster has answered at the address of the member `peer`. One of the two
+ * clusters must stop, and their standings help to decide which. */
 static void on_relative(node_id peer, const struct cluster_identity *identity, struct cluster_standing standing,
                         void *arg)
 {
@@ -131,24 +147,32 @@ static void on_relative(node_id peer, const struct cluster_identity *identity, s
     node_met_relative(real->node, peer, identity, standing);
 }
 
+/* Returns what this node says in a handshake about how far its cluster has come (its *standing*), in case the other
+ * node belongs to a relative. */
 static struct cluster_standing get_standing(void *arg)
 {
     struct real *real = arg;
     return node_standing(real->node);
 }
 
+/* Called when a node that belongs to a cluster connects, and regards this node as a member. A blank node thus learns
+ * that it must not create a new cluster. */
 static void on_called(node_id from, const char *name, const struct cluster_identity *identity, void *arg)
 {
     struct real *real = arg;
     node_called(real->node, from, name, identity);
 }
 
+/* Called when this node refuses a blank node that has the name of `member`. Lets the node explain in `why` how that
+ * member gets replaced. */
 static void on_blank(node_id member, struct why *why, void *arg)
 {
     struct real *real = arg;
     node_explain_blank(real->node, member, why);
 }
 
+/* Called with the result of links_probe, which asks who listens at an address. answer is NULL if no node has
+ * answered; why then has the reason. */
 static void on_probed(uint64_t number, const struct net_answer *answer, const struct why *why, void *arg)
 {
     struct real *real = arg;
@@ -188,7 +212,8 @@ bool links_send(void *arg, node_id to, enum node_lane lane, const struct raft_pa
            net_send_packet(real->net, to, lane == NODE_LANE_URGENT ? NET_URGENT : NET_BULK, packet);
 }
 
-/* The usual size of a call's other fields. Reserving it saves moving a large body when the buffer grows. */
+/* The usual size of an encoded request or response, apart from its body. Reserving it saves moving a large body when
+ * the buffer grows. */
 enum { CALL_HEAD_BYTES = 128 };
 
 bool links_send_request(void *arg, node_id to, const struct call_request *request)
@@ -269,10 +294,10 @@ void links_get_stats(void *arg, struct node_link_stats *ret)
 
 /* ---- the nodes to connect to ----------------------------------------------------------------- */
 
-/* Fills ret with the nodes of the member table, and with their incarnations from the table and from this node's
- * store. */
-static enum err links_members(struct real *real, const struct members *table, struct net_member *ret,
-                              uint32_t *ret_count, struct why *why)
+/* Fills ret with the nodes of the member table, in the form that src/net needs. Their incarnations come from the
+ * table and from this node's store. */
+static enum err list_net_members(struct real *real, const struct members *table, struct net_member *ret,
+                                 uint32_t *ret_count, struct why *why)
 {
     *ret_count = table->rows_count;
     for (uint32_t i = 0; i < table->rows_count; i++) {
@@ -284,7 +309,7 @@ static enum err links_members(struct real *real, const struct members *table, st
         (void)snprintf(member->address, sizeof(member->address), "%s", node_address_of(real->node, row));
 
         if (row->id != node_self(real->node) && !member->is_removed) {
-            enum err err = recall_peer(real, member, why);
+            enum err err = load_stored_peer(real, member, why);
             if (err != OK)
                 return err;
         }
@@ -309,7 +334,7 @@ void links_set_members(void *arg, const struct members *table)
     struct net_member *members = alloc_array(MEMBERS_ROWS_MAX, sizeof(*members));
     uint32_t count = 0;
     struct why why = {0};
-    enum err err = links_members(real, table, members, &count, &why);
+    enum err err = list_net_members(real, table, members, &count, &why);
     if (err == OK)
         net_set_members(real->net, members, count);
     else
@@ -327,6 +352,7 @@ enum err links_start(struct real *real, const struct node_options *options, stru
     const struct store_identity *identity = store_identity(real->store);
     struct net_member *members = alloc_array(MEMBERS_ROWS_MAX, sizeof(*members));
 
+    /* Describe this node, for its handshakes. */
     struct net_options net;
     net_options_init(&net);
     net.loop = real->loop;
@@ -336,7 +362,7 @@ enum err links_start(struct real *real, const struct node_options *options, stru
     net.identity = *node_identity(real->node);
     net.incarnation = identity->incarnation;
     net.boot = identity->boot;
-    net.starts = identity->starts[0];
+    net.starts = identity->starts[0]; /* the nonces of this node's last starts, as one array of bytes */
     net.starts_count = identity->starts_count;
     net.slot_count = options->slot_count;
     net.listen = options->listen;
@@ -346,20 +372,22 @@ enum err links_start(struct real *real, const struct node_options *options, stru
     net.software = LETHE_VERSION;
     net.zone = options->zone;
 
-    /* The largest packet must fit. */
+    /* The send queue for log entries must have room for the largest packet. */
     net.bulk_max_bytes = MAX(options->buffer_bytes, (uint64_t)COMMAND_MAX_BYTES * 3 / 2);
 
+    /* The address under which the other nodes reach this one is in its own entry of 'cluster.members'. */
     for (uint32_t i = 0; i < options->members_count; i++)
         if (strcmp(options->members[i].name, options->name) == 0)
             net.peer_address = options->members[i].address;
 
     net.members = members;
-    enum err err = links_members(real, node_members(real->node), members, &net.members_count, why);
+    enum err err = list_net_members(real, node_members(real->node), members, &net.members_count, why);
     if (err != OK) {
         free(members);
         return err;
     }
 
+    /* TLS between the nodes is on if a certificate is configured. */
     const struct net_tls_files tls = {options->cluster_tls_authority, options->cluster_tls_certificate,
                                       options->cluster_tls_key, options->cluster_tls_revoked};
     net.tls = options->cluster_tls_certificate[0] != '\0' ? &tls : NULL;

@@ -1,6 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Runs a node in the daemon. node_start opens the store, starts the threads, and gives the node a struct node_world
- * with real clocks, files and sockets. node_stop shuts it down. */
+ * with real clocks, files and sockets; the functions world_* implement its members (world.h). node_stop shuts the
+ * node down.
+ *
+ * Terms: the *loop* is the node's event loop, and a *turn* is one iteration of it. A *call* is a request that the
+ * loop carries out. A *lane* is a thread for one kind of background job. The *ballast* is a file that only reserves
+ * disk space; it is removed when the disk is full, so that deletes still work. A node is *drained* when it has
+ * finished its calls and writes, and has handed over its leaderships. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -58,11 +64,14 @@ static void world_wake(void *arg)
 static void world_disk_submit(void *arg, struct node_disk_job *job)
 {
     struct real *real = arg;
+
+    /* Remember the job, so that real_turn can report its finished parts to the node. */
     real->job = job;
     real_disk_submit(&real->disk, job);
 }
 
-/* Starts the thread of a background lane. Lanes are started in ascending order, and all read lanes share one name. */
+/* Starts the thread of a background lane. Lanes must be started in ascending order. The thread names are in the
+ * order of enum node_background_lane, and all read lanes share the last one. */
 static enum err real_start_lane(struct real *real, unsigned lane, struct why *why)
 {
     static const char *const names[] = {"lethe-back", "lethe-check", "lethe-compact", "lethe-flush", "lethe-rows"};
@@ -73,7 +82,8 @@ static enum err real_start_lane(struct real *real, unsigned lane, struct why *wh
     return OK;
 }
 
-/* Most nodes need only a few read threads, so each read thread starts when it gets its first job. */
+/* Passes a job to the thread of its lane. Most nodes need only a few read threads, so each read thread starts when
+ * it gets its first job. The node takes the lowest free read lane, so the lane is at most the next one to start. */
 static void world_background_submit(void *arg, struct node_background_job *job)
 {
     struct real *real = arg;
@@ -117,7 +127,7 @@ static enum err world_save_alarms(void *arg, struct bytes text, struct why *why)
 
 /* Loads the saved alarms. A damaged file does not prevent the start: it is logged, and replaced when an alarm
  * changes. */
-static void real_recall_alarms(struct real *real)
+static void real_load_alarms(struct real *real)
 {
     struct buf text = BUF_INIT;
     struct why why = {0};
@@ -131,10 +141,11 @@ static void real_recall_alarms(struct real *real)
 
 void real_fatal(void *arg, enum err err, const char *text)
 {
+    /* Only the first failure is reported. */
     struct real *real = arg;
     if (atomic_exchange(&real->is_failed, true))
         return;
-    if (err != ERR_REPLACED) /* the node has explained that one */
+    if (err != ERR_REPLACED) /* the node has already logged the reason */
         log_error("node", "cannot continue, exiting", "error=%s detail=%s", err_slug(err), LOG_QUOTED(text));
     if (real_on_fatal == NULL)
         _exit(EXIT_FAILURE);
@@ -166,11 +177,14 @@ static const struct node_world real_world = {
     .fatal = real_fatal,
 };
 
-enum { REAL_LINGER_MS = 50, REAL_START_MIN_FREE_BYTES = 4 * 1024 * 1024 };
+enum {
+    REAL_LINGER_MS = 50, /* how long a stopping node keeps running to send its last answers to other nodes */
+    REAL_START_MIN_FREE_BYTES = 4 * 1024 * 1024 /* with less free disk space, the store is not opened */
+};
 
-/* Whether the loop may end: all calls are answered, no job is running, and answers to other nodes
- * had REAL_LINGER_MS to be sent. */
-static bool real_is_over(struct real *real)
+/* Advances a stop that node_stop has requested: ends the open calls when it is time. Returns whether the loop may
+ * end: all calls are answered, no job is running, and answers to other nodes had REAL_LINGER_MS to be sent. */
+static bool real_advance_stop(struct real *real)
 {
     uint64_t stop_at_ms = atomic_load(&real->stop_at_ms);
     if (stop_at_ms == 0)
@@ -185,10 +199,10 @@ static bool real_is_over(struct real *real)
     }
 
     /* Wait for the running jobs. Unless the node has failed, also wait for the writes that are still due. */
-    bool has_background = false;
+    bool has_background_job = false;
     for (unsigned i = 0; i < real->lanes_count; i++)
-        has_background |= real->background_jobs[i] != NULL;
-    if (real->calls_ended_ms == 0 || real->job != NULL || has_background)
+        has_background_job |= real->background_jobs[i] != NULL;
+    if (real->calls_ended_ms == 0 || real->job != NULL || has_background_job)
         return false;
     if (!node_is_failed(real->node) && !node_is_idle(real->node))
         return false;
@@ -196,15 +210,19 @@ static bool real_is_over(struct real *real)
     return real->net == NULL || now_ms >= real->calls_ended_ms + REAL_LINGER_MS;
 }
 
-/* Runs one iteration of the loop (net_on_turn). Returns the time by which it must run again, or 0 to end the loop. */
+/* Runs one turn; src/net calls it after it has delivered what has arrived. Returns the time by which it must run
+ * again, or 0 to end the loop. */
 static uint64_t real_turn(void *arg)
 {
     struct real *real = arg;
+
+    /* In the first turn, make this thread the one that may use the node. */
     if (!real->is_claimed) {
         node_claim_loop(real->node);
         real->is_claimed = true;
     }
 
+    /* Each real_watch_step tells the watchdog (watch.c) that the loop makes progress. */
     real_watch_step(&real->watch);
 
     /* Report the work that the other threads have finished. */
@@ -227,9 +245,9 @@ static uint64_t real_turn(void *arg)
 
     /* Run a short disk job on this thread. The next turn follows at once, but the connections are read first, so
      * that one sync covers everything that has arrived during this job. */
-    bool did_job = real_disk_run_here(&real->disk, real->node);
+    bool did_job = real_disk_run_on_loop(&real->disk, real->node);
 
-    bool is_over = real_is_over(real);
+    bool is_over = real_advance_stop(real);
     node_notify_listener(real->node);
     if (is_over) {
         node_release_loop(real->node);
@@ -251,7 +269,7 @@ static uint64_t real_turn(void *arg)
 }
 
 /* Returns the path of a file in the data directory. The caller frees it. */
-static char *real_path(const struct node_options *options, const char *name)
+static char *real_data_path(const struct node_options *options, const char *name)
 {
     struct buf path = BUF_INIT;
     buf_printf(&path, "%s/%s", options->data_dir, name);
@@ -276,8 +294,9 @@ static enum err real_find_ballast(struct real *real, const struct node_options *
     return ballast_set(real->ballast_path, 0, why);
 }
 
-/* Removes the ballast file, so that the store can be opened on a full disk. Returns whether it removed the file. */
-static bool real_free_ballast(struct real *real, struct node_boot *boot)
+/* Removes the ballast file, so that the store can be opened on a full disk, and records that in *boot. Returns
+ * whether it removed the file. */
+static bool real_remove_ballast(struct real *real, struct node_boot *boot)
 {
     struct why why;
     if (!boot->has_ballast)
@@ -304,14 +323,14 @@ static enum err real_remove_leftovers(const char *data_dir, struct file_disk *re
 
 /* Makes sure that the disk has enough free space to open the store, if necessary by removing unfinished files and
  * the ballast. RocksDB 7.8 aborts the process if the disk becomes full while it opens a database. */
-static enum err real_check_space(struct real *real, const struct node_options *options, struct node_boot *boot,
-                                 struct why *why)
+static enum err real_make_space(struct real *real, const struct node_options *options, struct node_boot *boot,
+                                struct why *why)
 {
     struct file_disk disk;
     enum err err = file_disk_of(options->data_dir, &disk, why);
     if (err == OK && disk.free_bytes < REAL_START_MIN_FREE_BYTES)
         err = real_remove_leftovers(options->data_dir, &disk, why);
-    if (err == OK && disk.free_bytes < REAL_START_MIN_FREE_BYTES && real_free_ballast(real, boot))
+    if (err == OK && disk.free_bytes < REAL_START_MIN_FREE_BYTES && real_remove_ballast(real, boot))
         err = file_disk_of(options->data_dir, &disk, why);
 
     if (err == OK && disk.free_bytes < REAL_START_MIN_FREE_BYTES) {
@@ -324,7 +343,7 @@ static enum err real_check_space(struct real *real, const struct node_options *o
 }
 
 /* Warns if other users can list the data directory. They cannot read the files, but they see names and sizes. */
-static void real_check_access(const char *data_dir)
+static void real_warn_of_open_directory(const char *data_dir)
 {
     if (file_is_open_to_others(data_dir))
         log_warn("node", "other users can list the data directory: set its mode to 0750", "data_dir=%s", data_dir);
@@ -335,8 +354,9 @@ struct real_memory {
     uint64_t memtables, channels, blocks;
 };
 
-/* Divides storage.memory_bytes among the caches. Memtables get at most STORE_MEMTABLE_BYTES, because larger ones
- * would slow down purges and recovery from a crash. */
+/* Divides storage.memory_bytes among RocksDB's write buffers (memtables), the cache of channels, and RocksDB's block
+ * cache. Memtables get at most STORE_MEMTABLE_BYTES, because larger ones would slow down recovery from a crash, and
+ * the purging of deleted messages from the files. */
 static struct real_memory real_divide_memory(const struct node_options *options)
 {
     uint64_t bytes = MAX(options->memory_bytes, CONFIG_MEMORY_MIN_BYTES);
@@ -357,7 +377,7 @@ static enum err real_open_store(struct real *real, const struct node_options *op
     store_options_init(&store);
     store.dir = options->data_dir;
     store.create = true;
-    store.test_purge = true;
+    store.test_purge = true; /* test at once that this RocksDB can purge deleted bytes from its files */
 
     /* Accept a damaged log only if other nodes can repair it. The stored member table decides that (has_peers);
      * 'cluster.members' is only the fallback, because it may name more or fewer nodes than the cluster has. */
@@ -375,19 +395,19 @@ static enum err real_open_store(struct real *real, const struct node_options *op
     enum err err = file_make_dirs(options->data_dir, 0750, why);
     if (err != OK)
         return err;
-    real_check_access(options->data_dir);
+    real_warn_of_open_directory(options->data_dir);
 
     /* On a full disk, the ballast file is given up to make room: before the store is opened, or after that has
      * failed. */
-    real->ballast_path = real_path(options, "ballast");
+    real->ballast_path = real_data_path(options, "ballast");
     err = real_find_ballast(real, options, boot, why);
     if (err == OK)
-        err = real_check_space(real, options, boot, why);
+        err = real_make_space(real, options, boot, why);
     if (err != OK)
         return err;
 
     err = store_open(&store, &real->store, why);
-    if (err == ERR_DISK_FULL && real_free_ballast(real, boot))
+    if (err == ERR_DISK_FULL && real_remove_ballast(real, boot))
         err = store_open(&store, &real->store, why);
 
     if (err == OK && store_has_damaged_log(real->store))
@@ -399,11 +419,12 @@ static enum err real_open_store(struct real *real, const struct node_options *op
     return err;
 }
 
-/* Ends a clean stop. With all rows in tables, the next start is quick and does not depend on the write-ahead log. */
+/* The last step of a clean stop: syncs the promise file (the record of what this node has acknowledged), and flushes
+ * the store. With all rows in SST files, the next start is quick and does not depend on RocksDB's write-ahead log. */
 static void real_save_store(struct real *real)
 {
     struct why why = {0};
-    if (store_sync_promises(real->store, true, &why) != OK)
+    if (store_sync_promises(real->store, /* is_last */ true, &why) != OK)
         log_error("node", "cannot sync the promise file", "detail=%s", LOG_QUOTED(why.text));
     else if (store_flush(real->store, &why) != OK)
         log_warn("node", "the last rows stay in the write-ahead log", "detail=%s", LOG_QUOTED(why.text));
@@ -432,7 +453,8 @@ static void real_free(struct real *real)
     free(real);
 }
 
-/* Starts the threads of all background lanes, but of the read lanes only the first. */
+/* Starts the threads of the background lanes. Of the many lanes for reads, starts only the first: the others start
+ * when they are needed. */
 static enum err real_start_background(struct real *real, struct why *why)
 {
     enum err err = OK;
@@ -444,7 +466,7 @@ static enum err real_start_background(struct real *real, struct why *why)
 /* Opens or creates the key with which this node signs certificates of erasure. Each data directory has its own key. */
 static enum err real_open_key(struct real *real, const struct node_options *options, struct why *why)
 {
-    char *path = real_path(options, "certificate-key.pem");
+    char *path = real_data_path(options, "certificate-key.pem");
     enum err err = certificate_key_open(path, &real->key, why);
     free(path);
     return err;
@@ -454,15 +476,15 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
 {
     struct real *real = alloc_zero(sizeof(*real));
     struct node_boot boot = {0};
-    struct why own;
+    struct why step_why;
     struct real_memory memory = real_divide_memory(options);
     (void)process_raise_file_limit(); /* each SST file stays open */
 
-    enum err err = real_open_store(real, options, memory, &boot, &own);
+    enum err err = real_open_store(real, options, memory, &boot, &step_why);
     if (err == OK)
-        err = real_open_key(real, options, &own);
+        err = real_open_key(real, options, &step_why);
     if (err == OK)
-        err = net_loop_new(real_turn, real, &real->loop, &own);
+        err = net_loop_new(real_turn, real, &real->loop, &step_why);
 
     if (err == OK) {
         real->msg = msg_new(&(struct msg_options){
@@ -470,32 +492,32 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
         struct node_world world = real_world;
         world.arg = real;
         world.key = real->key;
-        err = node_new(options, &world, real->store, real->msg, &boot, &real->node, &own);
+        err = node_new(options, &world, real->store, real->msg, &boot, &real->node, &step_why);
     }
     if (err == OK) {
-        real->alarms_path = real_path(options, "alarms");
-        real_recall_alarms(real);
+        real->alarms_path = real_data_path(options, "alarms");
+        real_load_alarms(real);
     }
 
     /* Start the threads. The loop comes last, because it uses all the others. */
     if (err == OK) {
         err = real_disk_start(&real->disk, options->disk_jobs, world_wake, real);
         if (err != OK)
-            err = why_set(&own, err, "cannot start the disk thread");
+            err = why_set(&step_why, err, "cannot start the disk thread");
     }
     if (err == OK)
-        err = real_start_background(real, &own);
+        err = real_start_background(real, &step_why);
     if (err == OK)
-        err = real_watch_start(&real->watch, &own);
+        err = real_watch_start(&real->watch, &step_why);
     struct node *node = real->node;
     if (err == OK)
-        err = links_start(real, options, &own);
+        err = links_start(real, options, &step_why);
     if (err == OK)
-        err = net_loop_start(real->loop, "lethe-loop", &own);
+        err = net_loop_start(real->loop, "lethe-loop", &step_why);
 
     if (err != OK) {
         real_free(real);
-        return why_set(why, err, "%s", own.text);
+        return why_set(why, err, "%s", step_why.text);
     }
     *ret_node = node;
     return OK;
@@ -512,7 +534,7 @@ void node_stop(struct node *node, uint32_t timeout_ms)
     if (node == NULL)
         return;
 
-    /* The loop ends by itself when the node is drained, or soon after this deadline (real_is_over). */
+    /* The loop ends by itself when the node is drained, or soon after this deadline (real_advance_stop). */
     struct real *real = node_world_arg(node);
     atomic_store(&real->stop_at_ms, clock_mono_ms() + timeout_ms);
     node_drain(node);

@@ -19,6 +19,9 @@ struct real;
 
 /* Listens and connects, unless this is a cluster of one without an address. */
 MUST_USE enum err links_start(struct real *real, const struct node_options *options, struct why *why);
+
+/* Each of the following functions implements the member of struct node_world with a similar name. arg is the struct
+ * real. */
 bool links_send(void *arg, node_id to, enum node_lane lane, const struct raft_packet *packet);
 bool links_send_request(void *arg, node_id to, const struct call_request *request);
 bool links_send_response(void *arg, node_id to, const struct call_response *response);
@@ -33,18 +36,18 @@ void links_get_stats(void *arg, struct node_link_stats *ret); /* Thread: any */
 
 /* ---- disk.c: the disk thread ----------------------------------------------------------------- */
 
-/* To save a thread switch, the loop's thread runs short disk jobs itself; in names, "here" means on that thread. If it
- * hangs in such a job, the disk thread runs the event loop until the loop's thread is back. */
+/* To save a thread switch, the loop's thread runs short disk jobs itself. If it hangs in such a job, the disk thread
+ * runs the event loop until the loop's thread is back. */
 struct real_disk {
     struct thread thread;
     /* Thread: loop */
-    struct node_disk_job *here;          /* the job that the loop will run itself after this turn; NULL: none */
+    struct node_disk_job *loop_job;      /* the job that the loop will run itself after this turn; NULL: none */
     uint64_t excess_us[NODE_DISK_PARTS]; /* by how much recent parts on the loop were too slow (real_disk_took) */
     uint64_t thread_until_ms;            /* until then, the disk thread runs all jobs */
     bool prefers_loop;                   /* by the option storage.disk_jobs */
     /* When the loop's thread began to run the current part of a job; 0: it runs none. Whichever thread resets this
      * to 0 continues the event loop */
-    atomic_uint_fast64_t here_since_ms;
+    atomic_uint_fast64_t loop_part_since_ms;
     atomic_bool is_back; /* the loop's thread has finished the job in which it hung */
     bool is_returned;    /* under lock: the disk thread has stopped running the loop */
     struct mutex lock;
@@ -56,13 +59,16 @@ struct real_disk {
     void *arg;                  /* borrowed */
 };
 
-/* disk_jobs: the value of the option storage.disk_jobs */
+/* Starts the disk thread. disk_jobs: the value of the option storage.disk_jobs. on_part is called after each
+ * finished part of a job, to wake the loop. */
 MUST_USE enum err real_disk_start(struct real_disk *disk, const char *disk_jobs, void (*on_part)(void *arg), void *arg);
-/* Passes the job to the disk thread, or keeps it for real_disk_run_here if that is faster. Thread: loop */
+/* Passes the job to the disk thread, or keeps it for real_disk_run_on_loop if that is faster. Thread: loop */
 void real_disk_submit(struct real_disk *disk, struct node_disk_job *job);
-/* Runs the job that was left to the loop. Returns false if there was none. Thread: loop */
-bool real_disk_run_here(struct real_disk *disk, struct node *node);
-/* Records how long a part of a job took on the loop. After slow parts, sets thread_until_ms. Thread: loop */
+/* Runs the job that real_disk_submit has left to the loop, and reports its parts to the node. Returns false if there
+ * was none. Thread: loop */
+bool real_disk_run_on_loop(struct real_disk *disk, struct node *node);
+/* Records how long a part of a job took on the loop. After slow parts, sets thread_until_ms, so that the disk thread
+ * runs all jobs for a while. Thread: loop */
 void real_disk_took(struct real_disk *disk, enum node_disk_part part, uint64_t took_us, uint64_t now_ms);
 unsigned real_disk_take_done(struct real_disk *disk); /* returns and resets parts_done. Thread: loop */
 /* Waits for the running job and ends the thread. Does nothing if the thread was not started. */
@@ -80,12 +86,13 @@ struct real_background {
     void *arg;                       /* borrowed */
 };
 
+/* Starts the thread, under this name. on_done is called after each job, to wake the loop. */
 MUST_USE enum err real_background_start(struct real_background *background, const char *name,
                                         void (*on_done)(void *arg), void *arg);
-/* Thread: loop */
+/* Passes a job to the thread, which must have none. Thread: loop */
 void real_background_submit(struct real_background *background, struct node_background_job *job);
 bool real_background_take_done(struct real_background *background); /* returns and resets is_done. Thread: loop */
-void real_background_stop(struct real_background *background);      /* as real_disk_stop */
+void real_background_stop(struct real_background *background);      /* waits for the job, and ends the thread */
 
 /* ---- watch.c: a watchdog that ends the process if the loop hangs ----------------------------- */
 enum { REAL_WATCH_MS = 1000 }; /* the loop wakes up at least this often */
