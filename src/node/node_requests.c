@@ -21,8 +21,7 @@ static enum err clear_alarm(struct node *node, struct bytes slug, struct why *wh
     return why_set(why, ERR_NOT_FOUND, "unknown kind of alarm");
 }
 
-/* Carries out a request of any kind except NODE_JOB_ASK_ATTEST, and appends the response to out. kind: enum
- * node_job_ask */
+/* Carries out a request of any kind (enum node_job_ask) except NODE_JOB_ASK_ATTEST. Appends the response to out. */
 static enum err dispatch_request(struct node *node, uint8_t kind, struct bytes text, struct buf *out, struct why *why)
 {
     if (kind == NODE_JOB_ASK_CLEAR_ALARM)

@@ -147,8 +147,9 @@ void read_start(struct group *group, struct node_call *call)
 {
     assert(call->kind == NODE_CALL_READ);
     struct node *node = group->node;
-    STAT_ADD(node, reads_total,
-             call->priv.wait_until_ms == 0); /* a call that has waited for a leader is counted already */
+
+    /* A call that has waited for a leader starts here again, and is counted already. */
+    STAT_ADD(node, reads_total, call->priv.wait_until_ms == 0);
 
     if (replica_is_absent(group)) {
         query_elsewhere(group, call);

@@ -70,13 +70,13 @@ struct group_calls {
 bool admission_take(struct node *node, struct node_call *call);
 bool admission_is_full(const struct node *node);
 void admission_release(struct node *node, struct node_call *call);
-void admission_note_latency(struct node *node,
-                            const struct node_call *call); /* records whether a finished call was slow */
-void admission_tick(struct node *node);                    /* adapts the limit to the latency since the last tick */
+/* Records whether a finished call was slow. */
+void admission_note_latency(struct node *node, const struct node_call *call);
+void admission_tick(struct node *node); /* adapts the limit to the latency since the last tick */
 
 /* ---- waiter.c -------------------------------------------------------------------------------- */
-void waiter_insert_sorted(struct list *list,
-                          struct node_call *call); /* inserts the call in the order of call->priv.index */
+/* Inserts the call into a list that is sorted by priv.index. */
+void waiter_insert_sorted(struct list *list, struct node_call *call);
 /* Shortens the call's deadline to by_ms, unless the deadline is earlier already. */
 void waiter_shorten_deadline(struct node *node, struct node_call *call, uint64_t by_ms);
 void waiter_end_all(struct node *node); /* ends all open calls because the node stops */

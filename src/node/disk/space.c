@@ -664,8 +664,9 @@ static const struct raft_packet *limit_if_full(struct group *group, const struct
     uint32_t acceptable_count = count_acceptable(group->node, packet);
     if (acceptable_count == packet->entries_count)
         return packet;
-    raft_index first_refused =
-        packet->pos.index + 1 + acceptable_count; /* pos is the entry before the packet's first one */
+
+    /* packet->pos is the entry before the packet's first one. */
+    raft_index first_refused = packet->pos.index + 1 + acceptable_count;
     if (is_needed(group, first_refused))
         return packet;
 

@@ -183,8 +183,8 @@ bool real_disk_run_on_loop(struct real_disk *disk, struct node *node)
         uint64_t began_us = clock_mono_us();
         atomic_store(&disk->loop_part_since_ms, began_us / 1000);
         has_more = node_disk_run(job);
-        if (atomic_exchange(&disk->loop_part_since_ms, 0) ==
-            0) { /* the disk thread has taken over the loop (stand_in) */
+        if (atomic_exchange(&disk->loop_part_since_ms, 0) == 0) {
+            /* The disk thread has taken over the loop (stand_in). */
             finish_job(disk, job, has_more);
             take_loop_back(disk);
             return true;
