@@ -1,11 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends many messages in one request. Messages are grouped by slot, with one command and one call
- * per slot. A command has one part per channel, in the order of the request. A message with
- * expected_last_seq starts a new part, because the condition applies to a whole part.
+/* Sends many messages in one request. The messages of one slot form a "group", which is sent as one APPEND command.
+ * A command has one "part" per channel, in the order of the request. A message with expected_last_seq (it is stored
+ * only if that is the channel's last seq) starts a new part, because the condition applies to a whole part.
  *
- * A message with invalid contents fails alone, unless the batch is atomic. If the JSON itself is
- * invalid, the whole request is refused and nothing is sent. Everything is therefore parsed before
- * the first command is sent. A dry run ends there. */
+ * A message with invalid contents fails alone, unless the batch is atomic: then all messages are stored, or none. If
+ * the JSON itself is invalid, the whole request is refused and nothing is sent. Everything is therefore parsed
+ * before the first command is sent. A dry run ends there.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. A seq is the number of a message in its channel.
+ * An item is one parsed message, or the reason why it is invalid. A call is the node's work on one command. An
+ * imported message comes from another system, and has its seq there or an import position, which says how far the
+ * import has come in its channel. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -29,10 +34,10 @@ enum {
 /* Messages of one channel that share a struct command_part. */
 struct part {
     struct channel channel;
-    uint32_t slot_group;
-    struct message_input *expected; /* the message with expected_last_seq, or NULL */
-    bool is_closed;                 /* the channel's next message must start a new part */
-    uint32_t messages_count, filled;
+    uint32_t slot_group;             /* index in batch_request.groups */
+    struct message_input *expected;  /* the message with expected_last_seq, or NULL */
+    bool is_closed;                  /* the channel's next message must start a new part */
+    uint32_t messages_count, filled; /* filled: how many of them are in `messages` so far */
     struct message_body *messages;
     struct command_original *originals; /* imported timestamps and seqs, one for each message; NULL: none */
     uint32_t first_index;               /* index of its first message in its command */
@@ -41,7 +46,7 @@ struct part {
 /* The messages of one slot. They are sent in one command. */
 struct slot_group {
     uint32_t slot, parts_count, messages_count;
-    uint64_t bytes;
+    uint64_t bytes;               /* estimated size of the command's parts */
     const struct node_call *call; /* borrowed */
 };
 
@@ -54,17 +59,17 @@ struct batch_request {
     uint32_t parts_count;
     struct slot_group *groups;
     uint32_t groups_count;
-    uint16_t part_table[PART_TABLE_SIZE]; /* newest part of each channel, by hash */
+    uint16_t part_table[PART_TABLE_SIZE]; /* hash table: the index in `parts` of each channel's newest part */
 };
 
 /* ---- parsing --------------------------------------------------------------------------------- */
-static enum err too_many(struct why *why)
+static enum err too_many_messages(struct why *why)
 {
     return why_set(why, ERR_TOO_LARGE, "the batch must have at most %d messages", HTTP_BATCH_MAX_MESSAGES);
 }
 
 /* Moves the batch's items to a new array with room for `capacity` of them. */
-static void reserve(struct request *req, struct batch_request *batch, uint32_t capacity)
+static void resize_items(struct request *req, struct batch_request *batch, uint32_t capacity)
 {
     struct message_input *items = arena_alloc(&req->arena, capacity * sizeof(*items));
     if (batch->items_count > 0)
@@ -73,13 +78,13 @@ static void reserve(struct request *req, struct batch_request *batch, uint32_t c
     batch->items_capacity = capacity;
 }
 
-/* Returns an empty batch. part_table is large, and stays uninitialised until sort_items fills it. */
+/* Returns an empty batch. part_table is large, and stays uninitialised until group_items fills it. */
 static struct batch_request *batch_new(struct request *req, bool with_channel, uint32_t capacity)
 {
     struct batch_request *batch = arena_alloc(&req->arena, sizeof(*batch));
     memset(batch, 0, offsetof(struct batch_request, part_table));
     batch->with_channel = with_channel;
-    reserve(req, batch, capacity);
+    resize_items(req, batch, capacity);
     return batch;
 }
 
@@ -87,12 +92,14 @@ static struct batch_request *batch_new(struct request *req, bool with_channel, u
 static struct message_input *batch_add(struct request *req, struct batch_request *batch)
 {
     if (batch->items_count == batch->items_capacity)
-        reserve(req, batch, 2 * batch->items_capacity);
+        resize_items(req, batch, 2 * batch->items_capacity);
     return &batch->items[batch->items_count++];
 }
 
-/* Parses a body of the form {"messages":[...]}. An invalid message is not an error here: its item records the error. */
-static enum err read_json(struct request *req, bool with_channel, struct batch_request **ret_batch, struct why *why)
+/* Parses a body of the form {"messages":[...]}. An invalid message is not an error here: its item records the error.
+ * with_channel: each message names its channel. */
+static enum err read_json_batch(struct request *req, bool with_channel, struct batch_request **ret_batch,
+                                struct why *why)
 {
     const struct jvalue *body;
     enum err err = json_fields_parse(req, &body, why);
@@ -103,7 +110,7 @@ static enum err read_json(struct request *req, bool with_channel, struct batch_r
     if (messages == NULL || messages->kind != JVALUE_ARRAY)
         return why_set(why, ERR_BAD_JSON, "the body must be an object with an array 'messages'");
     if (messages->count > HTTP_BATCH_MAX_MESSAGES)
-        return too_many(why);
+        return too_many_messages(why);
 
     struct batch_request *batch = batch_new(req, with_channel, messages->count);
     *ret_batch = batch;
@@ -120,44 +127,47 @@ static bool is_blank(struct bytes line)
     return true;
 }
 
-/* Takes the next line that is not blank, and increments *number for every line, blank or not. Returns false at the
- * end. */
-static bool batch_take_line(struct bytes *lines, struct bytes *ret_line, uint32_t *number)
+/* Removes the next line that is not blank from *lines, and stores it in *ret_line. Increments *line_number for every
+ * line, blank or not. Returns false at the end. */
+static bool batch_take_line(struct bytes *lines, struct bytes *ret_line, uint32_t *line_number)
 {
     while (lines->len > 0) {
         const uint8_t *end = memchr(lines->data, '\n', lines->len);
         *ret_line = bytes_of(lines->data, end == NULL ? lines->len : (size_t)(end - lines->data));
         size_t taken = end == NULL ? lines->len : ret_line->len + 1;
         *lines = bytes_of(lines->data + taken, lines->len - taken);
-        ++*number;
+        ++*line_number;
         if (!is_blank(*ret_line))
             return true;
     }
     return false;
 }
 
-/* Like read_json, for a body with one message on each line. */
-static enum err read_ndjson(struct request *req, bool with_channel, struct batch_request **ret_batch, struct why *why)
+/* Parses a body with one JSON message on each line. An invalid message is not an error here: its item records the
+ * error. with_channel: each message names its channel. */
+static enum err read_ndjson_batch(struct request *req, bool with_channel, struct batch_request **ret_batch,
+                                  struct why *why)
 {
-    uint32_t number = 0;
+    uint32_t line_number = 0;
     struct bytes rest = req->body, line;
     struct batch_request *batch = batch_new(req, with_channel, BATCH_FIRST_CAPACITY);
     *ret_batch = batch;
 
-    while (batch_take_line(&rest, &line, &number)) {
+    while (batch_take_line(&rest, &line, &line_number)) {
         const struct jvalue *value;
         if (batch->items_count == HTTP_BATCH_MAX_MESSAGES)
-            return too_many(why);
-        if (jvalue_parse(line, 1, &req->arena, &value, why) != OK)
-            return why_wrap(why, "input line %u", number);
+            return too_many_messages(why);
+        if (jvalue_parse(line, /* node_depth */ 1, &req->arena, &value, why) != OK)
+            return why_wrap(why, "input line %u", line_number);
         (void)message_input_read_json(req, value, with_channel, batch_add(req, batch));
     }
     return OK;
 }
 
 /* ---- grouping -------------------------------------------------------------------------------- */
-/* Returns the table index of the channel's newest part, or the free index where a new one goes. */
-static uint32_t table_index(const struct batch_request *batch, struct channel channel)
+/* Returns the index in the hash table part_table that has the channel's newest part, or the free index where its
+ * first part goes. */
+static uint32_t find_table_index(const struct batch_request *batch, struct channel channel)
 {
     uint32_t place = (uint32_t)hash64_of(channel.id, channel.type) % PART_TABLE_SIZE;
     while (batch->part_table[place] != NO_PART &&
@@ -167,7 +177,7 @@ static uint32_t table_index(const struct batch_request *batch, struct channel ch
 }
 
 /* Returns the index of the slot's group, and adds the group if the slot has none yet. */
-static uint32_t group_of(struct batch_request *batch, uint16_t *groups_by_slot, uint32_t slot)
+static uint32_t find_or_add_group(struct batch_request *batch, uint16_t *groups_by_slot, uint32_t slot)
 {
     if (groups_by_slot[slot] == NO_PART) {
         groups_by_slot[slot] = (uint16_t)batch->groups_count;
@@ -176,10 +186,11 @@ static uint32_t group_of(struct batch_request *batch, uint16_t *groups_by_slot, 
     return groups_by_slot[slot];
 }
 
-/* Counts a message in its part and in its slot's group, and creates these if necessary. */
-static void add_item(struct batch_request *batch, struct message_input *item, uint16_t *groups_by_slot)
+/* Finds or creates the part for a message, sets item->part, and adds the message to the counts of the part and of
+ * its slot's group. groups_by_slot maps a slot to the index of its group. */
+static void assign_part(struct batch_request *batch, struct message_input *item, uint16_t *groups_by_slot)
 {
-    uint32_t place = table_index(batch, item->channel);
+    uint32_t place = find_table_index(batch, item->channel);
     uint16_t index = batch->part_table[place];
 
     /* Outside an atomic batch, a message with a condition gets a part of its own, so that it fails alone. */
@@ -188,7 +199,7 @@ static void add_item(struct batch_request *batch, struct message_input *item, ui
     if (is_new) {
         index = (uint16_t)batch->parts_count++;
         batch->part_table[place] = index;
-        uint32_t group = group_of(batch, groups_by_slot, item->slot);
+        uint32_t group = find_or_add_group(batch, groups_by_slot, item->slot);
         batch->parts[index] = (struct part){.channel = item->channel, .slot_group = group};
         batch->groups[group].parts_count++;
         if (item->has_expected_last_seq) {
@@ -207,11 +218,11 @@ static void add_item(struct batch_request *batch, struct message_input *item, ui
 }
 
 /* Assigns each valid message to a part, and each part its place in the command. */
-static void sort_items(struct request *req, struct batch_request *batch)
+static void group_items(struct request *req, struct batch_request *batch)
 {
     uint32_t slots = node_slot_count(http_node(req->http));
     uint16_t *groups_by_slot = arena_alloc(&req->arena, slots * sizeof(*groups_by_slot));
-    memset(groups_by_slot, 0xff, slots * sizeof(*groups_by_slot));
+    memset(groups_by_slot, 0xff, slots * sizeof(*groups_by_slot)); /* every element becomes NO_PART */
     memset(batch->part_table, 0xff, sizeof(batch->part_table));
     batch->parts = arena_alloc(&req->arena, batch->items_count * sizeof(*batch->parts));
     batch->groups = arena_alloc(&req->arena, batch->items_count * sizeof(*batch->groups));
@@ -219,7 +230,7 @@ static void sort_items(struct request *req, struct batch_request *batch)
     /* Find the part of each message. After that, the size of each part is known. */
     for (uint32_t i = 0; i < batch->items_count; i++)
         if (batch->items[i].err == OK)
-            add_item(batch, &batch->items[i], groups_by_slot);
+            assign_part(batch, &batch->items[i], groups_by_slot);
 
     /* A command lists its parts in the order of their creation, and its results follow the same order. */
     uint32_t *next_indexes = arena_zero(&req->arena, (batch->groups_count + 1) * sizeof(*next_indexes));
@@ -267,7 +278,9 @@ static struct blob *encode_group(struct request *req, const struct batch_request
 {
     struct command_part *parts = arena_alloc(&req->arena, group->parts_count * sizeof(*parts));
     list_parts(batch, group, parts);
-    enum err err = etag_add_condition(&batch->if_match, parts, NULL);
+
+    /* Only an atomic batch can have If-Match, and it has a single part. */
+    enum err err = etag_add_condition(&batch->if_match, parts, /* why */ NULL);
     assert(err == OK); /* read_if_match has checked the condition */
 
     struct command command = {.kind = COMMAND_APPEND,
@@ -277,7 +290,8 @@ static struct blob *encode_group(struct request *req, const struct batch_request
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
-/* Returns the outcome of one message. Sets *ret_result if its command was applied, and otherwise *ret_why. */
+/* Returns the outcome of one message. Sets *ret_result if its command was applied. Otherwise sets *ret_why, which
+ * describes an error. */
 static enum err outcome_of(const struct batch_request *batch, const struct message_input *item,
                            const struct msg_append_result **ret_result, const struct why **ret_why)
 {
@@ -309,7 +323,7 @@ static bool batch_write_result(struct request *req, const struct batch_request *
     struct why explained;
     enum err err = outcome_of(batch, item, &result, &why);
     if (err != OK && result != NULL) {
-        message_input_explain(item, result, true, &explained);
+        message_input_explain(item, result, /* in_batch */ true, &explained);
         why = &explained;
     }
 
@@ -342,28 +356,28 @@ static bool wants_ndjson(const struct request *req)
 }
 
 /* Replies with the result of each message, and with the totals. */
-static void write_results(struct request *req, const struct batch_request *batch)
+static void reply_results(struct request *req, const struct batch_request *batch)
 {
-    bool lines = wants_ndjson(req);
+    bool is_ndjson = wants_ndjson(req);
 
     uint32_t ok_count = 0;
     buf_reserve(&req->out, batch->items_count * RESULT_USUAL_BYTES + TOTALS_USUAL_BYTES);
-    if (!lines)
+    if (!is_ndjson)
         buf_append_string(&req->out, "{\"results\":[");
     for (uint32_t i = 0; i < batch->items_count; i++) {
-        if (!lines && i > 0)
+        if (!is_ndjson && i > 0)
             buf_put_u8(&req->out, ',');
         if (batch_write_result(req, batch, i))
             ok_count++;
-        if (lines)
+        if (is_ndjson)
             buf_put_u8(&req->out, '\n');
     }
 
-    buf_append_string(&req->out, lines ? "{\"done\":true" : "]");
+    buf_append_string(&req->out, is_ndjson ? "{\"done\":true" : "]");
     jwrite_member_u64(&req->out, "ok_count", ok_count);
     jwrite_member_u64(&req->out, "failed_count", batch->items_count - ok_count);
-    buf_append_string(&req->out, lines ? "}\n" : "}");
-    reply_send(req, 200, lines ? MEDIA_NDJSON : MEDIA_JSON);
+    buf_append_string(&req->out, is_ndjson ? "}\n" : "}");
+    reply_send(req, 200, is_ndjson ? MEDIA_NDJSON : MEDIA_JSON);
 }
 
 /* Refuses the whole batch because of its message number `index`. */
@@ -374,12 +388,13 @@ static void refuse_whole(struct request *req, enum err err, const struct why *wh
     reply_problem_end(req);
 }
 
-/* Like refuse_whole, for a message that was refused when the command was applied. */
+/* Refuses the whole batch because its message number `index` was refused, with `result`, when the command was
+ * applied. */
 static void refuse_by_result(struct request *req, const struct msg_append_result *result, uint32_t index)
 {
     struct why why;
     const struct batch_request *batch = req->state;
-    message_input_explain(&batch->items[index], result, true, &why);
+    message_input_explain(&batch->items[index], result, /* in_batch */ true, &why);
     if (result->err == ERR_SEQ_MISMATCH && batch->if_match.kind == ETAG_EXACT)
         etag_mismatch(result->last_seq, &why);
 
@@ -392,7 +407,7 @@ static void refuse_by_result(struct request *req, const struct msg_append_result
 
 /* If a message of an atomic batch failed, replies with the first error other than ERR_BATCH_FAILED (which only says
  * that another message failed), and returns true. */
-static bool refuse_atomic(struct request *req, const struct batch_request *batch)
+static bool refuse_if_any_failed(struct request *req, const struct batch_request *batch)
 {
     for (uint32_t i = 0; i < batch->items_count; i++) {
         const struct msg_append_result *result = NULL;
@@ -409,9 +424,10 @@ static bool refuse_atomic(struct request *req, const struct batch_request *batch
     return false;
 }
 
-/* If all calls failed, replies with one of their errors, preferably one of unknown outcome, and returns true.
- * Clients and proxies can handle that status better than a 200 in which every message has failed. */
-static bool refuse_all(struct request *req)
+/* If all calls failed, replies with one of their errors and returns true. Clients and proxies can handle that status
+ * better than a 200 in which every message has failed. An error of unknown outcome is preferred, because it tells
+ * the client that messages may have been stored. */
+static bool refuse_if_all_calls_failed(struct request *req)
 {
     const struct node_call *worst = NULL;
     for (uint32_t i = 0; i < req->calls_count; i++) {
@@ -427,8 +443,8 @@ static bool refuse_all(struct request *req)
     return true;
 }
 
-/* Sets the ETag from the result with the highest seq. That need not be the last result, because a message that is a
- * retry keeps its earlier seq. */
+/* Sets the channel's ETag after an atomic batch, which has a single call. It uses the result with the highest seq.
+ * That need not be the last result, because a message that is a retry keeps its earlier seq. */
 static void set_etag(struct request *req, const struct batch_request *batch)
 {
     const struct msg_result *result = req->calls[0].result;
@@ -440,19 +456,19 @@ static void set_etag(struct request *req, const struct batch_request *batch)
 }
 
 /* Replies when the commands of all slots have ended. */
-static void reply(struct request *req)
+static void reply_after_commands(struct request *req)
 {
     struct batch_request *batch = req->state;
     if (req->calls_count == 1)
         reply_set_applied(req, req->calls[0].applied_index);
 
-    bool is_refused = refuse_all(req);
+    bool is_refused = refuse_if_all_calls_failed(req);
     if (!is_refused && batch->is_atomic)
-        is_refused = refuse_atomic(req, batch);
+        is_refused = refuse_if_any_failed(req, batch);
     if (!is_refused) {
         if (batch->is_atomic)
             set_etag(req, batch);
-        write_results(req, batch);
+        reply_results(req, batch);
     }
 
     for (uint32_t i = 0; i < req->calls_count; i++)
@@ -488,7 +504,7 @@ static bool check_atomic(struct request *req, const struct batch_request *batch)
 /* Fails the messages that have an import position, but no seq, and follow an invalid message. Otherwise the
  * channel's import position would move past the invalid message, which could then not be imported after a
  * correction. This applies to all channels of the batch, because the channel of an invalid message may be unknown. */
-static void refuse_later_imports(struct request *req, struct batch_request *batch)
+static void fail_imports_after_invalid(struct request *req, struct batch_request *batch)
 {
     struct why *why = NULL; /* set from the first invalid message on */
     for (struct message_input *item = batch->items; item < batch->items + batch->items_count; item++) {
@@ -506,27 +522,30 @@ static void refuse_later_imports(struct request *req, struct batch_request *batc
 
 /* For a dry run, fails the messages whose timestamps a real run would refuse in an empty channel: out of order, or
  * in the future. Imports are skipped, because their rules depend on what is stored. */
-static void check_dry_times(struct request *req, struct batch_request *batch)
+static void fail_bad_timestamps(struct request *req, struct batch_request *batch)
 {
     uint64_t now_ms = node_time_ms(http_node(req->http));
-    uint64_t *last_by_index = arena_zero(&req->arena, PART_TABLE_SIZE * sizeof(*last_by_index));
+
+    /* The last accepted timestamp of each channel, at the channel's index in part_table. */
+    uint64_t *last_ms_by_channel = arena_zero(&req->arena, PART_TABLE_SIZE * sizeof(*last_ms_by_channel));
     for (struct message_input *item = batch->items; item < batch->items + batch->items_count; item++) {
         if (item->err != OK || command_original_is_import(&item->original))
             continue;
 
-        uint64_t *last_ms = &last_by_index[table_index(batch, item->channel)];
+        uint64_t *last_ms = &last_ms_by_channel[find_table_index(batch, item->channel)];
         uint64_t time_ms = item->original.timestamp_ms != 0 ? item->original.timestamp_ms : now_ms;
         if (time_ms >= *last_ms && time_ms <= now_ms) {
             *last_ms = time_ms;
             continue;
         }
 
+        /* Describe the error with the result that a real run would have. Its timestamp_ms is the violated bound. */
         struct msg_append_result result = {.err = ERR_TIMESTAMP_TOO_EARLY, .timestamp_ms = *last_ms};
         if (time_ms > now_ms)
             result = (struct msg_append_result){.err = ERR_TIMESTAMP_IN_FUTURE, .timestamp_ms = now_ms};
         item->err = result.err;
         item->why = arena_alloc(&req->arena, sizeof(*item->why));
-        message_input_explain(item, &result, true, item->why);
+        message_input_explain(item, &result, /* in_batch */ true, item->why);
     }
 }
 
@@ -548,7 +567,7 @@ static enum err read_if_match(struct request *req, struct batch_request *batch, 
 }
 
 /* Returns whether each slot's command fits into a log entry. If not, it has replied with the error. */
-static bool check_size(struct request *req, const struct batch_request *batch)
+static bool check_command_sizes(struct request *req, const struct batch_request *batch)
 {
     for (uint32_t i = 0; i < batch->groups_count; i++) {
         uint64_t bytes = batch->groups[i].bytes + COMMAND_SPARE_BYTES;
@@ -565,7 +584,7 @@ static bool check_size(struct request *req, const struct batch_request *batch)
 }
 
 /* Sends the command of each slot. */
-static void start_calls(struct request *req, struct batch_request *batch)
+static void send_commands(struct request *req, struct batch_request *batch)
 {
     struct node_call *calls = arena_alloc(&req->arena, batch->groups_count * sizeof(*calls));
     for (uint32_t i = 0; i < batch->groups_count; i++) {
@@ -574,11 +593,11 @@ static void start_calls(struct request *req, struct batch_request *batch)
         group->call = &calls[i];
     }
 
-    request_wait_calls(req, calls, batch->groups_count, reply);
+    request_wait_calls(req, calls, batch->groups_count, reply_after_commands);
 }
 
 /* Handles a batch. with_channel: each message names its channel. Otherwise the path names it. */
-static void start(struct request *req, bool with_channel)
+static void start_batch(struct request *req, bool with_channel)
 {
     struct why why = {.err = OK};
     struct batch_request *batch = NULL;
@@ -587,8 +606,8 @@ static void start(struct request *req, bool with_channel)
     if (err == OK)
         err = query_bool(&req->query, "dry_run", &is_dry_run, &why);
     if (err == OK)
-        err = req->body_form == BODY_IS_NDJSON ? read_ndjson(req, with_channel, &batch, &why)
-                                               : read_json(req, with_channel, &batch, &why);
+        err = req->body_form == BODY_IS_NDJSON ? read_ndjson_batch(req, with_channel, &batch, &why)
+                                               : read_json_batch(req, with_channel, &batch, &why);
     if (err == OK)
         err = read_if_match(req, batch, is_atomic, &why);
     if (err != OK) {
@@ -603,28 +622,30 @@ static void start(struct request *req, bool with_channel)
         return;
 
     if (!is_dry_run)
-        refuse_later_imports(req, batch);
-    sort_items(req, batch);
+        fail_imports_after_invalid(req, batch);
+    group_items(req, batch);
 
     if (is_dry_run)
-        check_dry_times(req, batch);
-    if (is_dry_run && is_atomic && refuse_atomic(req, batch))
+        fail_bad_timestamps(req, batch);
+    if (is_dry_run && is_atomic && refuse_if_any_failed(req, batch))
         return;
 
-    if (!check_size(req, batch))
+    if (!check_command_sizes(req, batch))
         return;
     if (is_dry_run || batch->groups_count == 0)
-        write_results(req, batch); /* there is nothing to send */
+        reply_results(req, batch); /* there is nothing to send */
     else
-        start_calls(req, batch);
+        send_commands(req, batch);
 }
 
+/* Handles POST .../messages:batch, for the channel in the path. */
 void batch_channel_run(struct request *req)
 {
-    start(req, false);
+    start_batch(req, /* with_channel */ false);
 }
 
+/* Handles POST /v1/messages:batch, in which each message names its channel. */
 void batch_run(struct request *req)
 {
-    start(req, true);
+    start_batch(req, /* with_channel */ true);
 }

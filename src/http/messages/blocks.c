@@ -1,5 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Lists and removes blocks, which keep a user from sending. A delete job with `block` sets one (selected.c). */
+/* Lists and removes blocks, which keep a user from sending. A delete job with `block` sets one (selected.c).
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. Each slot stores a block for itself, so the list
+ * merges the users of all slots. A slot scan (slot_scan.h) goes through the slots in order: its callback `ask` sets
+ * a slot's query, `visit` takes the answer of slot scan->at, and `finish` runs at the end. The scope of a cursor is
+ * a hash that ties it to one list. */
 #include <stdlib.h>
 
 #include "http/messages/handlers.h"
@@ -22,9 +27,9 @@ static uint64_t blocks_scope(void)
     return cursor_scope("blocks", (struct channel){0}, BYTES_NONE);
 }
 
-/* Asks a slot for a whole page of users. The scan's limit is ignored, because the slots' pages are merged, not
- * joined. */
-static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
+/* The scan's `ask`: asks a slot for a whole page of users. The scan's limit is ignored, because any slot may have
+ * the users that sort first. */
+static void ask_blocks(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct blocked_users *page = (const struct blocked_users *)scan;
     (void)limit;
@@ -39,11 +44,11 @@ static int compare_names(const void *a, const void *b)
 /* Merges the users of one slot into the page. Slots differ only while a block begins or ends, so most add nothing. */
 static void add_users(struct request *req, struct blocked_users *page, const struct msg_blocks *found)
 {
-    uint32_t sorted = page->count;
+    uint32_t sorted_count = page->count;
     for (uint32_t i = 0; i < MIN(found->count, page->limit); i++)
-        if (bsearch(&found->users[i], page->users, sorted, sizeof(*page->users), compare_names) == NULL)
+        if (bsearch(&found->users[i], page->users, sorted_count, sizeof(*page->users), compare_names) == NULL)
             page->users[page->count++] = arena_copy(&req->arena, found->users[i]);
-    if (page->count > sorted)
+    if (page->count > sorted_count)
         qsort(page->users, page->count, sizeof(*page->users), compare_names);
 
     bool slot_has_more = found->more && page->count > 0;
@@ -52,7 +57,8 @@ static void add_users(struct request *req, struct blocked_users *page, const str
     page->count = MIN(page->count, page->limit);
 }
 
-static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
+/* The scan's `visit`: merges the blocked users of slot scan->at into the page. */
+static enum err take_blocks(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct msg_answer answer;
     struct arena arena;
@@ -64,7 +70,8 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     return err;
 }
 
-static void write_blocks(struct request *req)
+/* The scan's `finish`: replies with the page. Its cursor has the name of the last user. */
+static void reply_blocks(struct request *req)
 {
     struct blocked_users *page = req->state;
     struct cursor next = {.scope = blocks_scope()};
@@ -83,7 +90,7 @@ static void write_blocks(struct request *req)
 }
 
 /* Reads the parameters `limit` and `cursor`. */
-static enum err read_page(struct request *req, struct blocked_users *page, struct why *why)
+static enum err read_page_parameters(struct request *req, struct blocked_users *page, struct why *why)
 {
     struct bytes text;
     struct cursor cursor = {0};
@@ -99,30 +106,32 @@ static enum err read_page(struct request *req, struct blocked_users *page, struc
     return err;
 }
 
+/* Handles GET /v1/blocks. */
 void blocks_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct blocked_users *page = req->state = arena_zero(&req->arena, sizeof(*page));
-    enum err err = read_page(req, page, &why);
+    enum err err = read_page_parameters(req, page, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
 
+    /* add_users appends up to a page of a slot's users before it cuts the array back to one page. */
     page->users = arena_alloc(&req->arena, 2 * page->limit * sizeof(*page->users));
 
-    /* `left` never decreases, so the scan visits every slot. */
+    /* The scan would end early if `left` reached 0. Nothing decreases it here, so every slot is visited. */
     page->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
                                     .consistency = NODE_LINEARIZABLE,
                                     .left = 1,
-                                    .ask = ask,
-                                    .visit = visit,
-                                    .finish = write_blocks};
+                                    .ask = ask_blocks,
+                                    .visit = take_blocks,
+                                    .finish = reply_blocks};
     slot_scan_start(req);
 }
 
 /* Replies when all slots have removed the block. */
-static void unblocked(struct request *req)
+static void reply_unblocked(struct request *req)
 {
     buf_put_u8(&req->out, '{');
     jwrite_member_string(&req->out, "from_uid", req->name);
@@ -131,11 +140,13 @@ static void unblocked(struct request *req)
     reply_send(req, 200, MEDIA_JSON);
 }
 
+/* Handles DELETE /v1/blocks/{from_uid}. Blocks are set by the commands of delete jobs, so such a command also
+ * removes them. */
 void user_unblock_run(struct request *req)
 {
     struct command *command = arena_zero(&req->arena, sizeof(*command));
     command->kind = COMMAND_DELETE_JOB;
     command->delete_job.step = DELETE_JOB_UNBLOCK;
     command->delete_job.selection.from_uid = req->name;
-    slot_commands_send(req, command, 0, unblocked);
+    slot_commands_send(req, command, /* first_slot */ 0, reply_unblocked);
 }

@@ -1,6 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* GET /v1/channels/{channel_type}/{channel_id} shows the state of one channel. GET /v1/channels lists channels,
- * merged from all slots. */
+ * merged from all slots and sorted by name, or with order=recent by the time of their last message.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. A slot scan (slot_scan.h) goes through the slots
+ * in order: its callback `ask` sets a slot's query, `visit` takes the answer of slot scan->at, and `finish` runs at
+ * the end. The scope of a cursor is a hash that ties it to one list. A channel is held while a legal hold forbids
+ * deletes and edits in it.
+ *
+ * Terms of the list: A rank is a channel's sort key. A piece is what one query reads of a slot. The candidates are
+ * the channels read so far that may be on the page. The bound is the first rank that is known not to fit on the
+ * page. The horizon is the rank at which reading a slot stopped because it had too many empty channels to skip; the
+ * page cannot go past it, because the rest of that slot is unknown. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -18,8 +28,9 @@
 #include "http/messages/retention_limits.h"
 #include "http/request/slot_scan.h"
 
-/* Writes a channel as JSON. Retention limits are included only in lists. The reply for a single channel has an ETag
- * that does not change when the limits do, so a cached copy would show old limits. */
+/* Writes a channel as JSON. leader is the node that leads its slot. Retention limits are included only in lists
+ * (is_listed). The reply for a single channel has an ETag that does not change when the limits do, so a cached copy
+ * would show old limits. */
 static void write_channel(const struct request *req, struct buf *out, const struct msg_channel *channel, node_id leader,
                           bool is_listed)
 {
@@ -49,19 +60,21 @@ static void write_channel(const struct request *req, struct buf *out, const stru
         buf_put_u8(out, '}');
     }
 
-    const struct retention own = {channel->retention_max_age_ms, channel->retention_max_messages,
-                                  channel->retention_max_bytes, 0};
-    if (is_listed && !retention_is_none(&own)) {
+    const struct retention limits = {.max_age_ms = channel->retention_max_age_ms,
+                                     .max_messages = channel->retention_max_messages,
+                                     .max_bytes = channel->retention_max_bytes};
+    if (is_listed && !retention_is_none(&limits)) {
         jwrite_key(out, "retention");
         buf_put_u8(out, '{');
-        retention_limits_write(out, &own, false);
+        retention_limits_write(out, &limits, /* is_rule */ false);
         buf_put_u8(out, '}');
     }
 
     buf_put_u8(out, '}');
 }
 
-static void channel_read(struct request *req)
+/* Replies with the state of one channel, after its read has ended. */
+static void reply_channel(struct request *req)
 {
     struct msg_channel channel;
     if (!read_options_channel(req, &channel))
@@ -71,13 +84,16 @@ static void channel_read(struct request *req)
     channel.slot = req->slot;
 
     etag_set_channel(req, &channel);
-    if (channel.hold.len == 0 && reply_is_unchanged(req)) /* the ETag does not tell one hold from another */
+
+    /* Reply 304 if the client has this ETag. Not for a held channel: the ETag does not tell one hold from another. */
+    if (channel.hold.len == 0 && reply_is_unchanged(req))
         return;
 
-    write_channel(req, &req->out, &channel, req->call.leader, false);
+    write_channel(req, &req->out, &channel, req->call.leader, /* is_listed */ false);
     reply_send(req, 200, MEDIA_JSON);
 }
 
+/* Handles the GET of one channel. */
 void channel_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -87,7 +103,7 @@ void channel_run(struct request *req)
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        read_options_start(req, options, channel_read);
+        read_options_start(req, options, reply_channel);
 }
 
 /* ---- list of channels ------------------------------------------------------------------------ */
@@ -126,18 +142,18 @@ struct channels_state {
     struct slot_scan scan; /* must be the first member. `left` is the page limit, and never decreases */
     int type;
     struct bytes prefix;
-    bool is_recent, has_empty, has_first_message;
+    bool is_by_time, includes_empty, includes_first_message;
     uint64_t scope;
-    struct rank after;      /* the last channel of the previous page; empty id: none */
-    uint32_t first_piece;   /* limit of the first query in each slot */
-    uint32_t piece;         /* limit of the next query in slot scan.at */
-    struct kept_rank read;  /* the last channel that was read in slot scan.at */
-    struct kept_rank bound; /* this channel and all later ones do not fit on the page */
+    struct rank after;          /* the last channel of the previous page; empty id: none */
+    uint32_t first_piece_limit; /* limit of the first query in each slot */
+    uint32_t piece_limit;       /* limit of the next query in slot scan.at */
+    struct kept_rank last_read; /* the last channel that was read in slot scan.at */
+    struct kept_rank bound;     /* this channel and all later ones do not fit on the page */
     /* In a list by name: a slot was read only as far as this channel, so the page ends here, full or not. */
     struct kept_rank horizon;
-    uint32_t read_count;          /* channels that were read in all slots */
-    uint32_t passed, passed_max;  /* empty channels that were left out in slot scan.at, and the limit for one slot */
-    struct ranked_channel *items; /* in request_scratch, with their strings */
+    uint32_t channels_read;                    /* channels that were read in all slots */
+    uint32_t empty_skipped, empty_skipped_max; /* in slot scan.at, and the limit for one slot */
+    struct ranked_channel *items;              /* in request_scratch, with their strings */
     uint32_t count, capacity;
     uint64_t bytes;
     /* For include_first_message: */
@@ -146,9 +162,10 @@ struct channels_state {
     struct msg_query *queries; /* one for each call */
 };
 
+/* The meaning of cursor.numbers. With cursor.name, they give the rank after which the next page begins. */
 enum { CURSOR_TIME, CURSOR_TYPE };
 enum {
-    PIECE_MIN = 4,         /* a "piece" is what one query reads of a slot */
+    PIECE_MIN_ITEMS = 4,   /* added to the limit of a slot's first query */
     SCOPE_TYPE_STEP = 8192 /* above any slot + 1, so that each pair of type and slot gives another scope */
 };
 
@@ -166,27 +183,28 @@ static int compare_candidates(const void *a, const void *b)
     return compare_ranks(&((const struct ranked_channel *)a)->rank, &((const struct ranked_channel *)b)->rank);
 }
 
-static void keep_rank(struct kept_rank *kept, struct rank rank)
+/* Stores rank in *kept with a copy of its channel id, so that it outlives the answer that it came from. */
+static void copy_rank(struct kept_rank *kept, struct rank rank)
 {
     memcpy(kept->id, rank.channel.id.data, rank.channel.id.len);
     kept->rank = rank;
     kept->rank.channel.id.data = kept->id;
 }
 
-static bool is_set(const struct kept_rank *kept)
+static bool has_rank(const struct kept_rank *kept)
 {
     return kept->rank.channel.id.len > 0;
 }
 
 static bool is_past_horizon(const struct channels_state *state, const struct rank *rank)
 {
-    return is_set(&state->horizon) && compare_ranks(rank, &state->horizon.rank) > 0;
+    return has_rank(&state->horizon) && compare_ranks(rank, &state->horizon.rank) > 0;
 }
 
 /* Returns whether a channel is known to sort after the end of the page. */
-static bool is_beyond(const struct channels_state *state, const struct rank *rank)
+static bool is_beyond_page(const struct channels_state *state, const struct rank *rank)
 {
-    return is_past_horizon(state, rank) || (is_set(&state->bound) && compare_ranks(rank, &state->bound.rank) >= 0);
+    return is_past_horizon(state, rank) || (has_rank(&state->bound) && compare_ranks(rank, &state->bound.rank) >= 0);
 }
 
 /* Adds a copy of item to the candidates. */
@@ -201,8 +219,9 @@ static void add_candidate(struct request *req, struct channels_state *state, str
     state->bytes += item.json.len;
 }
 
-/* Sorts the candidates, and frees those that do not fit on the page. */
-static void trim(struct request *req, struct channels_state *state)
+/* Sorts the candidates, and frees those that do not fit on the page. The first of these becomes the bound. The
+ * candidates are in the request's scratch arena, and scan.left is the size of the page. */
+static void trim_candidates(struct request *req, struct channels_state *state)
 {
     struct arena old = *request_scratch(req);
     struct ranked_channel *items = state->items;
@@ -221,26 +240,26 @@ static void trim(struct request *req, struct channels_state *state)
     while (state->count < MIN(count, state->scan.left) && state->bytes < HTTP_REPLY_MAX_BYTES)
         add_candidate(req, state, items[state->count]);
     if (state->count < count)
-        keep_rank(&state->bound, items[state->count].rank);
+        copy_rank(&state->bound, items[state->count].rank);
     arena_done(&old);
 }
 
-/* Sets the query for the next channels of a slot. */
-static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
+/* The scan's `ask`: sets the query for the next piece of a slot. */
+static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct channels_state *state = (const struct channels_state *)scan;
-    bool continues = slot == scan->at && is_set(&state->read);
-    (void)limit; /* state->first_piece and state->piece are used instead */
+    bool continues = slot == scan->at && has_rank(&state->last_read);
+    (void)limit; /* state->first_piece_limit and state->piece_limit are used instead */
     *ret = (struct msg_query){.kind = MSG_QUERY_CHANNELS,
                               .channels = {.slot = slot,
                                            .type = state->type,
                                            .prefix = state->prefix,
-                                           .limit = continues ? state->piece : state->first_piece}};
+                                           .limit = continues ? state->piece_limit : state->first_piece_limit}};
 
     /* A list by time must read each slot from its beginning, because the slot is sorted by name. */
     if (continues)
-        ret->channels.after = state->read.rank.channel;
-    else if (!state->is_recent)
+        ret->channels.after = state->last_read.rank.channel;
+    else if (!state->is_by_time)
         ret->channels.after = state->after.channel;
 }
 
@@ -253,23 +272,23 @@ static struct rank add_candidates(struct request *req, struct channels_state *st
     struct rank rank = {0};
     for (uint32_t i = 0; i < found->count; i++) {
         const struct msg_channel *channel = &found->channels[i];
-        rank = (struct rank){state->is_recent ? channel->last_timestamp_ms : 0, channel->channel};
+        rank = (struct rank){state->is_by_time ? channel->last_timestamp_ms : 0, channel->channel};
         bool is_on_earlier_page = state->after.channel.id.len > 0 && compare_ranks(&rank, &state->after) <= 0;
-        bool is_left_out = channel->message_count == 0 && !state->has_empty;
+        bool is_left_out = channel->message_count == 0 && !state->includes_empty;
         if (is_left_out)
-            state->passed++;
-        if (is_on_earlier_page || is_left_out || is_beyond(state, &rank))
+            state->empty_skipped++;
+        if (is_on_earlier_page || is_left_out || is_beyond_page(state, &rank))
             continue;
 
         buf_clear(&json);
-        write_channel(req, &json, channel, slot_scan_call(scan)->leader, true);
+        write_channel(req, &json, channel, slot_scan_call(scan)->leader, /* is_listed */ true);
         add_candidate(req, state, (struct ranked_channel){rank, buf_bytes(&json)});
     }
     buf_done(&json);
     return rank;
 }
 
-/* Takes one answer of slot scan.at, and decides whether to read more of that slot. */
+/* Adds one piece of slot scan.at to the candidates, and sets scan->more if more of that slot must be read. */
 static void take_piece(struct request *req, struct channels_state *state, const struct msg_channels *found)
 {
     struct slot_scan *scan = &state->scan;
@@ -277,31 +296,33 @@ static void take_piece(struct request *req, struct channels_state *state, const 
 
     /* Trimming sorts and copies all candidates, so it waits until there are a quarter too many. */
     if (state->count > scan->left + scan->left / 4 || state->bytes > HTTP_REPLY_MAX_BYTES + HTTP_REPLY_MAX_BYTES / 4)
-        trim(req, state);
+        trim_candidates(req, state);
 
     /* In a list by name, the rest of the slot sorts after `last`. So it is not needed if `last` is beyond the page. */
     scan->more = found->more && last.channel.id.len > 0;
-    if (scan->more && !state->is_recent && is_beyond(state, &last))
+    if (scan->more && !state->is_by_time && is_beyond_page(state, &last))
         scan->more = false;
-    state->piece = MIN(2 * found->count, HTTP_PIECE_ITEMS);
-    state->read_count += found->count;
+    state->piece_limit = MIN(2 * found->count, HTTP_PIECE_ITEMS); /* each piece is twice as large as the last */
+    state->channels_read += found->count;
 
-    /* A slot with many empty channels must not make the request long. The page ends here, and the next one
-     * continues. */
-    if (scan->more && !state->is_recent && state->passed >= state->passed_max) {
-        keep_rank(&state->horizon, last);
+    /* A slot with many empty channels must not make the request long. The page ends at `last`, and the next page
+     * continues there. */
+    if (scan->more && !state->is_by_time && state->empty_skipped >= state->empty_skipped_max) {
+        copy_rank(&state->horizon, last);
         scan->more = false;
     }
 
+    /* Note where this slot continues, or reset the state for the next slot. */
     if (scan->more) {
-        keep_rank(&state->read, last);
+        copy_rank(&state->last_read, last);
     } else {
-        state->read.rank = (struct rank){0};
-        state->passed = 0;
+        state->last_read.rank = (struct rank){0};
+        state->empty_skipped = 0;
     }
 }
 
-static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
+/* The scan's `visit`: takes the next piece of slot scan->at. Fails a list by time that has read too many channels. */
+static enum err take_channels(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct channels_state *state = (struct channels_state *)scan;
     struct msg_answer answer;
@@ -312,7 +333,7 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
         take_piece(req, state, &answer.channels);
     arena_done(&arena);
 
-    if (err == OK && state->is_recent && state->read_count > CHANNELS_READ_MAX)
+    if (err == OK && state->is_by_time && state->channels_read > CHANNELS_READ_MAX)
         return why_set(why, ERR_BAD_PARAMETER,
                        "'order=recent' sorts at most %d channels, and more have this prefix: give a longer "
                        "'channel_prefix', or use 'order=name'",
@@ -320,7 +341,8 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     return err;
 }
 
-/* Ends the reply, which has all of state->items. */
+/* Ends and sends the reply, into which all of state->items have been written. Its cursor is the rank after which the
+ * next page begins. */
 static void send_page(struct request *req, struct channels_state *state)
 {
     struct cursor next = {.scope = state->scope};
@@ -334,25 +356,26 @@ static void send_page(struct request *req, struct channels_state *state)
     }
 
     /* If the page ends at the horizon, the next one begins there, after the empty channels that were passed over. */
-    bool is_full = is_set(&state->bound) && !is_past_horizon(state, &state->bound.rank);
-    if (!is_full && is_set(&state->horizon)) {
+    bool is_full = has_rank(&state->bound) && !is_past_horizon(state, &state->bound.rank);
+    if (!is_full && has_rank(&state->horizon)) {
         next.numbers[CURSOR_TYPE] = state->horizon.rank.channel.type;
         next.name = state->horizon.rank.channel.id;
     }
 
-    state->scan.more = is_full || is_set(&state->horizon);
+    state->scan.more = is_full || has_rank(&state->horizon);
     slot_scan_reply(req, &state->scan, &next);
     arena_done(request_scratch(req));
 }
 
-/* Writes an item with the message that `call` has read. The channel may have become empty since it was listed. */
+/* Writes a channel of the page, and adds the member `first_message` with the message that `call` has read. The
+ * member is left out if the channel has no message now. */
 static enum err write_with_first_message(struct request *req, const struct ranked_channel *item,
                                          const struct node_call *call, struct why *why)
 {
     struct msg_answer answer;
     struct arena arena;
     arena_init(&arena);
-    enum err err = node_answer(http_node(req->http), call, 0, &arena, &answer, why);
+    enum err err = node_answer(http_node(req->http), call, /* query */ 0, &arena, &answer, why);
     if (err == OK) {
         jwrite_comma(&req->out);
         buf_append_bytes(&req->out, bytes_of(item->json.data, item->json.len - 1)); /* without the closing brace */
@@ -369,7 +392,7 @@ static enum err write_with_first_message(struct request *req, const struct ranke
 static void read_first_messages(struct request *req, struct channels_state *state);
 
 /* Writes the items whose first messages have been read, and continues with the next items. */
-static void first_messages_read(struct request *req)
+static void write_first_messages(struct request *req)
 {
     struct channels_state *state = req->state;
     struct why why = {.err = OK};
@@ -379,7 +402,7 @@ static void first_messages_read(struct request *req)
     for (uint32_t i = 0; i < req->calls_count; i++) {
         const struct ranked_channel *item = &state->items[state->written];
         if (req->out.len >= HTTP_REPLY_MAX_BYTES) { /* the next page begins with this item */
-            keep_rank(&state->bound, item->rank);
+            copy_rank(&state->bound, item->rank);
             state->count = state->written;
             break;
         }
@@ -396,7 +419,8 @@ static void first_messages_read(struct request *req)
     read_first_messages(req, state);
 }
 
-/* Starts the reads for the next items, or ends the reply. */
+/* For include_first_message: starts the reads of the first messages of the next channels on the page. Ends the reply
+ * if all channels are written. */
 static void read_first_messages(struct request *req, struct channels_state *state)
 {
     uint32_t count = MIN(state->count - state->written, (uint32_t)FIRST_MESSAGES_AT_ONCE);
@@ -413,16 +437,18 @@ static void read_first_messages(struct request *req, struct channels_state *stat
         state->calls[i].read.queries = &state->queries[i];
         state->calls[i].read.queries_count = 1;
     }
-    request_wait_calls(req, state->calls, count, first_messages_read);
+    request_wait_calls(req, state->calls, count, write_first_messages);
 }
 
-static void finish(struct request *req)
+/* The scan's `finish`: all slots were read, so the best candidates are the page. Writes them, with their first
+ * messages if the client wants these. */
+static void finish_list(struct request *req)
 {
     struct channels_state *state = req->state;
-    trim(req, state);
+    trim_candidates(req, state);
     buf_append_string(&req->out, "{\"channels\":[");
 
-    if (state->has_first_message) {
+    if (state->includes_first_message) {
         state->calls = arena_alloc(&req->arena, FIRST_MESSAGES_AT_ONCE * sizeof(*state->calls));
         state->queries = arena_alloc(&req->arena, FIRST_MESSAGES_AT_ONCE * sizeof(*state->queries));
         read_first_messages(req, state);
@@ -436,6 +462,7 @@ static void finish(struct request *req)
     send_page(req, state);
 }
 
+/* Sets state->after from the parameter `cursor`, if there is one. */
 static enum err read_cursor(struct request *req, struct channels_state *state, struct why *why)
 {
     struct bytes text;
@@ -447,9 +474,9 @@ static enum err read_cursor(struct request *req, struct channels_state *state, s
     if (err != OK)
         return err;
 
-    state->after = (struct rank){state->is_recent ? cursor.numbers[CURSOR_TIME] : 0,
+    state->after = (struct rank){state->is_by_time ? cursor.numbers[CURSOR_TIME] : 0,
                                  {(uint8_t)cursor.numbers[CURSOR_TYPE], cursor.name}};
-    if (channel_check(state->after.channel, NULL) != OK)
+    if (channel_check(state->after.channel, /* why */ NULL) != OK)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged"); /* a client can forge the CRC */
     return OK;
 }
@@ -460,25 +487,27 @@ static enum err read_order(struct request *req, struct channels_state *state, st
 {
     struct bytes order;
     if (query_find(&req->query, "order", &order)) {
-        state->is_recent = bytes_is_equal(order, bytes_of_string("recent"));
-        if (!state->is_recent && !bytes_is_equal(order, bytes_of_string("name")))
+        state->is_by_time = bytes_is_equal(order, bytes_of_string("recent"));
+        if (!state->is_by_time && !bytes_is_equal(order, bytes_of_string("name")))
             return why_set(why, ERR_BAD_PARAMETER, "'order' must be 'name' or 'recent'");
     }
 
-    state->has_empty = true;
-    enum err err = query_bool(&req->query, "include_empty", &state->has_empty, why);
-    state->scan.is_unbounded = state->is_recent || !state->has_empty;
+    state->includes_empty = true;
+    enum err err = query_bool(&req->query, "include_empty", &state->includes_empty, why);
+    state->scan.is_unbounded = state->is_by_time || !state->includes_empty;
     if (err == OK && state->scan.is_unbounded && state->prefix.len == 0)
         return why_set(why, ERR_BAD_PARAMETER, "'%s' needs a 'channel_prefix'",
-                       state->is_recent ? "order=recent" : "include_empty=false");
+                       state->is_by_time ? "order=recent" : "include_empty=false");
     return err;
 }
 
-static enum err read_query(struct request *req, struct channels_state *state, struct why *why)
+/* Reads the parameters of the list, checks the caller's access, and sets the slots to scan and the limits of their
+ * queries. */
+static enum err read_list_parameters(struct request *req, struct channels_state *state, struct why *why)
 {
     struct slot_scan *scan = &state->scan;
     uint32_t slots = node_slot_count(http_node(req->http));
-    uint64_t type = UINT64_MAX, slot = UINT64_MAX;
+    uint64_t type = UINT64_MAX, slot = UINT64_MAX; /* UINT64_MAX: not given */
     enum err err = slot_scan_parse(req, scan, why);
     if (err == OK)
         err = query_text(&req->query, "channel_prefix", CHANNEL_ID_MAX_BYTES, &state->prefix, why);
@@ -487,7 +516,7 @@ static enum err read_query(struct request *req, struct channels_state *state, st
     if (err == OK)
         err = query_number(&req->query, "slot", 0, slots - 1, &slot, why);
     if (err == OK)
-        err = query_bool(&req->query, "include_first_message", &state->has_first_message, why);
+        err = query_bool(&req->query, "include_first_message", &state->includes_first_message, why);
     if (err == OK)
         err = read_order(req, state, why);
     if (err != OK)
@@ -504,12 +533,12 @@ static enum err read_query(struct request *req, struct channels_state *state, st
     scan->end = is_one_slot ? (uint32_t)slot + 1 : slots;
 
     /* The first query asks a slot for twice its even share of the page, so that most slots need only one. */
-    uint64_t share = 2 * scan->left / (scan->end - scan->at) + PIECE_MIN;
-    state->passed_max = CHANNELS_READ_MAX / (scan->end - scan->at);
-    state->first_piece = state->is_recent ? HTTP_PIECE_ITEMS : (uint32_t)MIN(share, HTTP_PIECE_ITEMS);
+    uint64_t share = 2 * scan->left / (scan->end - scan->at) + PIECE_MIN_ITEMS;
+    state->empty_skipped_max = CHANNELS_READ_MAX / (scan->end - scan->at);
+    state->first_piece_limit = state->is_by_time ? HTTP_PIECE_ITEMS : (uint32_t)MIN(share, HTTP_PIECE_ITEMS);
 
     /* The scope includes the order, prefix, type and slot, so that a cursor of another list is refused. */
-    const char *list = state->is_recent ? "recent channels" : "channels";
+    const char *list = state->is_by_time ? "recent channels" : "channels";
     state->scope = cursor_scope(list, (struct channel){0, BYTES_NONE}, state->prefix);
     state->scope += (uint64_t)(state->type + 1) * SCOPE_TYPE_STEP;
     if (is_one_slot)
@@ -517,14 +546,15 @@ static enum err read_query(struct request *req, struct channels_state *state, st
     return read_cursor(req, state, why);
 }
 
+/* Handles GET /v1/channels. */
 void channels_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct channels_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
-    state->scan.ask = ask;
-    state->scan.visit = visit;
-    state->scan.finish = finish;
-    enum err err = read_query(req, state, &why);
+    state->scan.ask = ask_channels;
+    state->scan.visit = take_channels;
+    state->scan.finish = finish_list;
+    enum err err = read_list_parameters(req, state, &why);
     if (err != OK)
         reply_problem(req, err, &why);
     else

@@ -1,10 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes of /v1/consumers. A consumer is a named reader of the change feed (base/consumer.h).
+/* The routes of /v1/consumers. A consumer is a named reader of the feed, the stream of all messages and deletes in
+ * the channels that match a filter (base/consumer.h).
  *
- * A request has these steps. Between them, it waits for other threads or nodes.
- *   1. It reads all consumers from slot 0 (confirmations_ask, take_consumers).
- *   2. PUT and DELETE send one CONSUMER command to slot 0 (send_command). A PUT then continues as a GET.
- *   3. GET asks every slot for the oldest delete that each consumer has not confirmed (read_slots), and replies. */
+ * A request has three steps, and waits for other threads or nodes between them. First it reads all consumers from
+ * slot 0 (confirmations_ask, take_consumers). Then a PUT or DELETE sends one CONSUMER command to slot 0
+ * (send_command), after which a PUT continues as a GET. Last, a GET asks every slot for each consumer's lag
+ * (read_lags), and replies.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. Slot 0 stores the consumers. A cursor has a log
+ * index for each slot, and says how far a reader has come. A consumer confirms deletes by storing a cursor that is
+ * past them. Its lag is the age of the oldest delete that it has not confirmed. The origin of a cursor says where
+ * its feed began. The field `stated` has a consumer as a request states it: name, owner, filter and cursor. A slot
+ * scan (slot_scan.h) goes through the slots in order: its callback `ask` sets a slot's query, `visit` takes the
+ * answer of slot scan->at, and `finish` runs at the end. */
 #include "http/messages/handlers.h"
 #include "http/request/access.h"
 #include "http/request/confirmations.h"
@@ -44,18 +52,19 @@ static struct feed_filter feed_filter_of(const struct consumer *consumer)
 static bool is_visible(struct request *req, const struct consumer *consumer)
 {
     struct selection filter = consumer_filter(consumer);
-    return access_check_selection(req, &filter, NULL) == OK;
+    return access_check_selection(req, &filter, /* why */ NULL) == OK;
 }
 
-static struct consumers_request *prepare(struct request *req)
+static struct consumers_request *new_state(struct request *req)
 {
     struct consumers_request *state = req->state = arena_zero(&req->arena, sizeof(*state));
     state->cluster = node_history(http_node(req->http));
     return state;
 }
 
-/* Replies with err if the request is invalid. Otherwise reads the consumers, and then runs next. */
-static void start(struct request *req, enum err err, const struct why *why, request_handler *next)
+/* If parsing the request has failed with err, replies with that. Otherwise reads the consumers from slot 0, and then
+ * runs next. */
+static void read_consumers_or_refuse(struct request *req, enum err err, const struct why *why, request_handler *next)
 {
     if (err == OK)
         confirmations_ask(req, next);
@@ -63,7 +72,8 @@ static void start(struct request *req, enum err err, const struct why *why, requ
         reply_problem(req, err, why);
 }
 
-/* Fills `all` and `shown` from the answer of slot 0. If the read failed, replies with the error and returns false. */
+/* Stores the consumers that slot 0 has returned in state->all, and those that belong in the reply in state->shown.
+ * If the read failed, replies with the error and returns false. */
 static bool take_consumers(struct request *req, struct consumers_request *state)
 {
     struct why why = {.err = OK};
@@ -71,7 +81,7 @@ static bool take_consumers(struct request *req, struct consumers_request *state)
     if (reply_calls_error(req))
         return false;
 
-    enum err err = request_answer(req, &req->call, 0, &answer, &why);
+    enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return false;
@@ -87,10 +97,13 @@ static bool take_consumers(struct request *req, struct consumers_request *state)
     return true;
 }
 
-/* Sets a slot's query. Its part of state->progress is used again when the scan reaches the next group of slots. */
+/* The scan's `ask`: asks a slot for the lags of the shown consumers, given how far each has confirmed that slot. */
 static void ask_for_lags(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     struct consumers_request *state = (struct consumers_request *)scan;
+
+    /* At most HTTP_LIST_SLOTS_AT_ONCE consecutive slots are read at a time, so later slots can reuse the rows of
+     * state->progress. */
     struct consumer_progress *progress = &state->progress[slot % HTTP_LIST_SLOTS_AT_ONCE * state->count];
     (void)limit;
     for (uint32_t i = 0; i < state->count; i++)
@@ -98,7 +111,8 @@ static void ask_for_lags(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
     *ret = (struct msg_query){.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {progress, state->count}};
 }
 
-/* Merges the answer of slot scan->at into pending_since_ms, which keeps the earliest time of all slots. */
+/* The scan's `visit`: merges the answer of slot scan->at into pending_since_ms, which keeps the earliest time of all
+ * slots. */
 static enum err take_lags(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct consumers_request *state = req->state;
@@ -107,7 +121,8 @@ static enum err take_lags(struct request *req, struct slot_scan *scan, struct wh
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
 
-    /* Only a PUT has a cursor in its command. For other requests the confirmed index is 0. */
+    /* Refuse a cursor that is ahead of the slot's log. Only a PUT has a cursor in its command; for other requests
+     * the confirmed index is 0. */
     if (err == OK && consumer_confirmed(&state->command.stated, state->cluster, scan->at) > answer.lags.applied_index)
         err = why_set(why, ERR_BAD_PARAMETER, "'cursor' lies in the future: it must be one that the feed has sent");
 
@@ -124,28 +139,29 @@ static enum err take_lags(struct request *req, struct slot_scan *scan, struct wh
 
 /* Asks every slot for each shown consumer's oldest unconfirmed delete (its lag), and then runs finish. Refuses a PUT
  * whose cursor is ahead of a slot's log. */
-static void read_slots(struct request *req, struct consumers_request *state, request_handler *finish)
+static void read_lags(struct request *req, struct consumers_request *state, request_handler *finish)
 {
     state->progress = arena_alloc(&req->arena, (HTTP_LIST_SLOTS_AT_ONCE * state->count + 1) * sizeof(*state->progress));
     state->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
                                      .consistency = NODE_LINEARIZABLE,
-                                     .left = 1,
+                                     .left = 1, /* never decreases, so every slot is visited */
                                      .ask = ask_for_lags,
                                      .visit = take_lags,
                                      .finish = finish};
     slot_scan_start(req);
 }
 
-/* A cursor records where its feed began, in feed_cursor.origin. Returns that value for a feed that begins at this
- * consumer's stored cursor. The value changes if the consumer is created again. */
+/* Returns the origin (feed_cursor.origin) of a feed that begins at this consumer's stored cursor. It is a hash of
+ * the cluster, the name, and the log index of the consumer's creation, so it changes if the consumer is created
+ * again. The bit FEED_FROM_CONSUMER sets it apart from the origins "start" and "now". */
 static uint64_t origin_of(const struct consumer_state *stored)
 {
-    uint64_t name = hash64_of_pair(stored->stated.cluster, stored->stated.name);
-    return hash64_of_pair(name + stored->since_index, stored->stated.name) | FEED_FROM_CONSUMER;
+    uint64_t name_hash = hash64_of_pair(stored->stated.cluster, stored->stated.name);
+    return hash64_of_pair(name_hash + stored->since_index, stored->stated.name) | FEED_FROM_CONSUMER;
 }
 
 /* ---- replies ---------------------------------------------------------------------------------- */
-static void write_name(struct buf *out, const char *key, struct bytes name)
+static void write_string_or_null(struct buf *out, const char *key, struct bytes name)
 {
     if (name.len > 0)
         jwrite_member_string(out, key, name);
@@ -153,7 +169,8 @@ static void write_name(struct buf *out, const char *key, struct bytes name)
         jwrite_member_null(out, key);
 }
 
-/* Writes a consumer as a JSON object, without its cursor and without the closing brace. */
+/* Writes a consumer as a JSON object, without its cursor and without the closing brace. since_ms: since when its
+ * oldest unconfirmed delete has waited; 0: there is none. */
 static void write_summary(struct request *req, const struct consumer_state *item, uint64_t since_ms)
 {
     const struct consumer *consumer = &item->stated;
@@ -163,8 +180,8 @@ static void write_summary(struct request *req, const struct consumer_state *item
     jwrite_member_string(out, "name", consumer->name);
     jwrite_member_known(out, "channel_type", type_filter_is_set(consumer->channel_type),
                         (uint64_t)type_filter_get(consumer->channel_type));
-    write_name(out, "channel_prefix", consumer->channel_prefix);
-    write_name(out, "owner", consumer->owner);
+    write_string_or_null(out, "channel_prefix", consumer->channel_prefix);
+    write_string_or_null(out, "owner", consumer->owner);
     jwrite_member_u64(out, "created_at", item->created_ms);
     jwrite_member_u64(out, "updated_at", item->updated_ms);
     jwrite_member_text(out, "state", since_ms != 0 ? "pending" : "confirmed");
@@ -203,7 +220,7 @@ static bool reply_if_missing(struct request *req, const struct consumers_request
 }
 
 /* Replies with the one consumer that the path names. */
-static void show(struct request *req)
+static void reply_consumer(struct request *req)
 {
     struct consumers_request *state = req->state;
     write_summary(req, state->shown[0], state->pending_since_ms[0]);
@@ -212,7 +229,7 @@ static void show(struct request *req)
     reply_send(req, 200, MEDIA_JSON);
 }
 
-static void show_list(struct request *req)
+static void reply_list(struct request *req)
 {
     const struct consumers_request *state = req->state;
     buf_append_string(&req->out, "{\"consumers\":[");
@@ -226,36 +243,38 @@ static void show_list(struct request *req)
 }
 
 /* Continues GET /v1/consumers after slot 0 was read. */
-static void list_read(struct request *req)
+static void continue_list(struct request *req)
 {
     struct consumers_request *state = req->state;
     if (!take_consumers(req, state))
         return;
     if (state->count == 0)
-        show_list(req);
+        reply_list(req);
     else
-        read_slots(req, state, show_list);
+        read_lags(req, state, reply_list);
 }
 
+/* Handles GET /v1/consumers. */
 void consumers_run(struct request *req)
 {
-    prepare(req);
-    confirmations_ask(req, list_read);
+    new_state(req);
+    confirmations_ask(req, continue_list);
 }
 
 /* Continues the GET of one consumer after slot 0 was read. */
-static void get_read(struct request *req)
+static void continue_get(struct request *req)
 {
     struct consumers_request *state = req->state;
     if (take_consumers(req, state) && !reply_if_missing(req, state))
-        read_slots(req, state, show);
+        read_lags(req, state, reply_consumer);
 }
 
+/* Handles the GET of one consumer. A PUT also ends here, to reply with the consumer as it is now stored. */
 void consumer_get_run(struct request *req)
 {
     struct why why = {.err = OK};
-    prepare(req);
-    start(req, consumer_check_name(req->name, &why), &why, get_read);
+    new_state(req);
+    read_consumers_or_refuse(req, consumer_check_name(req->name, &why), &why, continue_get);
 }
 
 /* ---- changes ---------------------------------------------------------------------------------- */
@@ -286,23 +305,25 @@ static enum err error_of(const struct request *req, enum consumer_outcome outcom
     return OK;
 }
 
-/* Logs the creation or removal of a consumer, because certificates of erasure depend on which consumers exist. */
+/* Logs the creation or removal of a consumer, because a certificate of erasure (the signed proof of a delete)
+ * depends on which consumers exist. */
 static void log_change(const struct request *req, const char *message)
 {
     log_info("http", message, "consumer=%.*s token=%s", (int)req->name.len, (const char *)req->name.data,
              req->caller.name == NULL ? "-" : req->caller.name);
 }
 
-/* Like prepare, and begins the command with the consumer's name and with the caller's token as its owner. */
-static struct consumers_request *prepare_change(struct request *req)
+/* Allocates the state of a PUT or DELETE. Its command gets the consumer's name, and the caller's token as the owner. */
+static struct consumers_request *new_change_state(struct request *req)
 {
-    struct consumers_request *state = prepare(req);
+    struct consumers_request *state = new_state(req);
     state->command.stated.name = req->name;
     state->command.stated.owner = req->caller.name == NULL ? BYTES_NONE : bytes_of_string(req->caller.name);
     return state;
 }
 
-static void command_done(struct request *req)
+/* Runs when slot 0 has applied the command of a PUT or DELETE, or has failed to. */
+static void reply_after_command(struct request *req)
 {
     const struct consumers_request *state = req->state;
     struct why why = {.err = OK};
@@ -327,22 +348,27 @@ static void command_done(struct request *req)
     }
 }
 
+/* Sends state->command to slot 0. COMMAND_LIMITED marks a token for only some channels, which may own fewer
+ * consumers. */
 static void send_command(struct request *req)
 {
     const struct consumers_request *state = req->state;
     const struct command command = {
         .kind = COMMAND_CONSUMER, .flags = access_is_unlimited(req) ? 0 : COMMAND_LIMITED, .consumer = state->command};
-    request_prepare_command(req, &req->call, 0, command_encode(&command));
-    request_wait_calls(req, &req->call, 1, command_done);
+    request_prepare_command(req, &req->call, /* slot */ 0, command_encode(&command));
+    request_wait_calls(req, &req->call, 1, reply_after_command);
 }
 
-/* Whether the cursor of the request is ahead of the stored cursor in some slot. A confirmation is itself an entry of
- * slot 0, and moves the feed's cursor. Such entries are ignored here, or each confirmation would cause another. */
-static bool is_ahead(const struct consumers_request *state, const struct consumer *stored)
+/* Returns whether the cursor of a PUT is ahead of the stored cursor in some slot. */
+static bool is_cursor_ahead(const struct consumers_request *state, const struct consumer *stored)
 {
     const struct consumer *stated = &state->command.stated;
     for (uint32_t slot = 0; slot < stated->slots_count; slot++) {
         uint64_t confirmed = consumer_confirmed(stored, state->cluster, slot);
+
+        /* A confirmation is itself an entry of slot 0, and moves the feed's cursor. Such entries must not count, or
+         * each confirmation would cause another. The entries from run_after + 1 to run_last have changed only
+         * consumers, so a cursor that has reached them counts as being past them. */
         if (slot == 0 && confirmed > 0 && confirmed >= state->all.run_after)
             confirmed = MAX(confirmed, state->all.run_last);
         if (stated->indexes[slot] > confirmed)
@@ -353,7 +379,7 @@ static bool is_ahead(const struct consumers_request *state, const struct consume
 
 /* Whether this node has applied every slot up to the cursor. If so, the cursor cannot lie in the future, and the
  * slots need not be asked. */
-static bool is_applied_here(struct request *req, const struct consumer *stated)
+static bool is_cursor_applied_here(struct request *req, const struct consumer *stated)
 {
     for (uint32_t slot = 0; slot < stated->slots_count; slot++)
         if (stated->indexes[slot] > node_applied_index(http_node(req->http), slot))
@@ -361,9 +387,9 @@ static bool is_applied_here(struct request *req, const struct consumer *stated)
     return true;
 }
 
-/* Chooses the action of a PUT, and returns whether the command would change anything. stored is NULL for a new
- * consumer. A consumer that was stored before a restore is created again, but only by a request that brings a
- * cursor. */
+/* Sets the action of a PUT's command to "create" or "confirm", and returns whether the command would change
+ * anything. stored is NULL for a new consumer. A consumer from before a restore has another cluster id. It is
+ * created again, but only by a request that brings a cursor (slots_count > 0). */
 static bool choose_action(struct consumers_request *state, const struct consumer_state *stored)
 {
     if (stored == NULL || stored->stated.cluster != state->cluster) {
@@ -372,7 +398,7 @@ static bool choose_action(struct consumers_request *state, const struct consumer
     }
     state->command.action = CONSUMER_CONFIRM;
     state->command.since_index = stored->since_index;
-    return is_ahead(state, &stored->stated);
+    return is_cursor_ahead(state, &stored->stated);
 }
 
 /* Whether the feed that produced the cursor of a PUT began at the right place. To confirm, the feed must have begun
@@ -385,8 +411,9 @@ static bool is_right_feed(const struct consumers_request *state, const struct co
     return state->origin == FEED_FROM_START || state->origin == FEED_FROM_NOW;
 }
 
-/* Continues a PUT after slot 0 was read. */
-static void put_read(struct request *req)
+/* Continues a PUT after the consumers were read: refuses it, replies at once if it would change nothing, or sends
+ * its command. */
+static void continue_put(struct request *req)
 {
     struct consumers_request *state = req->state;
     const struct consumer *stated = &state->command.stated;
@@ -403,16 +430,17 @@ static void put_read(struct request *req)
     if (err != OK)
         reply_problem(req, err, &why);
     else if (!choose_action(state, stored)) /* nothing would change */
-        read_slots(req, state, show);
+        read_lags(req, state, reply_consumer);
     else if (!is_right_feed(state, stored))
         reply_problem(req, error_of(req, CONSUMER_OTHER_CURSOR, &why), &why);
-    else if (is_applied_here(req, stated))
+    else if (is_cursor_applied_here(req, stated))
         send_command(req);
     else /* the slots must first show that the cursor is not in the future */
-        read_slots(req, state, send_command);
+        read_lags(req, state, send_command);
 }
 
-/* Reads the optional member `cursor` into the command. */
+/* Reads the optional member `cursor` of a PUT into state->command, and sets state->origin. The cursor must be one of
+ * this cluster, and of a feed with the consumer's filter. */
 static enum err read_cursor(struct request *req, const struct jvalue *body, struct consumers_request *state,
                             struct why *why)
 {
@@ -452,6 +480,8 @@ static enum err read_cursor(struct request *req, const struct jvalue *body, stru
     return OK;
 }
 
+/* Reads the filter and the cursor of a PUT into state->command, and checks the caller's access to the filter's
+ * channels. */
 static enum err read_body(struct request *req, struct consumers_request *state, struct why *why)
 {
     const struct jvalue *body = NULL;
@@ -473,13 +503,13 @@ static enum err read_body(struct request *req, struct consumers_request *state, 
 void consumer_put_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct consumers_request *state = prepare_change(req);
+    struct consumers_request *state = new_change_state(req);
     enum err err = read_body(req, state, &why);
-    start(req, err, &why, put_read);
+    read_consumers_or_refuse(req, err, &why, continue_put);
 }
 
-/* Continues a DELETE after slot 0 was read. */
-static void delete_read(struct request *req)
+/* Continues a DELETE after the consumers were read: checks that the caller owns the consumer, and sends the command. */
+static void continue_delete(struct request *req)
 {
     struct consumers_request *state = req->state;
     struct why why = {.err = OK};
@@ -500,10 +530,10 @@ static void delete_read(struct request *req)
 void consumer_delete_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct consumers_request *state = prepare_change(req);
+    struct consumers_request *state = new_change_state(req);
     state->command.action = CONSUMER_REMOVE;
-    if (access_check_role(req, ROLE_ADMIN, NULL) == OK)
+    if (access_check_role(req, ROLE_ADMIN, /* why */ NULL) == OK)
         state->command.stated.owner = BYTES_NONE; /* an administrator may remove the consumer of any owner */
 
-    start(req, consumer_check_name(req->name, &why), &why, delete_read);
+    read_consumers_or_refuse(req, consumer_check_name(req->name, &why), &why, continue_delete);
 }

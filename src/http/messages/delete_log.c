@@ -1,6 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The routes that read the delete log: the state of one delete on each replica, its certificate, and lists of delete
- * records as JSON or CSV. */
+ * records as JSON or CSV.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. A log index is the number of an entry in that
+ * log, and a replica is a node's copy of the slot. The delete log has a record of each delete; a slot's floor is the
+ * log index above which its delete log is complete. To purge a delete is to remove the bytes of its messages from a
+ * node's files. The proof is what the slot has recorded about a delete: whether all replicas have applied it, and
+ * purged it. A certificate is a signed document of that purge. A consumer is a registered reader of the change feed,
+ * which confirms the deletes that it has processed.
+ *
+ * The status of a delete is found in rounds: a round reads the record and the proof, then the consumers, and then
+ * asks the replicas. If the client waits for a state, rounds repeat. The lists use a slot scan (slot_scan.h), which
+ * goes through the slots in order: its callback `ask` sets a slot's query, `visit` takes the answer of slot
+ * scan->at, and `finish` runs at the end. The scope of a cursor is a hash that ties it to one list. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -22,7 +34,7 @@
 enum status_wait { WAIT_NONE, WAIT_APPLIED, WAIT_PURGED, WAIT_CONFIRMED };
 
 /* A request for the status or the certificate of a delete. It works in rounds. A round reads the delete's record and
- * proof (read_slot), then the consumers, and then asks the replicas unless the proof says that all have purged. With
+ * proof (read_record), then the consumers, and then asks the replicas unless the proof says that all have purged. With
  * `wait`, rounds repeat until the awaited state is reached. */
 struct status_state {
     uint64_t log_index;
@@ -33,22 +45,24 @@ struct status_state {
     struct msg_proof proof; /* only this decides whether the delete is applied or purged everywhere */
     struct confirmations confirmations;
     struct node_admin *answers; /* in the arena; what the replicas have said, if the proof does not tell */
-    bool has_asked_replicas;    /* in this round: the slot is read again because their answers were news */
+    bool has_asked_replicas;    /* in this round: a second read of the proof must not ask them again */
 };
 
 enum { FIRST_PAUSE_MS = 20, LONGEST_PAUSE_MS = 250 };
 
 enum delete_state { UNKNOWN, PENDING, APPLIED, PURGED };
 
-/* Returns whether a replica has reported that it has purged the delete. */
+/* Returns whether a replica has reported that it has purged the delete. Erasures are purged sooner than other
+ * deletes, so a replica reports a log index for each of the two kinds. */
 static bool has_purged(const struct node_admin_item *item, const struct status_state *state)
 {
     return item->purged[purge_scope_of(state->record.origin.erases)] >= state->log_index;
 }
 
-/* A replica that has not answered is UNKNOWN, unless it is known to lack the delete: only the replica itself knows
- * whether it has purged. */
-static enum delete_state state_of(const struct node_admin_item *item, const struct status_state *state)
+/* Returns how far one replica has come with the delete. A replica that has never replied to the leader (`unheard`)
+ * is UNKNOWN. One that did not answer this time (is_silent) is UNKNOWN too, unless it is known to lack the delete:
+ * only the replica itself knows whether it has purged. */
+static enum delete_state replica_state_of(const struct node_admin_item *item, const struct status_state *state)
 {
     bool has_applied = item->applied >= state->log_index || state->proof.is_applied;
     if (has_purged(item, state))
@@ -74,6 +88,7 @@ static void write_replica(struct buf *out, node_id node, enum delete_state state
     buf_append_string(out, "]}");
 }
 
+/* Writes the state of the delete on each replica, and what the proof says about all of them. */
 static void write_replicas(struct buf *out, const struct status_state *state)
 {
     const struct msg_proof *proof = &state->proof;
@@ -81,11 +96,11 @@ static void write_replicas(struct buf *out, const struct status_state *state)
     buf_put_u8(out, '[');
     if (proof->is_purged) { /* the proof lists the replicas that the slot had at that time */
         for (uint32_t i = 0; i < proof->replicas.count; i++)
-            write_replica(out, proof->replicas.ids[i], PURGED, "");
+            write_replica(out, proof->replicas.ids[i], PURGED, /* blocked_by */ "");
     } else {
         for (uint32_t i = 0; i < state->answers->items_count; i++) {
             const struct node_admin_item *item = &state->answers->items[i];
-            write_replica(out, item->node, state_of(item, state), item->skipped_reason);
+            write_replica(out, item->node, replica_state_of(item, state), item->skipped_reason);
         }
     }
     buf_put_u8(out, ']');
@@ -138,7 +153,7 @@ static void refuse_certificate(struct request *req, const struct status_state *s
 }
 
 /* Returns whether the client waits for a state that the delete has not reached yet. */
-static bool is_awaited(const struct status_state *state)
+static bool must_wait(const struct status_state *state)
 {
     switch (state->wait) {
     case WAIT_APPLIED:
@@ -153,7 +168,7 @@ static bool is_awaited(const struct status_state *state)
     return false;
 }
 
-static void read_slot(struct request *req);
+static void read_record(struct request *req);
 
 /* Ends a round: begins the next one after a pause, or replies. */
 static void reply_or_wait(struct request *req)
@@ -163,8 +178,8 @@ static void reply_or_wait(struct request *req)
     state->has_asked_replicas = false;
     state->pause_ms = MIN(MAX(state->pause_ms * 3 / 2, FIRST_PAUSE_MS), LONGEST_PAUSE_MS);
 
-    if (is_awaited(state) && now_ms < state->until_ms && !http_is_stopping(req->http))
-        request_wait_until(req, MIN(now_ms + state->pause_ms, state->until_ms), read_slot);
+    if (must_wait(state) && now_ms < state->until_ms && !http_is_stopping(req->http))
+        request_wait_until(req, MIN(now_ms + state->pause_ms, state->until_ms), read_record);
     else if (!state->is_certificate)
         reply_status(req, state);
     else if (state->proof.is_purged)
@@ -175,7 +190,7 @@ static void reply_or_wait(struct request *req)
 
 /* Returns whether the replicas' answers are ahead of the proof: all have applied the delete, or all have purged it,
  * and the proof does not say so. Their leader has then recorded it, so another read finds a newer proof. */
-static bool are_answers_news(const struct status_state *state)
+static bool are_answers_ahead_of_proof(const struct status_state *state)
 {
     bool are_applied = true, are_purged = true;
     for (uint32_t i = 0; i < state->answers->items_count; i++) {
@@ -185,7 +200,9 @@ static bool are_answers_news(const struct status_state *state)
     return are_purged || (are_applied && !state->proof.is_applied);
 }
 
-static void replicas_answered(struct request *req)
+/* Runs when the replicas have said how far they have applied and purged. Reads the proof again if it is out of date;
+ * otherwise ends the round. */
+static void take_replica_answers(struct request *req)
 {
     struct status_state *state = req->state;
     if (reply_calls_error(req))
@@ -195,32 +212,36 @@ static void replicas_answered(struct request *req)
     node_call_free_result(&req->call);
     state->has_asked_replicas = true;
 
-    if (are_answers_news(state))
-        read_slot(req);
+    if (are_answers_ahead_of_proof(state))
+        read_record(req);
     else
         reply_or_wait(req);
 }
 
-/* Finds out which consumers have confirmed the delete. If slot 0 could not be read, they are unknown. */
-static void consumers_read(struct request *req)
+/* Runs when the consumers were read from slot 0. Notes which of them have confirmed the delete. Then asks the
+ * replicas for their state, unless the proof makes that needless or this round has already asked them. */
+static void take_consumers(struct request *req)
 {
     struct status_state *state = req->state;
-    const struct confirmable deletes = {selection_of_record(state->record.channel, state->record.trace),
-                                        &state->log_index, req->slot, .slots_count = 1};
-    enum err err = confirmations_take(req, &deletes, &state->confirmations, NULL);
-    (void)err;
+    const struct confirmable deletes = {.selection = selection_of_record(state->record.channel, state->record.trace),
+                                        .indexes = &state->log_index,
+                                        .first_slot = req->slot,
+                                        .slots_count = 1};
+    enum err err = confirmations_take(req, &deletes, &state->confirmations, /* why */ NULL);
+    (void)err; /* if slot 0 could not be read, the reply says that the consumers are unknown */
 
     if (state->proof.is_purged || state->has_asked_replicas) {
         reply_or_wait(req);
     } else {
-        req->timed_from_ms = clock_mono_ms();
+        req->timed_from_ms = clock_mono_ms(); /* restarts the request's timeout */
         request_prepare_call(req, &req->call, NODE_CALL_REPLICAS, req->slot);
         req->call.replicas.delete_index = state->log_index;
-        request_wait_calls(req, &req->call, 1, replicas_answered);
+        request_wait_calls(req, &req->call, 1, take_replica_answers);
     }
 }
 
-static void slot_read(struct request *req)
+/* Runs when the delete's record and proof were read. Checks the caller's access, and continues with the consumers. */
+static void take_record(struct request *req)
 {
     struct status_state *state = req->state;
     struct why why = {.err = OK};
@@ -229,7 +250,7 @@ static void slot_read(struct request *req)
 
     reply_set_applied(req, req->call.applied_index);
     struct msg_answer answer;
-    enum err err = request_answer(req, &req->call, 0, &answer, &why);
+    enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     state->record = answer.record;
     state->proof = answer.proof;
     /* Use the same error as msg_get_delete, so that a token without access to the channel cannot tell that the delete
@@ -240,22 +261,22 @@ static void slot_read(struct request *req)
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        confirmations_ask(req, consumers_read);
+        confirmations_ask(req, take_consumers);
 }
 
-/* Reads the record of the delete, and its proof. */
-static void read_slot(struct request *req)
+/* Starts reading the record of the delete and its proof. Each round begins here. */
+static void read_record(struct request *req)
 {
     const struct status_state *state = req->state;
     req->timed_from_ms = clock_mono_ms(); /* the wait may be longer than a request's timeout */
     req->queries_count = 0;               /* drops the query of the last round */
     request_ask(req, MSG_QUERY_DELETE)->number = state->log_index;
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-    request_wait_calls(req, &req->call, 1, slot_read);
+    request_wait_calls(req, &req->call, 1, take_record);
 }
 
 /* Parses the delete id "<slot>-<log_index>" of the path. */
-static enum err read_id(struct request *req, struct status_state *state, struct why *why)
+static enum err read_delete_id(struct request *req, struct status_state *state, struct why *why)
 {
     uint64_t slot;
     if (!number_parse_pair(req->name, HTTP_MAX_INTEGER, &slot, &state->log_index))
@@ -279,9 +300,11 @@ static enum err read_wait(struct request *req, struct status_state *state, struc
     if (has_wait && state->wait == WAIT_NONE)
         return why_set(why, ERR_BAD_PARAMETER, "'wait_for' must be 'applied', 'purged' or 'confirmed'");
 
-    return confirmations_read_wait(req, true, &state->until_ms, why);
+    return confirmations_read_wait(req, /* needs_state */ true, &state->until_ms, why);
 }
 
+/* Starts a request for the status of a delete or, with is_certificate, for its certificate. A certificate exists
+ * only after the purge, so that is the state for which its `wait` waits. */
 static void start_status(struct request *req, bool is_certificate)
 {
     struct why why = {.err = OK};
@@ -290,26 +313,26 @@ static void start_status(struct request *req, bool is_certificate)
     state->wait = is_certificate ? WAIT_PURGED : WAIT_NONE;
     state->answers = arena_zero(&req->arena, sizeof(*state->answers));
 
-    enum err err = read_id(req, state, &why);
+    enum err err = read_delete_id(req, state, &why);
     if (err == OK && is_certificate)
-        err = confirmations_read_wait(req, false, &state->until_ms, &why);
+        err = confirmations_read_wait(req, /* needs_state */ false, &state->until_ms, &why);
     else if (err == OK)
         err = read_wait(req, state, &why);
 
     if (err == OK)
-        read_slot(req);
+        read_record(req);
     else
         reply_problem(req, err, &why);
 }
 
 void delete_status_run(struct request *req)
 {
-    start_status(req, false);
+    start_status(req, /* is_certificate */ false);
 }
 
 void delete_certificate_run(struct request *req)
 {
-    start_status(req, true);
+    start_status(req, /* is_certificate */ true);
 }
 
 /* ---- lists of deletes ------------------------------------------------------------------------ */
@@ -321,8 +344,10 @@ struct list_state {
     uint64_t floor, scope;
 };
 
+/* The meaning of cursor.numbers: the next page begins in this slot, after this log index. */
 enum { CURSOR_SLOT, CURSOR_SINCE_INDEX };
 
+/* Writes a delete record as a JSON object. */
 static void write_record(struct buf *out, const struct msg_delete_record *record)
 {
     const struct range *ranges = record->ranges;
@@ -333,7 +358,7 @@ static void write_record(struct buf *out, const struct msg_delete_record *record
     jwrite_member_u64(out, "channel_type", record->channel.type);
     jwrite_member_string(out, "channel_id", record->channel.id);
 
-    /* A forgotten channel has no name, so its number identifies it. */
+    /* A forgotten channel was removed together with its name, so its number identifies it. */
     if (record->channel.id.len == 0) {
         jwrite_member_u64(out, "channel_number", record->trace.number);
         jwrite_member_bool(out, "forgets", record->trace.is_last);
@@ -352,14 +377,14 @@ static void write_record(struct buf *out, const struct msg_delete_record *record
     jwrite_member_u64(out, "slot", record->slot);
     jwrite_member_u64(out, "log_index", record->log_index);
 
-    jwrite_texts(out, delete_origin_given(&record->origin));
+    jwrite_texts(out, delete_origin_given(&record->origin)); /* operator and reason */
     jwrite_member_string(out, "request_id", record->origin.request_id);
     if (record->origin.previous_index != 0)
         jwrite_member_u64(out, "previous_index", record->origin.previous_index);
     buf_put_u8(out, '}');
 }
 
-/* Quotes a string as in RFC 4180. A string that a spreadsheet would run as a formula is prefixed
+/* Writes a comma and a string, quoted as in RFC 4180. A string that a spreadsheet would run as a formula is prefixed
  * with an apostrophe. */
 static void write_csv_text(struct buf *out, struct bytes text)
 {
@@ -375,15 +400,16 @@ static void write_csv_text(struct buf *out, struct bytes text)
     buf_put_u8(out, '"');
 }
 
-static void write_csv_head(struct buf *out)
+static void write_csv_header(struct buf *out)
 {
-    struct fields given = delete_origin_given(NULL);
+    struct fields given = delete_origin_given(NULL); /* operator and reason; only their names are needed */
     buf_append_string(out, "delete_id,channel_type,channel_id,ranges,deleted_count,deleted_at,log_index");
     for (uint32_t i = 0; i < given.count; i++)
         buf_printf(out, ",%s", given.table[i].name);
     buf_append_string(out, ",replaced_version\r\n");
 }
 
+/* Writes a delete record as one line, with the columns of write_csv_header. */
 static void write_csv_record(struct buf *out, const struct msg_delete_record *record)
 {
     buf_printf(out, "%u-%" PRIu64 ",%u", record->slot, record->log_index, record->channel.type);
@@ -396,7 +422,7 @@ static void write_csv_record(struct buf *out, const struct msg_delete_record *re
     buf_printf(out, ",%" PRIu64 ",%" PRIu64 ",%" PRIu64, record->deleted_count, record->deleted_at_ms,
                record->log_index);
 
-    struct fields given = delete_origin_given(&record->origin);
+    struct fields given = delete_origin_given(&record->origin); /* operator and reason */
     for (uint32_t i = 0; i < given.count; i++)
         write_csv_text(out, *fields_bytes(given, i));
 
@@ -416,8 +442,9 @@ static void write_item(struct request *req, const struct msg_delete_record *reco
     }
 }
 
-/* Sets the query for the next records of a slot. since_index applies only to the slot at which the list continues. */
-static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
+/* The scan's `ask`: sets the query for the next records of a slot. since_index applies only to the slot at which the
+ * list continues. */
+static void ask_records(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct list_state *state = (const struct list_state *)scan;
     *ret = (struct msg_query){.kind = MSG_QUERY_DELETES, .deletes = state->query};
@@ -427,8 +454,9 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
         ret->deletes.since_index = 0;
 }
 
-/* Writes the next records of slot scan->at that match the channel filter. */
-static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
+/* The scan's `visit`: writes the next records of slot scan->at that match the channel filter, and notes where the
+ * list continues. scan->left is the room that is left on the page. */
+static enum err take_records(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct list_state *state = (struct list_state *)scan;
     struct msg_answer answer;
@@ -463,7 +491,8 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     return OK;
 }
 
-static void finish(struct request *req)
+/* The scan's `finish`: ends the page, and sends it with the cursor of the next one. */
+static void finish_list(struct request *req)
 {
     struct list_state *state = req->state;
     struct cursor next = {.scope = state->scope};
@@ -481,7 +510,8 @@ static void finish(struct request *req)
 static enum err read_filters(struct request *req, struct list_state *state, struct why *why)
 {
     struct msg_deletes_query *query = &state->query;
-    /* A filter may name what only expiries or edits have, such as operator=retention. */
+    /* Expiries and edits have "automatic" records, which the list leaves out by default. A filter by operator or
+     * reason includes them, because it may name what only they have, such as operator=retention. */
     bool includes_automatic = query_has(&req->query, "operator") || query_has(&req->query, "reason");
     enum err err = slot_scan_parse(req, &state->scan, why);
     if (err == OK)
@@ -502,7 +532,7 @@ static enum err read_filters(struct request *req, struct list_state *state, stru
 }
 
 /* Reads the parameters that choose channels, and checks the caller's access to them. */
-static enum err read_channel(struct request *req, struct list_state *state, struct why *why)
+static enum err read_channel_filter(struct request *req, struct list_state *state, struct why *why)
 {
     struct selection *channels = &state->channels;
     uint64_t type = 0;
@@ -536,7 +566,7 @@ static enum err read_channel(struct request *req, struct list_state *state, stru
 static enum err set_slots(struct request *req, struct list_state *state, struct why *why)
 {
     uint32_t slots = node_slot_count(http_node(req->http));
-    uint64_t slot = UINT64_MAX;
+    uint64_t slot = UINT64_MAX; /* UINT64_MAX: not given */
     enum err err = query_number(&req->query, "slot", 0, slots - 1, &slot, why);
     if (err != OK)
         return err;
@@ -564,6 +594,8 @@ static enum err read_cursor(struct request *req, struct list_state *state, struc
     struct bytes text;
     struct cursor cursor;
     state->scope = cursor_scope_of_selection("deletes", &state->channels);
+
+    /* A list of one slot has a scope of its own. Adding 1 sets slot 0 apart from the list of all slots. */
     if (state->is_one_slot)
         state->scope += state->scan.at + 1;
 
@@ -588,14 +620,14 @@ static void start_list(struct request *req, bool in_path)
 {
     struct why why = {.err = OK};
     struct list_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
-    state->scan.ask = ask;
-    state->scan.visit = visit;
-    state->scan.finish = finish;
+    state->scan.ask = ask_records;
+    state->scan.visit = take_records;
+    state->scan.finish = finish_list;
     state->has_channel = in_path;
 
     enum err err = read_filters(req, state, &why);
     if (err == OK && !in_path)
-        err = read_channel(req, state, &why);
+        err = read_channel_filter(req, state, &why);
     if (err == OK)
         err = set_slots(req, state, &why);
     if (err == OK)
@@ -608,16 +640,18 @@ static void start_list(struct request *req, bool in_path)
     if (req->accepts == MEDIA_JSON)
         buf_append_string(&req->out, "{\"deletes\":[");
     else if (req->accepts == MEDIA_CSV)
-        write_csv_head(&req->out);
+        write_csv_header(&req->out);
     slot_scan_start(req);
 }
 
+/* Handles GET .../deletes, for the channel in the path. */
 void channel_deletes_run(struct request *req)
 {
-    start_list(req, true);
+    start_list(req, /* in_path */ true);
 }
 
+/* Handles GET /v1/deletes. */
 void deletes_run(struct request *req)
 {
-    start_list(req, false);
+    start_list(req, /* in_path */ false);
 }

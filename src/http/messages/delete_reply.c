@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes ranges of seqs and the state of replicas and of the purge for replies about deletes (delete_reply.h). */
+/* Writes ranges of seqs and the state of replicas and of the purge for replies about deletes (delete_reply.h).
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. A log index is the number of an entry in that
+ * log. A replica is a node's copy of a slot; voters and learners are the two kinds of replicas in Raft. To purge a
+ * delete is to remove the bytes of its messages from a node's files. */
 #include "http/messages/delete_reply.h"
 
 #include "text/jwrite.h"
@@ -30,7 +34,7 @@ static bool has_applied(const struct request *req, const struct node_slot *slot,
     if (node == req->call.served_by)
         return true;
     if (node == node_self(http_node(req->http)))
-        return slot->holds && slot->digest_index >= log_index;
+        return slot->holds && slot->digest_index >= log_index; /* it has a replica, and has applied that far */
     for (uint32_t i = 0; i < slot->replicas_count; i++)
         if (slot->replicas[i].node == node)
             return slot->replicas[i].applied_index >= log_index;
@@ -61,8 +65,8 @@ void delete_reply_write_replicas(struct request *req, uint64_t log_index)
     assert(has_slot);
     (void)has_slot;
 
-    write_nodes(req, slot, log_index, true);
-    write_nodes(req, slot, log_index, false);
+    write_nodes(req, slot, log_index, /* applied */ true);
+    write_nodes(req, slot, log_index, /* applied */ false);
 }
 
 void delete_reply_write_purged(struct buf *buf, bool is_new)

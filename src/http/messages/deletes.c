@@ -2,7 +2,17 @@
 /* The routes that delete messages in one channel: by range, seqs, age or number to keep, or all of them. The server
  * resolves the request against the channel's current state after a linearizable read, and writes explicit ranges to
  * the Raft log. Every replica therefore deletes the same messages. A dry run stops after the read. A short delete of
- * given seqs needs no read (needs_read). */
+ * given seqs needs no read (needs_read).
+ *
+ * Terms: A seq is the number of a message in its channel. A linearizable read sees every write that was acknowledged
+ * before it began. Its result, the preview, has the ranges and counts that the delete would have. The form of a
+ * request is its way to select messages. A long delete is sent as several commands, its parts (delete_parts.h).
+ * `clamp` cuts a range at the channel's last seq, and `erase` removes the messages' bytes from the files at once. A
+ * channel is held while a legal hold forbids deletes and edits in it. A forgotten channel is an empty one that was
+ * removed together with its name.
+ *
+ * An undo is a restore that takes back chosen deletes. The demand of a request covers the messages that it asks to
+ * delete but that are gone already; it is recorded so that no undo brings them back. */
 #include <inttypes.h>
 
 #include "base/ranges.h"
@@ -25,7 +35,8 @@ struct delete_state {
 };
 
 /* ---- parsing --------------------------------------------------------------------------------- */
-static enum err read_parameters(struct request *req, struct delete_state *state, struct why *why)
+/* Reads the options of a delete from the query: operator, reason, dry_run, clamp and erase. */
+static enum err read_query_options(struct request *req, struct delete_state *state, struct why *why)
 {
     enum err err = query_texts(&req->query, delete_origin_given(&state->parts.origin), why);
     if (err == OK)
@@ -46,14 +57,15 @@ static void set_range(struct request *req, struct delete_state *state, uint64_t 
     state->request.ranges_count = 1;
 }
 
-static enum err bad_range(uint64_t start, uint64_t end, struct why *why)
+static enum err reversed_range(uint64_t start, uint64_t end, struct why *why)
 {
     return why_set(why, ERR_BAD_RANGE, "'start_seq' is %" PRIu64 ", but must not be above 'end_seq', which is %" PRIu64,
                    start, end);
 }
 
 /* Reads a whole number of at least min. value is NULL if the member is missing; name is for the error. */
-static enum err read_seq(const struct jvalue *value, const char *name, uint64_t min, uint64_t *ret, struct why *why)
+static enum err read_whole_number(const struct jvalue *value, const char *name, uint64_t min, uint64_t *ret,
+                                  struct why *why)
 {
     if (value == NULL || value->kind != JVALUE_NUMBER || !value->is_integer || value->integer < (int64_t)min)
         return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a whole number from %" PRIu64 " to 2^63-1", name, min);
@@ -63,16 +75,16 @@ static enum err read_seq(const struct jvalue *value, const char *name, uint64_t 
 
 static enum err read_range(const struct jvalue *object, struct range *ret, struct why *why)
 {
-    enum err err = read_seq(jvalue_find(object, "start_seq"), "start_seq", 1, &ret->start, why);
+    enum err err = read_whole_number(jvalue_find(object, "start_seq"), "start_seq", /* min */ 1, &ret->start, why);
     if (err == OK)
-        err = read_seq(jvalue_find(object, "end_seq"), "end_seq", 1, &ret->end, why);
+        err = read_whole_number(jvalue_find(object, "end_seq"), "end_seq", /* min */ 1, &ret->end, why);
     if (err == OK && ret->start > ret->end)
-        return bad_range(ret->start, ret->end, why);
+        return reversed_range(ret->start, ret->end, why);
     return err;
 }
 
-/* Stores the ranges in the arena, sorted and merged. */
-static void keep_ranges(struct request *req, struct delete_state *state, const struct ranges *ranges)
+/* Makes the request a delete of these ranges, which are sorted and merged. Copies them into the request's arena. */
+static void set_ranges(struct request *req, struct delete_state *state, const struct ranges *ranges)
 {
     struct bytes copy = arena_copy(&req->arena, bytes_of(ranges->items, ranges->count * sizeof(*ranges->items)));
     state->request.form = MSG_DELETE_RANGES;
@@ -80,9 +92,10 @@ static void keep_ranges(struct request *req, struct delete_state *state, const s
     state->request.ranges_count = (uint32_t)ranges->count;
 }
 
-/* Reads the member `ranges` or, if are_ranges is false, `seqs`. Only the ranges of a plan (read_form) may be empty. */
-static enum err read_list(struct request *req, const struct jvalue *list, bool are_ranges, struct delete_state *state,
-                          struct why *why)
+/* Reads `list`, the member `ranges` or, if are_ranges is false, `seqs`, and makes the request a delete of those
+ * seqs. The list may be empty only if it is a plan: the ranges that a dry run of `keep` or `before` has found. */
+static enum err read_seq_list(struct request *req, const struct jvalue *list, bool are_ranges,
+                              struct delete_state *state, struct why *why)
 {
     const char *name = are_ranges ? "ranges" : "seqs";
     if (list->kind != JVALUE_ARRAY || (list->count == 0 && !state->request.has_plan))
@@ -97,7 +110,7 @@ static enum err read_list(struct request *req, const struct jvalue *list, bool a
     for (const struct jvalue *item = list->first; item != NULL && err == OK; item = item->next) {
         struct range range = {0, 0};
         if (!are_ranges)
-            err = read_seq(item, name, 1, &range.start, why);
+            err = read_whole_number(item, name, /* min */ 1, &range.start, why);
         else if (item->kind == JVALUE_OBJECT && item->count == 2)
             err = read_range(item, &range, why);
         else
@@ -107,7 +120,7 @@ static enum err read_list(struct request *req, const struct jvalue *list, bool a
     }
 
     if (err == OK)
-        keep_ranges(req, state, &ranges);
+        set_ranges(req, state, &ranges);
     ranges_done(&ranges);
     return err;
 }
@@ -125,10 +138,11 @@ enum err deletes_read_before(const struct request *req, struct bytes text, uint6
                        "'before' must be an RFC 3339 time, milliseconds since 1970, or a duration "
                        "before now like -1h");
 
-    /* A duration counts back from the time that a majority confirms, so that one wrong clock deletes nothing early. */
+    /* A duration counts back from the time that a majority of the nodes confirms, so that one wrong clock deletes
+     * nothing early. times_parse has counted it back from now_ms, so compute it again. */
     bool is_duration = text.data[0] == '-';
     if (is_duration) {
-        uint64_t trusted_ms = node_ago_ms(node, 0);
+        uint64_t trusted_ms = node_ago_ms(node, /* age_ms */ 0);
         if (trusted_ms == 0)
             return why_set(
                 why, ERR_UNREADY,
@@ -145,6 +159,7 @@ enum err deletes_read_before(const struct request *req, struct bytes text, uint6
     return OK;
 }
 
+/* Makes the request a delete by time. value is the member `before`: a string, or a number of milliseconds. */
 static enum err read_before(struct request *req, const struct jvalue *value, struct delete_state *state,
                             struct why *why)
 {
@@ -157,7 +172,7 @@ static enum err read_before(struct request *req, const struct jvalue *value, str
     return deletes_read_before(req, text, &state->request.before_ms, why);
 }
 
-static bool has(const struct jvalue *body, const char *name)
+static bool has_member(const struct jvalue *body, const char *name)
 {
     return jvalue_find(body, name) != NULL;
 }
@@ -166,10 +181,11 @@ static bool has(const struct jvalue *body, const char *name)
  * `ranges`: that is a "plan", the ranges that an earlier dry run has found, and these are then deleted. */
 static enum err read_form(struct request *req, const struct jvalue *body, struct delete_state *state, struct why *why)
 {
-    bool is_one_range = has(body, "start_seq") || has(body, "end_seq");
-    state->request.has_plan = has(body, "ranges") && (has(body, "keep") || has(body, "before"));
-    bool is_range_list = has(body, "ranges") && !state->request.has_plan;
-    int forms = is_one_range + is_range_list + has(body, "seqs") + has(body, "keep") + has(body, "before");
+    bool is_one_range = has_member(body, "start_seq") || has_member(body, "end_seq");
+    state->request.has_plan = has_member(body, "ranges") && (has_member(body, "keep") || has_member(body, "before"));
+    bool is_range_list = has_member(body, "ranges") && !state->request.has_plan;
+    int forms =
+        is_one_range + is_range_list + has_member(body, "seqs") + has_member(body, "keep") + has_member(body, "before");
     if (forms != 1)
         return why_set(why, ERR_BAD_PARAMETER,
                        "the body must have exactly one of 'start_seq' with 'end_seq', 'ranges', "
@@ -183,19 +199,19 @@ static enum err read_form(struct request *req, const struct jvalue *body, struct
         return err;
     }
     if (is_range_list)
-        return read_list(req, jvalue_find(body, "ranges"), true, state, why);
-    if (has(body, "seqs"))
-        return read_list(req, jvalue_find(body, "seqs"), false, state, why);
+        return read_seq_list(req, jvalue_find(body, "ranges"), /* are_ranges */ true, state, why);
+    if (has_member(body, "seqs"))
+        return read_seq_list(req, jvalue_find(body, "seqs"), /* are_ranges */ false, state, why);
 
-    /* read_list sets the form to MSG_DELETE_RANGES, so a plan is read before `keep` or `before`. */
+    /* read_seq_list sets the form to MSG_DELETE_RANGES, so a plan is read before `keep` or `before`. */
     if (state->request.has_plan) {
-        enum err err = read_list(req, jvalue_find(body, "ranges"), true, state, why);
+        enum err err = read_seq_list(req, jvalue_find(body, "ranges"), /* are_ranges */ true, state, why);
         if (err != OK)
             return err;
     }
-    if (has(body, "keep")) {
+    if (has_member(body, "keep")) {
         state->request.form = MSG_DELETE_KEEP;
-        return read_seq(jvalue_find(body, "keep"), "keep", 0, &state->request.keep, why);
+        return read_whole_number(jvalue_find(body, "keep"), "keep", /* min */ 0, &state->request.keep, why);
     }
     return read_before(req, jvalue_find(body, "before"), state, why);
 }
@@ -216,7 +232,8 @@ static enum err read_body(struct request *req, struct delete_state *state, struc
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
-static void write_ids(struct request *req, const struct delete_parts *parts)
+/* Writes the member `delete_ids`: the id "<slot>-<log index>" of each part that was applied. */
+static void write_delete_ids(struct request *req, const struct delete_parts *parts)
 {
     jwrite_key(&req->out, "delete_ids");
     buf_put_u8(&req->out, '[');
@@ -226,8 +243,8 @@ static void write_ids(struct request *req, const struct delete_parts *parts)
 }
 
 /* Replies to a delete that has succeeded. log_index is that of its record; 0: there is none, as after a dry run. */
-static void write_result(struct request *req, const struct delete_state *state, const struct msg_delete_result *result,
-                         uint64_t log_index)
+static void reply_deleted(struct request *req, const struct delete_state *state, const struct msg_delete_result *result,
+                          uint64_t log_index)
 {
     struct buf *out = &req->out;
     buf_put_u8(out, '{');
@@ -236,7 +253,7 @@ static void write_result(struct request *req, const struct delete_state *state, 
         buf_append_string(out, "null");
     else
         buf_printf(out, "\"%u-%" PRIu64 "\"", req->slot, log_index);
-    write_ids(req, &state->parts);
+    write_delete_ids(req, &state->parts);
 
     jwrite_member_u64(out, "channel_type", req->channel.type);
     jwrite_member_string(out, "channel_id", req->channel.id);
@@ -246,7 +263,7 @@ static void write_result(struct request *req, const struct delete_state *state, 
 
     jwrite_member_u64(out, "deleted_count", result->deleted_count);
     jwrite_member_u64(out, "already_deleted_count", result->already_deleted);
-    delete_reply_write_purged(out, log_index != 0);
+    delete_reply_write_purged(out, /* is_new */ log_index != 0);
     jwrite_member_u64(out, "first_seq", result->first_seq);
     jwrite_member_u64(out, "last_seq", result->last_seq);
     jwrite_member_bool(out, "dry_run", state->dry_run);
@@ -267,13 +284,15 @@ static void write_result(struct request *req, const struct delete_state *state, 
 
 /* Replies to a delete that was applied in part, or whose outcome is unknown. Repeating the request could select
  * newer messages, so the reply lists the ranges that remain to be deleted. */
-static void write_unfinished(struct request *req, const struct delete_state *state)
+static void reply_unfinished(struct request *req, const struct delete_state *state)
 {
     struct why why;
+
+    /* ERR_KIND_REFUSED: the last part was certainly not applied, so only earlier parts were. */
     why_set(&why, req->call.err, "%s; to try again, delete the 'ranges' of this reply",
             err_kind(req->call.err) == ERR_KIND_REFUSED ? "a part of the messages is deleted"
                                                         : "the messages may or may not be deleted");
-    /* the log of internal errors needs the original cause */
+    /* ERR_KIND_BROKEN is an internal error. It is logged, and the log needs the original cause. */
     bool is_broken = err_kind(req->call.err) == ERR_KIND_BROKEN;
 
     reply_problem_begin(req, req->call.err, is_broken ? &req->call.why : &why);
@@ -283,7 +302,7 @@ static void write_unfinished(struct request *req, const struct delete_state *sta
 }
 
 /* Replies that the channel's state forbids the delete. */
-static void write_refusal(struct request *req, enum err err, struct why *why, const struct msg_delete_result *result)
+static void reply_refusal(struct request *req, enum err err, struct why *why, const struct msg_delete_result *result)
 {
     const struct delete_state *state = req->state;
     uint64_t last_seq = result->last_seq;
@@ -304,7 +323,8 @@ static void write_refusal(struct request *req, enum err err, struct why *why, co
     reply_problem_end(req);
 }
 
-static void delete_done(struct request *req)
+/* Runs when all parts were applied, or one has failed. req->call is the command of the last part. */
+static void reply_after_commands(struct request *req)
 {
     const struct delete_state *state = req->state;
     struct msg_result *result = req->call.result;
@@ -314,7 +334,7 @@ static void delete_done(struct request *req)
     bool is_outcome_unknown = kind == ERR_KIND_UNKNOWN || kind == ERR_KIND_BROKEN;
     bool is_partly_applied = req->call.err != OK && state->parts.count > 0;
     if (is_outcome_unknown || is_partly_applied) {
-        write_unfinished(req, state);
+        reply_unfinished(req, state);
         return;
     }
 
@@ -327,40 +347,42 @@ static void delete_done(struct request *req)
         reply_set_applied(req, result->log_index);
 
     if (result->deleted.err != OK)
-        write_refusal(req, result->deleted.err, &(struct why){.err = OK}, &result->deleted);
+        reply_refusal(req, result->deleted.err, &(struct why){.err = OK}, &result->deleted);
     else
-        write_result(req, state, &result->deleted, result->deleted.logged ? result->log_index : 0);
+        reply_deleted(req, state, &result->deleted, result->deleted.logged ? result->log_index : 0);
     msg_result_free(result);
 }
 
+/* Sends the commands that delete these ranges, and then replies. */
 static void send_ranges(struct request *req, struct delete_state *state, const struct range *ranges, uint32_t count)
 {
     state->parts.flags = state->request.erase ? COMMAND_ERASE : 0;
     state->parts.ranges = ranges;
     state->parts.ranges_count = count;
-    delete_parts_send(req, &state->parts, delete_done);
+    delete_parts_send(req, &state->parts, reply_after_commands);
 }
 
-/* Checks If-Match. Call this after the ranges were resolved, so that they cannot come from a newer state of the
- * channel than the one that matched. */
+/* Checks If-Match against the channel's state, which is the second query of the read. Call this after the preview
+ * was taken, so that its ranges cannot come from a newer state of the channel than the one that matched. */
 static enum err check_if_match(struct request *req, const struct etag *etag, struct why *why)
 {
     struct msg_answer answer;
-    enum err err = request_answer(req, &req->call, 1, &answer, why);
+    enum err err = request_answer(req, &req->call, /* query */ 1, &answer, why);
     return err == OK ? etag_check(etag, &answer.channel, why) : err;
 }
 
-/* Refuses a delete of given seqs in a forgotten channel. Its command was sent only to record the request in the
- * channel's seal (store/forgotten.h), so that no undo brings these messages back. */
+/* Refuses a delete of given seqs in a forgotten channel, after its command has ended. The command was sent only to
+ * record the demand (store/forgotten.h), so that no undo brings these messages back. */
 static void refuse_beyond_last(struct request *req)
 {
     if (reply_calls_error(req))
         return;
     msg_result_free(req->call.result);
-    write_refusal(req, ERR_END_BEYOND_LAST, &(struct why){.err = OK}, &(struct msg_delete_result){.last_seq = 0});
+    reply_refusal(req, ERR_END_BEYOND_LAST, &(struct why){.err = OK}, &(struct msg_delete_result){.last_seq = 0});
 }
 
-/* Continues after the read that has resolved the request into ranges: replies, or sends the delete. */
+/* Continues after the read that has resolved the request into ranges: refuses the delete, replies if there is
+ * nothing to send, or sends it. */
 static void delete_resolved(struct request *req)
 {
     struct delete_state *state = req->state;
@@ -369,7 +391,7 @@ static void delete_resolved(struct request *req)
     if (reply_calls_error(req))
         return;
 
-    enum err err = request_answer(req, &req->call, 0, &answer, &why);
+    enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     const struct msg_delete_result *preview = &answer.preview;
     if (err == OK && state->if_match.kind != ETAG_NONE)
         err = check_if_match(req, &state->if_match, &why);
@@ -377,8 +399,8 @@ static void delete_resolved(struct request *req)
         err = preview->err;
     reply_set_applied(req, answer.applied_index);
 
-    /* A request is sent even if its messages are gone already, so that no undo brings them back. The command then
-     * carries what was asked for as its "demand" (struct delete_demand). */
+    /* A request with a demand is sent even if its messages are gone already, so that no undo brings them back. It is
+     * sent even after ERR_END_BEYOND_LAST, which a delete of given seqs gets in a forgotten channel. */
     bool has_preview = err == OK || err == ERR_END_BEYOND_LAST;
     bool has_demand = has_preview && !state->dry_run && preview->demand.last_seq != 0;
     if (has_demand)
@@ -387,16 +409,16 @@ static void delete_resolved(struct request *req)
     if (err != OK && has_demand)
         delete_parts_send(req, &state->parts, refuse_beyond_last);
     else if (err != OK)
-        write_refusal(req, err, &why, preview);
+        reply_refusal(req, err, &why, preview);
     else if (state->dry_run || (preview->ranges_count == 0 && !has_demand))
-        write_result(req, state, preview, 0);
+        reply_deleted(req, state, preview, /* log_index */ 0);
     else
         send_ranges(req, state, preview->ranges, preview->ranges_count);
 }
 
-/* Whether the channel must be read before the delete is proposed. If not, applying the command makes all decisions.
- * `clamp` needs the read, because a reply with an unknown outcome lists ranges that must not cover later messages.
- * `erase` needs it so that a late retry does not write the name of an erased channel to the Raft log. */
+/* Returns whether the channel must be read before the delete is sent. If not, applying the command makes all
+ * decisions. `clamp` needs the read, because a reply with an unknown outcome lists ranges that must not cover later
+ * messages. `erase` needs it so that a late retry does not write the name of an erased channel to the Raft log. */
 static bool needs_read(const struct delete_state *state)
 {
     return delete_parts_is_long(&state->request) || state->dry_run || state->request.clamp || state->request.erase ||
@@ -404,7 +426,7 @@ static bool needs_read(const struct delete_state *state)
 }
 
 /* Starts a delete that has been parsed into state. If parsing has failed with err, replies with that. */
-static void start(struct request *req, struct delete_state *state, enum err err, struct why *why)
+static void start_delete(struct request *req, struct delete_state *state, enum err err, struct why *why)
 {
     if (err == OK)
         err = etag_read(req, &state->if_match, why);
@@ -414,13 +436,13 @@ static void start(struct request *req, struct delete_state *state, enum err err,
     }
 
     if (!needs_read(state)) {
-        state->parts.is_unchecked = true;
+        state->parts.is_unchecked = true; /* the command itself compares the ranges with the last seq */
         send_ranges(req, state, state->request.ranges, state->request.ranges_count);
         return;
     }
 
     state->request.channel = req->channel;
-    req->is_long = delete_parts_is_long(&state->request);
+    req->is_long = delete_parts_is_long(&state->request); /* the preview may wait for the disk */
     request_ask(req, MSG_QUERY_PREVIEW)->preview = state->request;
     if (state->if_match.kind != ETAG_NONE)
         request_ask(req, MSG_QUERY_CHANNEL);
@@ -433,12 +455,13 @@ static struct delete_state *new_state(struct request *req)
     return req->state = arena_zero(&req->arena, sizeof(struct delete_state));
 }
 
+/* Handles DELETE .../messages?start_seq=...&end_seq=... */
 void delete_range_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct delete_state *state = new_state(req);
     uint64_t start_seq = 0, end_seq = 0;
-    enum err err = read_parameters(req, state, &why);
+    enum err err = read_query_options(req, state, &why);
     if (err == OK)
         err = query_number(&req->query, "start_seq", 1, HTTP_MAX_INTEGER, &start_seq, &why);
     if (err == OK)
@@ -447,33 +470,36 @@ void delete_range_run(struct request *req)
         err = why_set(&why, ERR_BAD_PARAMETER, "'%s' is missing; to delete all messages, DELETE the channel",
                       start_seq == 0 ? "start_seq" : "end_seq");
     if (err == OK && start_seq > end_seq)
-        err = bad_range(start_seq, end_seq, &why);
+        err = reversed_range(start_seq, end_seq, &why);
 
     if (err == OK)
         set_range(req, state, start_seq, end_seq);
-    start(req, state, err, &why);
+    start_delete(req, state, err, &why);
 }
 
+/* Handles DELETE .../messages/{seq}. req->number is that seq. */
 void delete_one_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct delete_state *state = new_state(req);
     set_range(req, state, req->number, req->number);
-    start(req, state, read_parameters(req, state, &why), &why);
+    start_delete(req, state, read_query_options(req, state, &why), &why);
 }
 
+/* Handles POST .../deletes, whose body selects the messages. */
 void delete_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct delete_state *state = new_state(req);
-    start(req, state, read_body(req, state, &why), &why);
+    start_delete(req, state, read_body(req, state, &why), &why);
 }
 
+/* Handles the DELETE of a channel, which deletes all its messages. */
 void clear_channel_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct delete_state *state = new_state(req);
     state->request.form = MSG_DELETE_ALL;
-    enum err err = read_parameters(req, state, &why);
-    start(req, state, err, &why);
+    enum err err = read_query_options(req, state, &why);
+    start_delete(req, state, err, &why);
 }

@@ -6,7 +6,7 @@
 
 #include "http/request/request.h"
 
-/* Parses `before`: a time, or a duration before now.
+/* Parses `before`, a time or a duration before now, into milliseconds since 1970.
  * Errors: ERR_BAD_PARAMETER; ERR_UNREADY it is a duration, and the cluster's clock is not trusted now (node_ago_ms) */
 MUST_USE enum err deletes_read_before(const struct request *req, struct bytes text, uint64_t *ret_ms, struct why *why);
 

@@ -1,9 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* PUT .../messages/{seq}: replaces the payload of a message.
  *
- * Whether the edit succeeds is decided when its command is applied. A linearizable read still comes first, to keep the
- * payload of an edit that is sure to fail out of the Raft log. That payload may be the text of a deleted message. In
- * the log, it would delay certificates of erasure until the next purge. */
+ * Whether the edit succeeds is decided when its command is applied. A linearizable (up-to-date) read still comes
+ * first, to keep the payload of an edit that is sure to fail out of the Raft log. That payload may be the text of a
+ * deleted message. In the log, it would delay the certificates of that text's erasure until the next purge, which
+ * removes deleted data from the files.
+ *
+ * Terms: A seq is the number of a message in its channel. A message's version is 1 at first, and rises with each
+ * edit. An edit deletes the old payload, so it is recorded like a delete: with an id, and an origin (who asked, and
+ * why). With `erase`, the old payload is purged at once. A channel is held while a legal hold forbids deletes and
+ * edits in it. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -23,9 +29,10 @@ struct edit_state {
     uint64_t message_id;
 };
 
-/* Parses a JSON body. An error in the payload is stored in item, and the function then returns OK. */
-static enum err read_json(struct request *req, struct message_input *item, struct command_edit *edit, bool *ret_erases,
-                          struct why *why)
+/* Parses a JSON body: the new payload into item, and the version and origin into edit. An error in the payload is
+ * stored in item, and the function then returns OK. */
+static enum err read_json_body(struct request *req, struct message_input *item, struct command_edit *edit,
+                               bool *ret_erases, struct why *why)
 {
     static const char *const members[] = {"expected_version", "erase", "reason", "operator"};
     const struct jvalue *body;
@@ -34,10 +41,10 @@ static enum err read_json(struct request *req, struct message_input *item, struc
             return why_set(why, ERR_BAD_PARAMETER, "'%s' is only allowed in the query if the body is not JSON",
                            members[i]);
 
-    enum err err = jvalue_parse(req->body, 1, &req->arena, &body, why);
+    enum err err = jvalue_parse(req->body, /* node_depth */ 1, &req->arena, &body, why);
     if (err != OK)
         return err;
-    if (message_input_read_json(req, body, false, item) != OK)
+    if (message_input_read_json(req, body, /* with_channel */ false, item) != OK)
         return OK;
 
     err = json_fields_bool(body, "erase", ret_erases, why);
@@ -57,7 +64,7 @@ static enum err read_command(struct request *req, struct edit_state *state, stru
     bool erases = false;
     enum err err = OK;
     if (req->body_form != BODY_IS_RAW)
-        err = read_json(req, &item, edit, &erases, why);
+        err = read_json_body(req, &item, edit, &erases, why);
     else if (message_input_read_raw(req, &item) == OK)
         err = query_number(&req->query, "expected_version", 1, MESSAGE_VERSION_MAX - 1, &edit->expected_version, why);
     if (item.err != OK) {
@@ -72,7 +79,9 @@ static enum err read_command(struct request *req, struct edit_state *state, stru
         err = why_set(why, ERR_BAD_PARAMETER,
                       "'expected_version' is missing: it is 1 if the message was never edited. Or send the ETag of the "
                       "message as 'If-Match'");
-    edit->expected_version = MAX(edit->expected_version, 1); /* with only If-Match, message_read sets the real value */
+
+    /* With only If-Match, 1 is a placeholder. check_and_send_edit sets the real version. */
+    edit->expected_version = MAX(edit->expected_version, 1);
 
     if (err == OK)
         err = query_bool(&req->query, "erase", &erases, why);
@@ -91,7 +100,8 @@ static enum err read_command(struct request *req, struct edit_state *state, stru
     return err == OK ? command_check(ret, why) : err;
 }
 
-static void refuse(struct request *req, enum err err, uint64_t version)
+/* Replies with err. version is the message's current one; only ERR_VERSION_MISMATCH reports it. */
+static void refuse_edit(struct request *req, enum err err, uint64_t version)
 {
     struct why why = {.err = OK};
     if (err == ERR_VERSION_MISMATCH)
@@ -103,7 +113,7 @@ static void refuse(struct request *req, enum err err, uint64_t version)
     reply_problem_end(req);
 }
 
-static void write_result(struct request *req, const struct msg_edit_result *result)
+static void reply_edited(struct request *req, const struct msg_edit_result *result)
 {
     const struct edit_state *state = req->state;
     struct msg_message edited = {.message_id = state->message_id};
@@ -112,7 +122,7 @@ static void write_result(struct request *req, const struct msg_edit_result *resu
     /* A message's ETag depends only on its id and its last edit. */
     edited.body.edits = (uint32_t)(result->version - 1);
     edited.body.edited_ms = result->edited_ms;
-    etag_set_message(req, &edited, false);
+    etag_set_message(req, &edited, /* is_raw */ false);
 
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "channel_type", req->channel.type);
@@ -122,31 +132,33 @@ static void write_result(struct request *req, const struct msg_edit_result *resu
     jwrite_member_u64(out, "edited_at", result->edited_ms);
     jwrite_member_bool(out, "duplicate", result->duplicate);
     buf_printf(out, ",\"delete_id\":\"%u-%" PRIu64 "\"", req->slot, result->delete_index);
-    delete_reply_write_purged(out, !result->duplicate);
+    delete_reply_write_purged(out, /* is_new */ !result->duplicate);
     jwrite_member_u64(out, "slot", req->slot);
     jwrite_member_u64(out, "log_index", result->delete_index);
     buf_put_u8(out, '}');
     reply_send(req, 200, MEDIA_JSON);
 }
 
-static void edit_done(struct request *req)
+/* Runs when the edit's command has ended. */
+static void reply_after_command(struct request *req)
 {
     struct msg_result *result = req->call.result;
     reply_set_applied(req, req->call.applied_index);
     if (reply_calls_error(req))
         return;
 
+    /* The name of a hold that has refused the command is in result->deleted, also for an edit. */
     if (result->edited.err == ERR_HELD)
         held_problem(req, result->deleted.hold, "the message was not edited");
     else if (result->edited.err != OK)
-        refuse(req, result->edited.err, result->edited.version);
+        refuse_edit(req, result->edited.err, result->edited.version);
     else
-        write_result(req, &result->edited);
+        reply_edited(req, &result->edited);
     msg_result_free(result);
 }
 
 /* Continues after the message was read: refuses an edit that is sure to fail, or sends the command. */
-static void message_read(struct request *req)
+static void check_and_send_edit(struct request *req)
 {
     struct edit_state *state = req->state;
     struct command_edit *edit = &state->command.edit;
@@ -155,7 +167,7 @@ static void message_read(struct request *req)
     if (reply_calls_error(req))
         return;
 
-    enum err err = request_answer(req, &req->call, 0, &answer, &why);
+    enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     reply_set_applied(req, answer.applied_index != 0 ? answer.applied_index : req->call.applied_index);
     if (err != OK) {
         reply_problem(req, err, &why);
@@ -163,22 +175,25 @@ static void message_read(struct request *req)
     }
 
     uint64_t version = message_version(&answer.message.body);
-    bool matches = etag_matches_message(req, &answer.message);
-    if (!state->has_version) /* an ETag that does not match may come from a retry of the last edit */
-        edit->expected_version = matches ? version : version - 1;
+    bool etag_matches = etag_matches_message(req, &answer.message);
+
+    /* Without expected_version, If-Match names the version to replace. An ETag that does not match may come from a
+     * retry of the last edit, which replaced version - 1. */
+    if (!state->has_version)
+        edit->expected_version = etag_matches ? version : version - 1;
 
     /* Two edits can succeed: the one that replaces the current version, and a retry of the one that made it. */
-    bool is_repeated = version > 1 && version == edit->expected_version + 1 &&
-                       bytes_is_equal(answer.message.body.payload, edit->payload);
-    bool is_next = matches && version == edit->expected_version && version < MESSAGE_VERSION_MAX;
-    if (!is_next && !is_repeated) {
-        refuse(req, ERR_VERSION_MISMATCH, version);
+    bool is_retry = version > 1 && version == edit->expected_version + 1 &&
+                    bytes_is_equal(answer.message.body.payload, edit->payload);
+    bool replaces_current = etag_matches && version == edit->expected_version && version < MESSAGE_VERSION_MAX;
+    if (!replaces_current && !is_retry) {
+        refuse_edit(req, ERR_VERSION_MISMATCH, version);
         return;
     }
 
     state->message_id = answer.message.message_id;
     request_prepare_command(req, &req->call, req->slot, command_encode(&state->command));
-    request_wait_calls(req, &req->call, 1, edit_done);
+    request_wait_calls(req, &req->call, 1, reply_after_command);
 }
 
 void edit_run(struct request *req)
@@ -195,7 +210,8 @@ void edit_run(struct request *req)
         return;
     }
 
+    /* Read the message first. req->number is the seq in the path. */
     request_ask(req, MSG_QUERY_MESSAGE)->number = req->number;
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-    request_wait_calls(req, &req->call, 1, message_read);
+    request_wait_calls(req, &req->call, 1, check_and_send_edit);
 }

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Formats the ETags of channels and messages, and checks If-Match against them (etag.h). */
+/* Formats the ETags of channels and messages, and checks If-Match against them (etag.h).
+ *
+ * Terms: A seq is the number of a message in its channel. The ETag of a channel has its last seq and its delete
+ * version, which counts its deletes and edits. A channel is held while a legal hold forbids deletes and edits in it. */
 #include "http/messages/etag.h"
 
 #include <inttypes.h>
@@ -7,8 +10,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* The ETag of a held channel has a suffix, so that a cache notices when the hold is lifted. If-Match ignores it. */
-static void format(char *ret_text, size_t size, uint64_t last_seq, uint64_t delete_version, bool is_held)
+/* Formats the ETag of a channel, in hex: "<last_seq>-<delete_version>". A held channel gets the suffix "-h", so that
+ * a cache notices when the hold is lifted. If-Match ignores the suffix. */
+static void format_channel_etag(char *ret_text, size_t size, uint64_t last_seq, uint64_t delete_version, bool is_held)
 {
     int len = snprintf(ret_text, size, "\"%" PRIx64 "-%" PRIx64 "%s\"", last_seq, delete_version, is_held ? "-h" : "");
     assert(len > 0 && (size_t)len < size);
@@ -16,18 +20,23 @@ static void format(char *ret_text, size_t size, uint64_t last_seq, uint64_t dele
 
 void etag_set_channel(struct request *req, const struct msg_channel *channel)
 {
-    format(req->etag, sizeof(req->etag), channel->last_seq, channel->delete_version, channel->hold.len > 0);
+    format_channel_etag(req->etag, sizeof(req->etag), channel->last_seq, channel->delete_version,
+                        channel->hold.len > 0);
 }
 
 void etag_set_sent(struct request *req, const struct etag *if_match, const struct msg_append_result *result)
 {
-    format(req->etag, sizeof(req->etag), result->seq,
-           if_match->kind == ETAG_EXACT ? if_match->delete_version : result->delete_version, false);
+    /* With an exact If-Match, keep the delete version that the client has named. For a retry, result has the
+     * channel's current one, which may count deletes that the client has not seen. */
+    format_channel_etag(req->etag, sizeof(req->etag), result->seq,
+                        if_match->kind == ETAG_EXACT ? if_match->delete_version : result->delete_version,
+                        /* is_held */ false);
 }
 
-/* Formats the ETag of a message. It includes the time of the last edit, because a version number can be reused after
- * a restore. */
-static void format_message(char *ret_text, size_t size, const struct msg_message *message, bool is_raw)
+/* Formats the ETag of a message: its id or, after an edit, a hash of the id and the last edit. The hash includes the
+ * time of that edit, because a version number can be reused after a restore. is_raw: the ETag is for the bare
+ * payload, not for JSON, and gets the suffix "r". */
+static void format_message_etag(char *ret_text, size_t size, const struct msg_message *message, bool is_raw)
 {
     uint64_t number = message->message_id;
     if (message->body.edits != 0) {
@@ -39,22 +48,26 @@ static void format_message(char *ret_text, size_t size, const struct msg_message
 
 void etag_set_message(struct request *req, const struct msg_message *message, bool is_raw)
 {
-    format_message(req->etag, sizeof(req->etag), message, is_raw);
+    format_message_etag(req->etag, sizeof(req->etag), message, is_raw);
 }
 
 bool etag_matches_message(const struct request *req, const struct msg_message *message)
 {
     /* etag_read accepts a missing header, "*", and the ETag of a channel, which is what a send returns. */
     struct etag sent;
-    if (etag_read(req, &sent, NULL) == OK) {
+    if (etag_read(req, &sent, /* why */ NULL) == OK) {
         if (sent.kind != ETAG_EXACT)
             return true;
+
+        /* The ETag of a send has the message's seq as the channel's last seq. It stands for the message as it was
+         * sent. */
         return sent.last_seq == message->seq && message->body.edits == 0;
     }
 
+    /* Otherwise If-Match must be the message's own ETag, of either form. */
     char of_json[sizeof(req->etag)], of_raw[sizeof(req->etag)];
-    format_message(of_json, sizeof(of_json), message, false);
-    format_message(of_raw, sizeof(of_raw), message, true);
+    format_message_etag(of_json, sizeof(of_json), message, /* is_raw */ false);
+    format_message_etag(of_raw, sizeof(of_raw), message, /* is_raw */ true);
     return strcmp(req->headers.if_match, of_json) == 0 || strcmp(req->headers.if_match, of_raw) == 0;
 }
 
@@ -87,12 +100,13 @@ enum err etag_read(const struct request *req, struct etag *ret, struct why *why)
         return OK;
     }
 
+    /* Parse "<last_seq>-<delete_version>" leniently, then format the numbers again and compare. */
     if (text[0] == '"') {
         ret->last_seq = strtoull(text + 1, &end, 16);
         ret->delete_version = *end == '-' ? strtoull(end + 1, &end, 16) : 0;
         bool is_held = *end == '-';
-        format(tag, sizeof(tag), ret->last_seq, ret->delete_version, is_held);
-        if (strcmp(tag, text) == 0) /* accept only the exact form that format() writes */
+        format_channel_etag(tag, sizeof(tag), ret->last_seq, ret->delete_version, is_held);
+        if (strcmp(tag, text) == 0) /* accept only the exact form that this file writes */
             ret->kind = ETAG_EXACT;
     }
     if (ret->kind != ETAG_EXACT)

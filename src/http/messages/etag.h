@@ -20,6 +20,7 @@ struct etag {
     uint64_t last_seq, delete_version; /* for ETAG_EXACT */
 };
 
+/* Sets req->etag, the ETag of the reply, to that of the channel. */
 void etag_set_channel(struct request *req, const struct msg_channel *channel);
 /* Sets the channel's ETag for the reply to a send; result is that of its last message. For a retry this is the ETag
  * of the original send, so it does not match if the channel has got later messages. */

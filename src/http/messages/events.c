@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes the framing of stream events for tail.c and feed.c, as Server-Sent Events or NDJSON (events.h). */
+/* Writes the framing of stream events for tail.c and feed.c, as Server-Sent Events or NDJSON (events.h).
+ *
+ * Terms: A tail streams the changes of one channel, and a feed those of many. MEDIA_EVENTS means Server-Sent Events. */
 #include "http/messages/events.h"
 
 #include "http/request/reply.h"
@@ -8,7 +10,7 @@
 void events_start(struct request *req, request_stream_more *more, void *state)
 {
     reply_header(req, "Cache-Control", "no-store");
-    reply_header(req, "X-Accel-Buffering", "no");
+    reply_header(req, "X-Accel-Buffering", "no"); /* for nginx */
     request_stream(req, req->accepts, more, state);
 }
 
@@ -49,9 +51,9 @@ void event_end(struct request *req)
 
 enum stream_next events_fail(struct request *req, enum err err, const struct why *why)
 {
-    if (err_kind(err) == ERR_KIND_REFUSED)
+    if (err_kind(err) == ERR_KIND_REFUSED) /* temporary, such as a busy server or a missing leader */
         return STREAM_ENDS;
-    log_every(100, LOG_LEVEL_ERROR, "http", "a stream of events failed", "code=%s why=%s " ORIGIN_FIELDS, err_slug(err),
-              LOG_QUOTED(why->text), ORIGIN_ARGS(req->id, req->trace));
+    log_every(/* ms */ 100, LOG_LEVEL_ERROR, "http", "a stream of events failed", "code=%s why=%s " ORIGIN_FIELDS,
+              err_slug(err), LOG_QUOTED(why->text), ORIGIN_ARGS(req->id, req->trace));
     return STREAM_BREAKS;
 }

@@ -8,13 +8,16 @@
 
 enum { EVENTS_ALIVE_MS = 15000 }; /* a stream sends an event at least this often */
 
-/* Like request_stream, with the headers that keep proxies from buffering. */
+/* Begins a streamed reply, with the headers that keep proxies from buffering it. `more` is called to write each part
+ * (see request_stream). */
 void events_start(struct request *req, request_stream_more *more, void *state);
 /* Writes the reconnection delay for a browser's EventSource. Call it before the first event. */
 void events_write_retry(struct request *req);
 /* Begins an event in req->out, and returns that buffer for the data: one JSON object. id: needs no escapes; may be
  * empty. */
 struct buf *event_begin(struct request *req, const char *name, struct bytes id);
+
+/* Ends the event that event_begin has begun. */
 void event_end(struct request *req);
 /* Returns how a stream ends after an error: cleanly if the error is temporary, otherwise broken off and logged. The
  * client can continue with another request. */

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* GET .../messages:export sends a range of messages as NDJSON and reads one page at a time. Every
  * seq of the range appears once, as a message or in a deleted or damaged range. The last line has the total,
- * so that clients detect an incomplete export. */
+ * so that clients detect an incomplete export.
+ *
+ * Terms: A seq is the number of a message in its channel. A damaged range has messages that cannot be read. A part
+ * of the stream is one page. */
 #include <inttypes.h>
 
 #include "http/messages/handlers.h"
@@ -17,22 +20,23 @@ enum { PART_MAX_MESSAGES = 1000, PART_MAX_BYTES = 64 * 1024 };
 struct export
 {
     struct read_options options;
-    uint64_t next, to; /* seqs that remain to be sent; next is 0 after the last page */
-    uint64_t messages, deleted, damaged;
+    uint64_t next_seq_to_send, end_seq;  /* the seqs that remain; the first is 0 after the last page */
+    uint64_t messages, deleted, damaged; /* the seqs of each kind that were sent */
     bool is_done;
     struct stream_query reader;
 };
 
 /* Writes the line for a range of seqs without readable messages. `what` is the name of its only member. */
-static void write_hole(struct buf *out, const char *what, struct range hole)
+static void write_missing_range(struct buf *out, const char *what, struct range range)
 {
     buf_printf(out, "{\"%s\":{", what);
-    jwrite_member_u64(out, "start_seq", hole.start);
-    jwrite_member_u64(out, "end_seq", hole.end);
+    jwrite_member_u64(out, "start_seq", range.start);
+    jwrite_member_u64(out, "end_seq", range.end);
     buf_append_string(out, "}}\n");
 }
 
-/* Writes the messages of a page. Each deleted or damaged range comes before the first message that follows it. */
+/* Writes the messages of a page, and adds them to the totals. Each deleted or damaged range comes before the first
+ * message that follows it. */
 static void write_page(struct export *export, const struct msg_page *page, struct buf *out)
 {
     uint32_t deleted_at = 0, damaged_at = 0;
@@ -40,14 +44,14 @@ static void write_page(struct export *export, const struct msg_page *page, struc
         bool is_end = i == page->messages_count; /* an extra pass writes the ranges after the last message */
         uint64_t next_seq = is_end ? UINT64_MAX : page->messages[i].seq;
         while (deleted_at < page->deleted_count && page->deleted[deleted_at].start < next_seq) {
-            struct range hole = page->deleted[deleted_at++];
-            export->deleted += hole.end - hole.start + 1;
-            write_hole(out, "deleted_range", hole);
+            struct range range = page->deleted[deleted_at++];
+            export->deleted += range.end - range.start + 1;
+            write_missing_range(out, "deleted_range", range);
         }
         while (damaged_at < page->damaged_count && page->damaged[damaged_at].start < next_seq) {
-            struct range hole = page->damaged[damaged_at++];
-            export->damaged += hole.end - hole.start + 1;
-            write_hole(out, "damaged_range", hole);
+            struct range range = page->damaged[damaged_at++];
+            export->damaged += range.end - range.start + 1;
+            write_missing_range(out, "damaged_range", range);
         }
         if (is_end)
             break;
@@ -58,18 +62,20 @@ static void write_page(struct export *export, const struct msg_page *page, struc
     }
 }
 
-static void write_end(const struct export *export, struct buf *out)
+static void write_totals(const struct export *export, struct buf *out)
 {
     buf_append_string(out, "{\"done\":true");
     jwrite_member_u64(out, "message_count", export->messages);
     jwrite_member_u64(out, "deleted_count", export->deleted);
     if (export->damaged > 0)
         jwrite_member_u64(out, "damaged_count", export->damaged);
-    jwrite_member_u64(out, "last_seq", export->to);
+    jwrite_member_u64(out, "last_seq", export->end_seq);
     buf_append_string(out, "}\n");
 }
 
-static enum stream_next export_more(struct request *req)
+/* The stream's callback, which runs whenever the client can take more data. Writes the next page, or the totals
+ * after the last one. After an error it cuts the connection, so that the client notices. */
+static enum stream_next write_next_part(struct request *req)
 {
     struct export *export = req->stream_state;
     struct why why = {.err = OK};
@@ -78,9 +84,9 @@ static enum stream_next export_more(struct request *req)
     if (http_is_stopping(req->http))
         return STREAM_BREAKS;
 
-    if (export->next == 0) {
+    if (export->next_seq_to_send == 0) {
         export->is_done = true;
-        write_end(export, &req->out);
+        write_totals(export, &req->out);
         return STREAM_WROTE;
     }
 
@@ -88,8 +94,8 @@ static enum stream_next export_more(struct request *req)
     export->reader.queries_count = 1;
     export->reader.queries[0] = (struct msg_query){.kind = MSG_QUERY_PAGE,
                                                    .page = {.channel = req->channel,
-                                                            .from_seq = export->next,
-                                                            .to_seq = export->to,
+                                                            .from_seq = export->next_seq_to_send,
+                                                            .to_seq = export->end_seq,
                                                             .limit = PART_MAX_MESSAGES,
                                                             .max_bytes = PART_MAX_BYTES,
                                                             .lists_damaged = true}};
@@ -97,18 +103,19 @@ static enum stream_next export_more(struct request *req)
     if (waits)
         return STREAM_WAITS;
     if (err != OK) {
-        log_every(100, LOG_LEVEL_WARN, "http", "an export failed", "code=%s why=%s " ORIGIN_FIELDS, err_slug(err),
-                  LOG_QUOTED(why.text), ORIGIN_ARGS(req->id, req->trace));
+        log_every(/* ms */ 100, LOG_LEVEL_WARN, "http", "an export failed", "code=%s why=%s " ORIGIN_FIELDS,
+                  err_slug(err), LOG_QUOTED(why.text), ORIGIN_ARGS(req->id, req->trace));
         return STREAM_BREAKS;
     }
 
     const struct msg_page *page = &export->reader.answers[0].page;
     write_page(export, page, &req->out);
-    export->next = page->more ? page->next_seq : 0;
+    export->next_seq_to_send = page->more ? page->next_seq : 0;
     return req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN;
 }
 
-static void export_begin(struct request *req)
+/* Runs when the channel's state was read. Fixes the range to export, and begins the stream. */
+static void begin_stream(struct request *req)
 {
     struct export *export = req->state;
     struct msg_answer answer;
@@ -116,7 +123,7 @@ static void export_begin(struct request *req)
     if (reply_calls_error(req))
         return;
 
-    enum err err = request_answer(req, &req->call, 0, &answer, &why);
+    enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     struct msg_channel channel = answer.channel;
     if (err == OK)
         err = request_become_reader(req, &why);
@@ -126,33 +133,37 @@ static void export_begin(struct request *req)
     }
 
     /* The end is fixed now, so that the export ends even if the channel keeps growing. */
-    if (export->to == 0 || export->to > channel.last_seq)
-        export->to = channel.last_seq;
-    if (export->next > export->to)
-        export->next = 0;
+    if (export->end_seq == 0 || export->end_seq > channel.last_seq)
+        export->end_seq = channel.last_seq;
+
+    /* The range is empty, so only the totals are sent. */
+    if (export->next_seq_to_send > export->end_seq)
+        export->next_seq_to_send = 0;
 
     reply_set_applied(req, channel.applied_index);
+
+    /* Unless the client wants only local reads, another node may read the pages if this one cannot. */
     export->reader.may_forward = export->options.consistency != NODE_LOCAL;
-    request_stream(req, MEDIA_NDJSON, export_more, export);
+    request_stream(req, MEDIA_NDJSON, write_next_part, export);
 }
 
 void export_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct export *export = req->state = arena_zero(&req->arena, sizeof(*export));
-    export->next = 1;
+    export->next_seq_to_send = 1;
     request_ask(req, MSG_QUERY_CHANNEL);
     enum err err = read_options_parse(req, &export->options, &why);
     if (err == OK)
-        err = query_number(&req->query, "start_seq", 1, HTTP_MAX_INTEGER, &export->next, &why);
+        err = query_number(&req->query, "start_seq", 1, HTTP_MAX_INTEGER, &export->next_seq_to_send, &why);
     if (err == OK)
-        err = query_number(&req->query, "end_seq", 1, HTTP_MAX_INTEGER, &export->to, &why);
-    if (err == OK && export->to != 0 && export->next > export->to)
-        err = why_set(&why, ERR_BAD_RANGE, "the range starts at %" PRIu64 ", but ends at %" PRIu64, export->next,
-                      export->to);
+        err = query_number(&req->query, "end_seq", 1, HTTP_MAX_INTEGER, &export->end_seq, &why);
+    if (err == OK && export->end_seq != 0 && export->next_seq_to_send > export->end_seq)
+        err = why_set(&why, ERR_BAD_RANGE, "the range starts at %" PRIu64 ", but ends at %" PRIu64,
+                      export->next_seq_to_send, export->end_seq);
 
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        read_options_start(req, &export->options, export_begin);
+        read_options_start(req, &export->options, begin_stream);
 }

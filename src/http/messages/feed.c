@@ -1,16 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* GET /v1/changes sends the messages, edits and deletes of all channels that match a filter. msg/feed.h decides what to
- * send for a slot; one answer is a "batch". One call of feed_more writes a "part" of the stream. This file decides
- * which slots to read.
+/* GET /v1/changes, the "feed", sends the messages, edits and deletes of all channels that match a filter. msg/feed.h
+ * decides what to send for a slot; one answer is a "batch". One call of write_next_part writes a "part" of the
+ * stream. This file decides which slots to read.
  *
- * Nothing is queued for a client. When it can take more data, a "round" reads some of the slots that have changed, with
- * one linearizable READ each. So a message whose delete was acknowledged before the round is not sent, even by a node
- * that is behind. Under load a READ takes as long as a send. So while the slots of a round have more events, the round
- * reads further batches without a new READ, for up to ROUND_MS. Another node reads the slots that this node cannot
- * read.
+ * Nothing is queued for a client. When it can take more data, a "round" reads some of the slots that have changed,
+ * with one linearizable READ each. So a message whose delete was acknowledged before the round is not sent, even by
+ * a node that is behind. Under load a READ takes as long as a send. So while the slots of a round have more events,
+ * the round reads further batches without a new READ, for up to ROUND_MS. Another node reads the slots that this
+ * node cannot read.
  *
  * A slot that fails is reported as unavailable and tried again, while the others continue. Before the reply begins,
- * check_slots reads each slot once, only to validate the cursor. */
+ * check_slots reads each slot once, only to validate the cursor.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. A READ is a call to the node that waits until the
+ * slot is up to date. The cursor has a log index for each slot, and says how far the client has read; a `cursor`
+ * event sends it. A lane is the rest of the stream's state for one slot. In a round, the slots take turns, with one
+ * batch in each turn. If a slot's recent changes do not reach back to the cursor, a scan goes through all its
+ * channels instead; a cursor can record only one scan. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -28,22 +34,23 @@
 enum {
     ROUND_SLOTS = 32,
     BATCH_ITEMS = 256,
+    VALIDATE_ONLY = 0, /* as max_items of a query: it only validates the cursor */
     BATCH_BYTES = 64 * 1024,
-    PART_BYTES = 128 * 1024, /* when a part is this large, the remaining slots of the round wait for the next part */
-    GATHER_MS = 20,          /* a feed that keeps up reads a slot at most this often */
-    ROUND_MS = 250,          /* a round reads no more batches after this time */
-    CURSOR_EVERY_MS = 100,
-    LEADERLESS_MS = 250,   /* a failed slot is not read for this long while it has no known leader */
-    CHECK_EVERY_MS = 5000, /* an idle slot is read this often, to notice that it has lost its leader */
-    PATIENCE_MS = 1000     /* timeout of a slot's READ; grows by this much with each failure */
+    PART_BYTES = 128 * 1024,    /* when a part is this large, the remaining slots of the round wait for the next part */
+    GATHER_MS = 20,             /* a feed that keeps up reads a slot at most this often */
+    ROUND_MS = 250,             /* a round reads no more batches after this time */
+    CURSOR_EVERY_MS = 100,      /* a cursor event is written at most this often */
+    LEADERLESS_MS = 250,        /* a failed slot is not read for this long while it has no known leader */
+    CHECK_EVERY_MS = 5000,      /* an idle slot is read this often, to notice that it has lost its leader */
+    READ_TIMEOUT_STEP_MS = 1000 /* timeout of a slot's READ; grows by this much with each failure */
 };
 
 /* A "lane": the stream's state for one slot, in addition to the cursor. */
 struct lane {
-    uint64_t sent_id;   /* feed_progress.sent_id (msg/feed.h), which the cursor does not store */
-    uint64_t rested_ms; /* the slot is not read before this time */
-    uint64_t due_ms;    /* the slot is read at this time even if it has not changed */
-    uint32_t failures;  /* consecutive failed reads */
+    uint64_t sent_id;         /* feed_progress.sent_id (msg/feed.h), which the cursor does not store */
+    uint64_t paused_until_ms; /* the slot is not read before this time */
+    uint64_t due_ms;          /* the slot is read at this time even if it has not changed */
+    uint32_t failures;        /* consecutive failed reads */
     /* is_behind: the slot may have unsent events. needs_scan: it can only continue with a scan of its channels
      * (msg/feed.h). is_remote: another node read its last batch. */
     bool is_behind, needs_scan, is_remote;
@@ -52,10 +59,10 @@ struct lane {
 struct feed {
     struct feed_filter filter;
     struct feed_cursor cursor;
-    bool begins_now; /* from=now: only later changes are sent */
-    bool has_answer; /* some slot has answered check_slots */
+    bool begins_now;        /* from=now: only later changes are sent */
+    bool any_slot_answered; /* some slot has answered check_slots */
     /* no slot answered check_slots in time, so it is repeated with the full request timeout */
-    bool is_patient;
+    bool uses_full_timeout;
     struct lane *lanes; /* one for each slot */
     struct request_interest *interests;
     /* The channel at which the scan in cursor.scan continues. A scan goes through all channels of a slot
@@ -63,16 +70,16 @@ struct feed {
     uint8_t scan_type, scan_id[CHANNEL_ID_MAX_BYTES];
     size_t scan_id_len;
 
-    uint32_t next_slot; /* where the next round begins */
-    uint32_t width;     /* maximum number of slots in the next round */
-    uint32_t asked;     /* number of slots (calls) in the current round; 0: no round */
-    uint32_t turn;      /* counts the batches of the current round, which cycles through its slots */
+    uint32_t next_slot;   /* where the next round begins */
+    uint32_t round_width; /* maximum number of slots in the next round */
+    uint32_t calls_count; /* number of slots (calls) in the current round; 0: no round */
+    uint32_t turn;        /* turns so far in the current round, which cycles through its slots */
     uint64_t round_end_ms;
     struct node_call calls[ROUND_SLOTS];
     struct msg_query queries[ROUND_SLOTS];
 
-    bool has_moved;    /* the next cursor event would differ from the last */
-    uint64_t shown_ms; /* when the last cursor event was written; 0: none was */
+    bool has_cursor_news;       /* the next cursor event would differ from the last */
+    uint64_t cursor_written_ms; /* when the last cursor event was written; 0: none was */
 };
 
 /* ---- writing events -------------------------------------------------------------------------- */
@@ -82,6 +89,8 @@ static void write_channel(struct buf *out, struct channel channel)
     jwrite_member_string(out, "channel_id", channel.id);
 }
 
+/* Writes the members of a `delete` event. event->number is the log index of the delete's record, or 0 if the ranges
+ * come without a record. */
 static void write_delete(struct buf *out, uint32_t slot, const struct feed_event *event)
 {
     write_channel(out, event->channel);
@@ -93,7 +102,9 @@ static void write_delete(struct buf *out, uint32_t slot, const struct feed_event
     jwrite_member_known(out, "deleted_at", event->number != 0, event->deleted_at_ms);
 }
 
-static void write_numbers(struct buf *out, const struct range *ranges, uint32_t count)
+/* Writes the member of a `forget` event: the channels that were removed together with their names, as ranges of
+ * channel numbers. */
+static void write_channel_numbers(struct buf *out, const struct range *ranges, uint32_t count)
 {
     jwrite_key(out, "channel_numbers");
     buf_put_u8(out, '[');
@@ -112,10 +123,10 @@ static void write_event(struct request *req, uint32_t slot, const struct feed_ev
 {
     static const char *const names[] = {
         [FEED_MESSAGE] = "message", [FEED_DELETE] = "delete", [FEED_EDIT] = "edit", [FEED_FORGET] = "forget"};
-    struct buf *out = event_begin(req, names[event->kind], BYTES_NONE);
+    struct buf *out = event_begin(req, names[event->kind], /* id */ BYTES_NONE);
     if (event->kind == FEED_MESSAGE || event->kind == FEED_EDIT) {
         payload_write_message(out, event->message);
-        out->len--; /* reopens the JSON object */
+        out->len--; /* drops the closing brace, so that more members can follow */
         write_channel(out, event->channel);
         jwrite_member_u64(out, "channel_number", event->number);
     } else {
@@ -124,14 +135,14 @@ static void write_event(struct request *req, uint32_t slot, const struct feed_ev
     if (event->kind == FEED_DELETE)
         write_delete(out, slot, event);
     else if (event->kind == FEED_FORGET)
-        write_numbers(out, event->ranges, event->ranges_count);
+        write_channel_numbers(out, event->ranges, event->ranges_count);
     jwrite_member_u64(out, "slot", slot);
     buf_put_u8(out, '}');
     event_end(req);
 }
 
 /* Writes a `cursor` event: where the client can continue, which slots are unavailable, and whether it has caught up. */
-static void write_cursor(struct request *req, const struct feed *feed)
+static void write_cursor_event(struct request *req, const struct feed *feed)
 {
     struct buf encoded = BUF_INIT, text = BUF_INIT;
     feed_cursor_encode(&encoded, &feed->cursor);
@@ -163,10 +174,11 @@ static void write_cursor(struct request *req, const struct feed *feed)
 }
 
 /* ---- rounds ---------------------------------------------------------------------------------- */
-/* Returns the timeout for the next READ of a slot. */
-static uint64_t patience_ms(struct request *req, const struct lane *lane)
+/* Returns the timeout for the next READ of a slot. It is short, so that an unavailable slot does not hold up the
+ * round, and grows with each failure. */
+static uint64_t read_timeout_ms(struct request *req, const struct lane *lane)
 {
-    return MIN((uint64_t)PATIENCE_MS * (lane->failures + 1), HTTP_TUNED(req->http, request_timeout_ms));
+    return MIN((uint64_t)READ_TIMEOUT_STEP_MS * (lane->failures + 1), HTTP_TUNED(req->http, request_timeout_ms));
 }
 
 /* Marks a slot as unavailable. It is not read again for pause_ms. */
@@ -174,14 +186,14 @@ static void note_failure(struct feed *feed, uint32_t slot, uint64_t pause_ms)
 {
     struct lane *lane = &feed->lanes[slot];
     if (lane->failures == 0)
-        feed->has_moved = true; /* the next cursor event lists the slot as unavailable */
+        feed->has_cursor_news = true; /* the next cursor event lists the slot as unavailable */
     if (lane->failures < UINT16_MAX)
         lane->failures++;
     lane->is_behind = true;
-    lane->rested_ms = clock_mono_ms() + pause_ms;
+    lane->paused_until_ms = clock_mono_ms() + pause_ms;
 }
 
-/* Sets the query to continue where the stream stands in the query's slot. */
+/* Sets query->progress, so that the query continues after the events that were already sent for its slot. */
 static void set_progress(struct feed *feed, struct feed_query *query)
 {
     query->progress = feed_cursor_get(&feed->cursor, query->slot);
@@ -190,11 +202,12 @@ static void set_progress(struct feed *feed, struct feed_query *query)
         query->progress.at = (struct channel){feed->scan_type, bytes_of(feed->scan_id, feed->scan_id_len)};
 }
 
-/* Adds a READ of one slot to the round. With max_items 0, the query only validates the cursor. */
-static void add_call(struct request *req, struct feed *feed, uint32_t slot, uint32_t max_items, bool may_scan)
+/* Adds a READ of one slot to the round. With VALIDATE_ONLY as max_items, the query returns no events. may_scan: the
+ * query may begin a scan. */
+static void add_read(struct request *req, struct feed *feed, uint32_t slot, uint32_t max_items, bool may_scan)
 {
-    struct msg_query *query = &feed->queries[feed->asked];
-    struct node_call *call = &feed->calls[feed->asked++];
+    struct msg_query *query = &feed->queries[feed->calls_count];
+    struct node_call *call = &feed->calls[feed->calls_count++];
     *query = (struct msg_query){.kind = MSG_QUERY_FEED,
                                 .feed = {.slot = slot,
                                          .filter = feed->filter,
@@ -206,8 +219,10 @@ static void add_call(struct request *req, struct feed *feed, uint32_t slot, uint
     request_prepare_read(req, call, slot, NODE_LINEARIZABLE);
     call->read.queries = query;
     call->read.queries_count = 1;
-    if (max_items > 0 || !feed->is_patient)
-        call->deadline_ms = clock_mono_ms() + patience_ms(req, &feed->lanes[slot]);
+
+    /* Replace the request's deadline by a shorter one, except in the second try of check_slots. */
+    if (max_items != VALIDATE_ONLY || !feed->uses_full_timeout)
+        call->deadline_ms = clock_mono_ms() + read_timeout_ms(req, &feed->lanes[slot]);
 }
 
 /* Gets the batch for a READ that has ended. *ret is allocated in arena, and is not changed after an error. */
@@ -218,7 +233,7 @@ static enum err read_batch(struct request *req, const struct node_call *call, st
     if (call->err != OK)
         return why_set(why, call->err, "%s", call->why.text);
 
-    enum err err = node_answer(http_node(req->http), call, 0, arena, &answer, why);
+    enum err err = node_answer(http_node(req->http), call, /* query */ 0, arena, &answer, why);
     if (err != OK)
         return err;
 
@@ -236,14 +251,14 @@ static bool is_cursor_wrong(enum err err)
 }
 
 /* Moves the cursor and the slot's lane past a batch that was written. */
-static void advance(struct feed *feed, const struct node_call *call, const struct feed_batch *batch)
+static void advance_past_batch(struct feed *feed, const struct node_call *call, const struct feed_batch *batch)
 {
     struct lane *lane = &feed->lanes[call->slot];
     uint64_t now_ms = clock_mono_ms();
     bool has_progress = batch->next.index != feed->cursor.slots[call->slot].index || batch->count > 0;
     bool is_or_was_behind = batch->more || lane->is_behind;
     if (has_progress || is_or_was_behind)
-        feed->has_moved = true;
+        feed->has_cursor_news = true;
     feed_cursor_set(&feed->cursor, call->slot, &batch->next);
 
     /* The cursor has no channel names, so the stream keeps the name at which a scan continues. */
@@ -254,8 +269,10 @@ static void advance(struct feed *feed, const struct node_call *call, const struc
             memcpy(feed->scan_id, batch->next.at.id.data, feed->scan_id_len);
     }
 
+    /* A slot without more events pauses, so that its next batch gathers several. call->answer is set only if another
+     * node did the read. */
     *lane = (struct lane){.sent_id = batch->next.sent_id,
-                          .rested_ms = batch->more ? 0 : now_ms + GATHER_MS,
+                          .paused_until_ms = batch->more ? 0 : now_ms + GATHER_MS,
                           .due_ms = now_ms + CHECK_EVERY_MS,
                           .is_behind = batch->more,
                           .needs_scan = batch->needs_scan,
@@ -263,7 +280,7 @@ static void advance(struct feed *feed, const struct node_call *call, const struc
 }
 
 /* Writes the next batch of a call's slot. Returns an error only for a wrong cursor; other errors pause the slot. */
-static enum err take_call(struct request *req, struct feed *feed, const struct node_call *call, struct why *why)
+static enum err write_batch(struct request *req, struct feed *feed, const struct node_call *call, struct why *why)
 {
     struct arena arena;
     struct feed_batch batch = {0};
@@ -272,49 +289,53 @@ static enum err take_call(struct request *req, struct feed *feed, const struct n
     for (uint32_t i = 0; i < batch.count; i++)
         write_event(req, call->slot, &batch.events[i]);
 
+    /* The slot pauses for a fixed time if its query has failed, and for longer with each failure if its READ has. */
     if (err == OK)
-        advance(feed, call, &batch);
+        advance_past_batch(feed, call, &batch);
     else
-        note_failure(feed, call->slot, call->err == OK ? PATIENCE_MS : patience_ms(req, &feed->lanes[call->slot]));
+        note_failure(feed, call->slot,
+                     call->err == OK ? READ_TIMEOUT_STEP_MS : read_timeout_ms(req, &feed->lanes[call->slot]));
 
     arena_done(&arena);
     return is_cursor_wrong(err) ? err : OK;
 }
 
 /* Returns whether another batch of this call's slot can be read from this node's store, without a new READ. */
-static bool can_repeat(const struct feed *feed, const struct node_call *call)
+static bool can_read_again(const struct feed *feed, const struct node_call *call)
 {
     const struct lane *lane = &feed->lanes[call->slot];
     return lane->is_behind && lane->failures == 0 && !lane->is_remote && !lane->needs_scan;
 }
 
-/* Returns whether an answer of another node is still unsent. Such an answer must not be kept for a later part: it
- * has payloads, which may be deleted meanwhile. */
-static bool has_answer_left(const struct feed *feed)
+/* Returns whether a slot that has not had its first turn has an answer from another node. Such an answer must not be
+ * kept for a later part: it has payloads, which may be deleted meanwhile. */
+static bool has_unsent_remote_answer(const struct feed *feed)
 {
-    for (uint32_t i = feed->turn; i < feed->asked; i++)
+    for (uint32_t i = feed->turn; i < feed->calls_count; i++)
         if (feed->calls[i].answer != NULL)
             return true;
     return false;
 }
 
-/* Ends the round, and chooses the width of the next. If some slots did not get their turn, the next round begins
- * with them and is narrower, so that fewer READs are wasted. Otherwise the width doubles, up to ROUND_SLOTS. */
+/* Ends the round, and chooses how many slots the next may read. If some slots did not get a turn, the next round
+ * begins with them and has fewer slots, so that fewer READs are wasted. Otherwise the number doubles, up to
+ * ROUND_SLOTS. */
 static void end_round(struct feed *feed)
 {
-    if (feed->turn < feed->asked) {
+    if (feed->turn < feed->calls_count) {
         feed->next_slot = feed->calls[feed->turn].slot;
-        feed->width = feed->turn + 1;
+        feed->round_width = feed->turn + 1;
     } else {
-        feed->width = MIN(2 * feed->width, ROUND_SLOTS);
+        feed->round_width = MIN(2 * feed->round_width, ROUND_SLOTS);
     }
 
-    for (uint32_t i = 0; i < feed->asked; i++)
+    for (uint32_t i = 0; i < feed->calls_count; i++)
         node_call_free_result(&feed->calls[i]);
-    feed->asked = feed->turn = 0;
+    feed->calls_count = feed->turn = 0;
 }
 
-/* Writes the next part of the stream, with at most one batch from each slot of the round. */
+/* Writes the next part of the stream, with at most one batch from each slot of the round. Ends the round when it has
+ * no time or no events left. */
 static enum err continue_round(struct request *req, struct feed *feed, struct why *why)
 {
     enum err err = OK;
@@ -323,23 +344,24 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
     bool has_time = feed->turn == 0 || clock_mono_ms() < feed->round_end_ms;
 
     /* Every slot gets a first turn, for its READ. Later turns are for the slots that can be read again without one. */
-    for (uint32_t i = 0; i < feed->asked; i++, feed->turn++) {
+    for (uint32_t i = 0; i < feed->calls_count; i++, feed->turn++) {
         if (!has_time || err != OK || req->out.len >= PART_BYTES)
             break;
-        uint32_t at = feed->turn % feed->asked;
-        bool is_first_turn = feed->turn < feed->asked;
-        if (!is_first_turn && !can_repeat(feed, &feed->calls[at]))
+        uint32_t at = feed->turn % feed->calls_count;
+        bool is_first_turn = feed->turn < feed->calls_count;
+        if (!is_first_turn && !can_read_again(feed, &feed->calls[at]))
             continue;
 
         set_progress(feed, &feed->queries[at].feed);
-        err = take_call(req, feed, &feed->calls[at], why);
+        err = write_batch(req, feed, &feed->calls[at], why);
         node_call_free_result(&feed->calls[at]);
     }
 
-    bool has_more = feed->turn < feed->asked;
-    for (uint32_t i = 0; i < feed->asked; i++)
-        has_more |= can_repeat(feed, &feed->calls[i]);
-    if (err != OK || !has_time || !has_more || has_answer_left(feed))
+    /* The round continues in the next part if a slot still waits for its first turn, or can be read again. */
+    bool has_more = feed->turn < feed->calls_count;
+    for (uint32_t i = 0; i < feed->calls_count; i++)
+        has_more |= can_read_again(feed, &feed->calls[i]);
+    if (err != OK || !has_time || !has_more || has_unsent_remote_answer(feed))
         end_round(feed);
     return err;
 }
@@ -348,12 +370,13 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
 static bool has_changes(struct request *req, const struct feed *feed, uint32_t slot)
 {
     const struct lane *lane = &feed->lanes[slot];
-    return lane->is_behind || node_has_changed(http_node(req->http), slot, 0, feed->cursor.slots[slot].index);
+    return lane->is_behind ||
+           node_has_changed(http_node(req->http), slot, /* any channel */ 0, feed->cursor.slots[slot].index);
 }
 
-/* Returns whether a slot may begin a scan of its channels. A cursor can record only one scan, so the scan of an
- * unavailable slot is dropped if another slot needs one. */
-static bool can_begin_scan(struct feed *feed)
+/* Returns whether a slot may begin a scan. A cursor can record only one scan. If that is the scan of an unavailable
+ * slot, and an available slot needs one, drops it from the cursor. */
+static bool make_room_for_scan(struct feed *feed)
 {
     struct feed_scan *scan = &feed->cursor.scan;
     if (scan->phase == FEED_NO_SCAN)
@@ -374,7 +397,7 @@ static bool can_begin_scan(struct feed *feed)
 static bool should_read(struct request *req, const struct feed *feed, uint32_t slot, bool may_scan, uint64_t now_ms)
 {
     const struct lane *lane = &feed->lanes[slot];
-    if (!feed->cursor.slots[slot].is_included || now_ms < lane->rested_ms)
+    if (!feed->cursor.slots[slot].is_included || now_ms < lane->paused_until_ms)
         return false;
     if (lane->needs_scan && !may_scan)
         return false;
@@ -385,20 +408,20 @@ static bool should_read(struct request *req, const struct feed *feed, uint32_t s
 static void begin_round(struct request *req, struct feed *feed, uint64_t now_ms)
 {
     uint32_t count = feed->cursor.slot_count, first = feed->next_slot;
-    bool may_scan = can_begin_scan(feed);
-    for (uint32_t i = 0; i < count && feed->asked < feed->width; i++) {
+    bool may_scan = make_room_for_scan(feed);
+    for (uint32_t i = 0; i < count && feed->calls_count < feed->round_width; i++) {
         uint32_t slot = (first + i) % count;
         struct lane *lane = &feed->lanes[slot];
         if (!should_read(req, feed, slot, may_scan, now_ms))
             continue;
         if (lane->failures > 0 && node_lacks_leader(http_node(req->http), slot)) { /* a READ would only wait */
-            lane->rested_ms = now_ms + LEADERLESS_MS;
+            lane->paused_until_ms = now_ms + LEADERLESS_MS;
             continue;
         }
 
-        add_call(req, feed, slot, BATCH_ITEMS, lane->needs_scan);
+        add_read(req, feed, slot, BATCH_ITEMS, /* may_scan */ lane->needs_scan);
         if (lane->needs_scan)
-            may_scan = false;
+            may_scan = false; /* only one scan at a time */
         feed->next_slot = (slot + 1) % count;
     }
 }
@@ -406,11 +429,11 @@ static void begin_round(struct request *req, struct feed *feed, uint64_t now_ms)
 /* Returns when the next cursor event is due: soon if it has news, and otherwise in time to keep the stream alive. */
 static uint64_t cursor_due_ms(const struct feed *feed)
 {
-    return feed->shown_ms + (feed->has_moved ? CURSOR_EVERY_MS : EVENTS_ALIVE_MS);
+    return feed->cursor_written_ms + (feed->has_cursor_news ? CURSOR_EVERY_MS : EVENTS_ALIVE_MS);
 }
 
-/* Waits until a slot changes or a timer is due. Slots before their rested_ms are not watched; they are checked at
- * that time. */
+/* Waits until a slot changes or a timer is due. A paused slot is not watched; the stream wakes up when the pause
+ * ends. */
 static void wait_for_changes(struct request *req, struct feed *feed, uint64_t now_ms)
 {
     uint64_t wake_ms = cursor_due_ms(feed);
@@ -419,16 +442,17 @@ static void wait_for_changes(struct request *req, struct feed *feed, uint64_t no
         const struct lane *lane = &feed->lanes[slot];
         if (!feed->cursor.slots[slot].is_included)
             continue;
-        if (now_ms < lane->rested_ms) {
-            wake_ms = MIN(wake_ms, lane->rested_ms);
+        if (now_ms < lane->paused_until_ms) {
+            wake_ms = MIN(wake_ms, lane->paused_until_ms);
             continue;
         }
 
+        /* Wake up for the slot's periodic read. A slot that is behind here waits to begin a scan, not for a change. */
         wake_ms = MIN(wake_ms, MAX(lane->due_ms, now_ms + GATHER_MS));
         if (!lane->is_behind)
             feed->interests[count++] = (struct request_interest){.slot = slot, .index = feed->cursor.slots[slot].index};
     }
-    request_wait_changes(req, feed->interests, count, wake_ms, NULL);
+    request_wait_changes(req, feed->interests, count, wake_ms, /* next */ NULL);
 }
 
 static enum err check_access(struct request *req, const struct feed *feed, struct why *why)
@@ -438,8 +462,9 @@ static enum err check_access(struct request *req, const struct feed *feed, struc
     return access_check_selection(req, &selection, why);
 }
 
-/* Writes the next part of the stream, or waits for the reads of a round or for changes. */
-static enum stream_next feed_more(struct request *req)
+/* The stream's callback, which runs whenever the client can take more data. Writes the next part, or waits for the
+ * READs of a round or for changes. */
+static enum stream_next write_next_part(struct request *req)
 {
     struct feed *feed = req->stream_state;
     struct why why = {.err = OK};
@@ -448,36 +473,38 @@ static enum stream_next feed_more(struct request *req)
     if (http_is_stopping(req->http) || check_access(req, feed, &why) != OK)
         return STREAM_ENDS;
 
-    enum err err = feed->asked > 0 ? continue_round(req, feed, &why) : OK;
+    enum err err = feed->calls_count > 0 ? continue_round(req, feed, &why) : OK;
     if (err != OK)
         return events_fail(req, err, &why);
 
+    /* The first part always has a cursor event. */
     uint64_t now_ms = clock_mono_ms();
-    if (feed->shown_ms == 0)
+    if (feed->cursor_written_ms == 0)
         events_write_retry(req);
-    if (feed->shown_ms == 0 || now_ms >= cursor_due_ms(feed)) {
-        write_cursor(req, feed);
-        feed->has_moved = false;
-        feed->shown_ms = now_ms;
+    if (feed->cursor_written_ms == 0 || now_ms >= cursor_due_ms(feed)) {
+        write_cursor_event(req, feed);
+        feed->has_cursor_news = false;
+        feed->cursor_written_ms = now_ms;
     }
 
     if (req->out.len > 0)
         return STREAM_WROTE;
-    if (feed->asked > 0)
+    if (feed->calls_count > 0)
         return STREAM_AGAIN;
 
     begin_round(req, feed, now_ms);
-    if (feed->asked > 0)
-        request_wait_calls(req, feed->calls, feed->asked, NULL);
+    if (feed->calls_count > 0)
+        request_wait_calls(req, feed->calls, feed->calls_count, /* next */ NULL);
     else
         wait_for_changes(req, feed, now_ms);
     return STREAM_WAITS;
 }
 
 /* ---- starting -------------------------------------------------------------------------------- */
-/* Handles the answer of one slot to check_slots. For from=now, a slot that does not answer starts at this node's
- * applied index. That is safe: the index can only be too low, so no event is missed. */
-static enum err take_check(struct request *req, struct feed *feed, const struct node_call *call, struct why *why)
+/* Takes the result of one READ of check_slots, and prepares the slot's lane. Returns an error only if the request
+ * must be refused. For from=now, a slot that does not answer starts at the log index that this node has applied.
+ * That is safe: the index can only be too low, so no event is missed. */
+static enum err take_check_answer(struct request *req, struct feed *feed, const struct node_call *call, struct why *why)
 {
     struct feed_batch batch = {0};
     enum err err = read_batch(req, call, &req->arena, &batch, why);
@@ -487,13 +514,13 @@ static enum err take_check(struct request *req, struct feed *feed, const struct 
     if (err != OK && feed->begins_now && now_index == 0) /* this node cannot tell where "now" is in the slot */
         return err;
 
-    feed->lanes[call->slot].failures = 0;
+    feed->lanes[call->slot].failures = 0; /* a failure in the first try of check_slots no longer counts */
     if (feed->begins_now)
         feed->cursor.slots[call->slot].index = now_index;
-    feed->has_answer |= err == OK;
-    feed->lanes[call->slot].is_behind = true;
+    feed->any_slot_answered |= err == OK;
+    feed->lanes[call->slot].is_behind = true; /* so that a round reads the slot */
     if (err != OK)
-        note_failure(feed, call->slot, 0);
+        note_failure(feed, call->slot, /* pause_ms */ 0);
     return OK;
 }
 
@@ -504,30 +531,31 @@ static void check_slots(struct request *req)
     struct feed *feed = req->state;
     struct why why = {.err = OK};
     enum err err = OK;
-    for (uint32_t i = 0; err == OK && i < feed->asked; i++)
-        err = take_check(req, feed, &feed->calls[i], &why);
+    for (uint32_t i = 0; err == OK && i < feed->calls_count; i++)
+        err = take_check_answer(req, feed, &feed->calls[i], &why);
 
     /* If no slot has answered within the short timeout, try them all once more with the full one. */
-    if (feed->next_slot == feed->cursor.slot_count && !feed->has_answer && !feed->is_patient) {
-        feed->is_patient = true;
+    if (feed->next_slot == feed->cursor.slot_count && !feed->any_slot_answered && !feed->uses_full_timeout) {
+        feed->uses_full_timeout = true;
         feed->next_slot = 0;
     }
 
-    feed->asked = 0;
-    for (; feed->next_slot < feed->cursor.slot_count && feed->asked < ROUND_SLOTS; feed->next_slot++)
+    /* Prepare the READs of the next slots. If there are none, the check is complete. */
+    feed->calls_count = 0;
+    for (; feed->next_slot < feed->cursor.slot_count && feed->calls_count < ROUND_SLOTS; feed->next_slot++)
         if (feed->cursor.slots[feed->next_slot].is_included)
-            add_call(req, feed, feed->next_slot, 0, false);
+            add_read(req, feed, feed->next_slot, VALIDATE_ONLY, /* may_scan */ false);
 
-    if (err == OK && feed->asked == 0 && !feed->has_answer)
+    if (err == OK && feed->calls_count == 0 && !feed->any_slot_answered)
         err = why_set(&why, ERR_NO_LEADER, "no slot of the feed can be read now");
     if (err != OK) {
         reply_problem(req, err, &why);
-    } else if (feed->asked > 0) {
-        req->is_long = true;
-        request_wait_calls(req, feed->calls, feed->asked, check_slots);
+    } else if (feed->calls_count > 0) {
+        req->is_long = true; /* reading the answers may wait for the disk */
+        request_wait_calls(req, feed->calls, feed->calls_count, check_slots);
     } else {
         feed->next_slot = 0;
-        events_start(req, feed_more, feed);
+        events_start(req, write_next_part, feed);
     }
 }
 
@@ -546,8 +574,8 @@ static bool parse_slot_range(struct bytes text, uint32_t slot_count, uint64_t *r
     return *ret_first <= *ret_last;
 }
 
-/* Parses a list of slots like "3,8-15", and sets their flags in ret. */
-static enum err read_slots(struct bytes text, uint32_t slot_count, bool *ret, struct why *why)
+/* Parses a list of slots like "3,8-15", and sets ret[slot] for each of them. */
+static enum err parse_slot_list(struct bytes text, uint32_t slot_count, bool *ret, struct why *why)
 {
     size_t start = 0;
     while (start <= text.len) {
@@ -574,19 +602,21 @@ static enum err choose_slots(struct request *req, struct feed_cursor *cursor, st
         return OK;
 
     bool *is_wanted = arena_zero(&req->arena, cursor->slot_count * sizeof(*is_wanted));
-    enum err err = read_slots(text, cursor->slot_count, is_wanted, why);
+    enum err err = parse_slot_list(text, cursor->slot_count, is_wanted, why);
     for (uint32_t slot = 0; err == OK && slot < cursor->slot_count; slot++) {
         if (is_wanted[slot] && !cursor->slots[slot].is_included)
             return why_set(why, ERR_BAD_PARAMETER, "'cursor' has no place in slot %u, which 'slots' lists", slot);
         cursor->slots[slot].is_included = is_wanted[slot];
     }
 
+    /* Drop a scan in a slot that is no longer read. */
     if (!cursor->slots[cursor->scan.slot].is_included)
         cursor->scan = (struct feed_scan){.phase = FEED_NO_SCAN};
     return err;
 }
 
-/* Replaces feed->cursor, which is new, by the client's cursor. Both must have the same cluster and filter. */
+/* Replaces feed->cursor, a new one for this cluster and filter, by the client's cursor in text. Refuses a cursor of
+ * another cluster or filter. */
 static enum err read_cursor(struct request *req, struct feed *feed, struct bytes text, struct why *why)
 {
     struct feed_cursor fresh = feed->cursor;
@@ -603,8 +633,8 @@ static enum err read_cursor(struct request *req, struct feed *feed, struct bytes
     return err;
 }
 
-/* Reads where the feed starts. An EventSource repeats its query when it reconnects, so Last-Event-ID takes
- * precedence. */
+/* Reads where the feed starts: at a cursor, now, or at the start. A browser's EventSource repeats its query when it
+ * reconnects, so the cursor in its header Last-Event-ID takes precedence. */
 static enum err read_start(struct request *req, struct feed *feed, struct why *why)
 {
     const char *last_id = req->headers.last_event_id;
@@ -629,10 +659,11 @@ static enum err read_start(struct request *req, struct feed *feed, struct why *w
     return OK;
 }
 
+/* Sets the filter and the cursor from the query, and checks the caller's access. */
 static enum err read_query(struct request *req, struct feed *feed, struct why *why)
 {
     struct node *node = http_node(req->http);
-    uint64_t type = UINT64_MAX;
+    uint64_t type = UINT64_MAX; /* UINT64_MAX: not given */
     enum err err = query_number(&req->query, "channel_type", 0, UINT8_MAX, &type, why);
     if (err == OK)
         err = query_text(&req->query, "channel_prefix", CHANNEL_ID_MAX_BYTES, &feed->filter.prefix, why);
@@ -664,6 +695,6 @@ void feed_run(struct request *req)
 
     feed->lanes = arena_zero(&req->arena, feed->cursor.slot_count * sizeof(*feed->lanes));
     feed->interests = arena_alloc(&req->arena, feed->cursor.slot_count * sizeof(*feed->interests));
-    feed->width = ROUND_SLOTS;
+    feed->round_width = ROUND_SLOTS;
     check_slots(req);
 }

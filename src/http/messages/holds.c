@@ -1,6 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* /v1/admin/holds: lists, sets and lifts legal holds (base/hold.h). A hold never changes, because a narrower filter
- * would lift a part of it. msg/apply/holds.c enforces them. */
+/* /v1/admin/holds: lists, sets and lifts legal holds (base/hold.h). A hold forbids deletes and edits in the channels
+ * that match its filter; msg/apply/holds.c enforces that. A hold never changes, because a narrower filter would lift
+ * a part of it.
+ *
+ * Holds are stored together with the retention rules. Slot 0 has the authoritative list, whose revision rises with
+ * each change, and the other slots have copies (rules_update.h). Each request first reads that list into update.all,
+ * and then runs its handler update.decide. After a change, update.done runs when all slots have the copy.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. A slot scan (slot_scan.h) goes through the slots
+ * in order: its callback `ask` sets a slot's query, `visit` takes the answer of slot scan->at, and `finish` runs at
+ * the end. A dry run reports what a request would do, and changes nothing. */
 #include <string.h>
 
 #include "http/messages/handlers.h"
@@ -27,6 +36,7 @@ struct holds_state {
     uint8_t after_id[CHANNEL_ID_MAX_BYTES];
 };
 
+/* Allocates the request's state. decide runs when the holds have been read from slot 0. */
 static struct holds_state *new_state(struct request *req, request_handler *decide)
 {
     struct holds_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
@@ -34,7 +44,7 @@ static struct holds_state *new_state(struct request *req, request_handler *decid
     return state;
 }
 
-/* Starts a scan of the slots with linearizable reads. */
+/* Starts `scan` with linearizable (up-to-date) reads. */
 static void start_scan(struct request *req, struct slot_scan scan)
 {
     struct holds_state *state = req->state;
@@ -43,8 +53,7 @@ static void start_scan(struct request *req, struct slot_scan scan)
     slot_scan_start(req);
 }
 
-/* Writes a member with a string, or with null if text is empty. */
-static void write_text(struct buf *out, const char *name, struct bytes text)
+static void write_string_or_null(struct buf *out, const char *name, struct bytes text)
 {
     if (text.len > 0)
         jwrite_member_string(out, name, text);
@@ -59,10 +68,10 @@ static void write_hold(struct buf *out, const struct hold *hold)
     jwrite_member_string(out, "name", hold->name);
     jwrite_member_known(out, "channel_type", type_filter_is_set(hold->channel_type),
                         (uint64_t)type_filter_get(hold->channel_type));
-    write_text(out, "channel_prefix", hold->channel_prefix);
-    write_text(out, "channel_id", hold->channel_id);
+    write_string_or_null(out, "channel_prefix", hold->channel_prefix);
+    write_string_or_null(out, "channel_id", hold->channel_id);
     jwrite_member_string(out, "reason", hold->reason);
-    write_text(out, "operator", hold->operator_name);
+    write_string_or_null(out, "operator", hold->operator_name);
     jwrite_member_u64(out, "set_at", hold->set_ms);
 }
 
@@ -74,6 +83,7 @@ static void end_reply(struct request *req)
 
 /* ---- the list --------------------------------------------------------------------------------- */
 
+/* The list's `ask`: asks a slot for its copy of the rules and holds, of which only the revision is needed. */
 static void ask_revision(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     (void)scan;
@@ -81,7 +91,8 @@ static void ask_revision(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
     *ret = (struct msg_query){.kind = MSG_QUERY_RULES, .slot = slot};
 }
 
-/* Notes the revision of one slot's rules and holds. A slot that cannot be read does not fail the list. */
+/* The list's `visit`: lowers oldest_revision to that of slot scan->at. A slot that cannot be read does not fail the
+ * list. */
 static enum err take_revision(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct holds_state *state = (struct holds_state *)scan;
@@ -96,54 +107,56 @@ static enum err take_revision(struct request *req, struct slot_scan *scan, struc
     return OK;
 }
 
-/* Replies with all holds. A hold is `complete` if every slot has it. That is null if it depends on a slot that could
- * not be read. */
-static void write_list(struct request *req)
+/* Replies with all holds. A hold's member `complete` says whether every slot has it: a slot has it if its revision
+ * is at least that of the hold. The member is null if the answer depends on a slot that could not be read. */
+static void reply_list(struct request *req)
 {
     const struct holds_state *state = req->state;
     const struct holds *holds = &state->update.all.holds;
     buf_append_string(&req->out, "{\"holds\":[");
     for (uint32_t i = 0; i < holds->count; i++) {
-        bool is_lacking = holds->items[i].revision > state->oldest_revision;
+        bool is_missing_in_a_slot = holds->items[i].revision > state->oldest_revision;
         jwrite_comma(&req->out);
         write_hold(&req->out, &holds->items[i]);
-        if (state->has_unread_slot && !is_lacking)
+        if (state->has_unread_slot && !is_missing_in_a_slot)
             jwrite_member_null(&req->out, "complete");
         else
-            jwrite_member_bool(&req->out, "complete", !is_lacking);
+            jwrite_member_bool(&req->out, "complete", !is_missing_in_a_slot);
         buf_put_u8(&req->out, '}');
     }
     buf_put_u8(&req->out, ']');
     end_reply(req);
 }
 
-/* Reads the revisions of the other slots, which tell whether each of them has a hold. */
-static void list(struct request *req)
+/* The `decide` of the list: reads the revision of every slot, which tells whether the slot has a hold yet. Then
+ * replies. */
+static void read_revisions(struct request *req)
 {
     struct holds_state *state = req->state;
     state->oldest_revision = state->update.all.revision;
     if (state->update.all.holds.count == 0) {
-        write_list(req);
+        reply_list(req);
         return;
     }
 
     start_scan(req, (struct slot_scan){.end = node_slot_count(http_node(req->http)),
-                                       .left = 1,
+                                       .left = 1, /* never decreases, so every slot is visited */
                                        .ask = ask_revision,
                                        .visit = take_revision,
-                                       .finish = write_list,
+                                       .finish = reply_list,
                                        .takes_errors = true});
 }
 
 void holds_run(struct request *req)
 {
-    new_state(req, list);
+    new_state(req, read_revisions);
     rules_update_begin(req);
 }
 
 /* ---- the dry run ------------------------------------------------------------------------------ */
 
-/* Asks a slot for the channels that the hold may cover. The query has only a prefix, so add_channels filters again. */
+/* The dry run's `ask`: asks a slot for the channels that the hold may cover. The query cannot name an exact id, so
+ * it uses the id as a prefix, and add_covered_channels filters again. */
 static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct holds_state *state = (const struct holds_state *)scan;
@@ -158,7 +171,7 @@ static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
 }
 
 /* Adds the channels that the hold covers to the counts, and notes where the slot's list continues. */
-static void add_channels(struct holds_state *state, const struct msg_channels *found)
+static void add_covered_channels(struct holds_state *state, const struct msg_channels *found)
 {
     struct selection filter = hold_filter(&state->hold);
     for (uint32_t i = 0; i < found->count; i++) {
@@ -179,6 +192,7 @@ static void add_channels(struct holds_state *state, const struct msg_channels *f
     }
 }
 
+/* The dry run's `visit`: counts the next channels of slot scan->at. */
 static enum err take_channels(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct msg_answer answer;
@@ -186,12 +200,13 @@ static enum err take_channels(struct request *req, struct slot_scan *scan, struc
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK)
-        add_channels((struct holds_state *)scan, &answer.channels);
+        add_covered_channels((struct holds_state *)scan, &answer.channels);
     arena_done(&arena);
     return err;
 }
 
-static void write_counts(struct request *req)
+/* The dry run's `finish`: replies with the hold, and with what it would cover. */
+static void reply_covered_counts(struct request *req)
 {
     const struct holds_state *state = req->state;
     write_hold(&req->out, &state->hold);
@@ -203,34 +218,35 @@ static void write_counts(struct request *req)
 }
 
 /* Starts the dry run of setting a hold: counts the channels and messages that it would cover. */
-static void count(struct request *req)
+static void count_covered(struct request *req)
 {
     start_scan(req, (struct slot_scan){.end = node_slot_count(http_node(req->http)),
-                                       .left = HTTP_PIECE_ITEMS,
+                                       .left = HTTP_PIECE_ITEMS, /* channels in one query; never decreases */
                                        .ask = ask_channels,
                                        .visit = take_channels,
-                                       .finish = write_counts,
+                                       .finish = reply_covered_counts,
                                        .is_unbounded = true});
 }
 
 /* ---- changes ---------------------------------------------------------------------------------- */
 
-static void audit_text(struct request *req, struct buf *fields, const char *name, struct bytes text)
+/* Appends " name=text" to fields, unless text is empty. */
+static void add_audit_field(struct request *req, struct buf *fields, const char *name, struct bytes text)
 {
     if (text.len > 0)
         buf_printf(fields, " %s=%s", name, LOG_QUOTED(arena_string(&req->arena, text)));
 }
 
-/* Adds the filter and the reason to the request's line in the audit log. After a hold is lifted, nothing else has
- * them. */
-static void audit(struct request *req, const struct hold *hold, struct bytes reason, bool is_dry_run)
+/* Adds the hold's filter and the reason to the request's line in the audit log. After a hold is lifted, that log is
+ * the only record of them. */
+static void set_audit_fields(struct request *req, const struct hold *hold, struct bytes reason, bool is_dry_run)
 {
     struct buf fields = BUF_INIT;
     if (type_filter_is_set(hold->channel_type))
         buf_printf(&fields, " channel_type=%d", type_filter_get(hold->channel_type));
-    audit_text(req, &fields, "channel_prefix", hold->channel_prefix);
-    audit_text(req, &fields, "channel_id", hold->channel_id);
-    audit_text(req, &fields, "reason", reason);
+    add_audit_field(req, &fields, "channel_prefix", hold->channel_prefix);
+    add_audit_field(req, &fields, "channel_id", hold->channel_id);
+    add_audit_field(req, &fields, "reason", reason);
     if (is_dry_run)
         buf_append_string(&fields, " dry_run=true");
 
@@ -239,22 +255,22 @@ static void audit(struct request *req, const struct hold *hold, struct bytes rea
 }
 
 /* Returns whether `hold` has the filter and the reason of `old`, as the retry of a PUT does. */
-static bool is_repeated(const struct hold *old, const struct hold *hold)
+static bool is_same_hold(const struct hold *old, const struct hold *hold)
 {
     return old->channel_type.encoded == hold->channel_type.encoded &&
            bytes_is_equal(old->channel_prefix, hold->channel_prefix) &&
            bytes_is_equal(old->channel_id, hold->channel_id) && bytes_is_equal(old->reason, hold->reason);
 }
 
-/* Decides a PUT, after the holds were read from slot 0. */
-static void set(struct request *req)
+/* The `decide` of a PUT: refuses it, makes the dry run, or adds the hold to the list and sends that to the slots. */
+static void set_hold(struct request *req)
 {
     struct holds_state *state = req->state;
     struct holds *holds = &state->update.all.holds;
     struct why why = {.err = OK};
     bool exists;
     uint32_t at = holds_find(holds, req->name, &exists);
-    if (exists && !is_repeated(&holds->items[at], &state->hold))
+    if (exists && !is_same_hold(&holds->items[at], &state->hold))
         why_set(&why, ERR_CONFLICT,
                 "the hold '%.*s' exists with another filter or reason, and a hold cannot be changed: use another name",
                 (int)req->name.len, (const char *)req->name.data);
@@ -265,7 +281,7 @@ static void set(struct request *req)
     if (why.err != OK) {
         reply_problem(req, why.err, &why);
     } else if (state->is_dry_run) {
-        count(req);
+        count_covered(req);
     } else if (exists) {
         /* This is a retry. Slot 0 has the hold, but other slots may still lack it. */
         state->hold = holds->items[at];
@@ -277,7 +293,8 @@ static void set(struct request *req)
     }
 }
 
-static void was_set(struct request *req)
+/* The `done` of a PUT: replies when all slots have the hold. */
+static void reply_after_set(struct request *req)
 {
     const struct holds_state *state = req->state;
     write_hold(&req->out, &state->hold);
@@ -285,7 +302,7 @@ static void was_set(struct request *req)
     end_reply(req);
 }
 
-/* Reads the hold of a PUT. A hold for all channels must have "all":true, as a rule must. */
+/* Reads the hold of a PUT. A hold for all channels must have "all":true, so that an omitted filter cannot widen it. */
 static enum err read_body(struct request *req, struct holds_state *state, struct why *why)
 {
     struct hold *hold = &state->hold;
@@ -308,7 +325,7 @@ static enum err read_body(struct request *req, struct holds_state *state, struct
         return err;
 
     struct selection filter = hold_filter(hold);
-    bool has_filter = fields_present(selection_fields(&filter)) != 0;
+    bool has_filter = fields_present(selection_fields(&filter)) != 0; /* a field is not empty */
     if (is_all == has_filter)
         return why_set(why, ERR_BAD_PARAMETER,
                        "the body must have either \"all\":true, or at least one of 'channel_type', 'channel_id' and "
@@ -323,8 +340,8 @@ static enum err read_body(struct request *req, struct holds_state *state, struct
 void hold_put_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct holds_state *state = new_state(req, set);
-    state->update.done = was_set;
+    struct holds_state *state = new_state(req, set_hold);
+    state->update.done = reply_after_set;
 
     enum err err = read_body(req, state, &why);
     if (err != OK) {
@@ -332,12 +349,13 @@ void hold_put_run(struct request *req)
         return;
     }
 
-    audit(req, &state->hold, state->hold.reason, state->is_dry_run);
+    set_audit_fields(req, &state->hold, state->hold.reason, state->is_dry_run);
     rules_update_begin(req);
 }
 
-/* Replies to the dry run of lifting a hold, with what would expire without it. */
-static void write_expired(struct request *req)
+/* Replies to the dry run of lifting a hold, with the channels and messages that retention limits and ttls would
+ * delete without it. */
+static void reply_expiring_counts(struct request *req)
 {
     const struct holds_state *state = req->state;
     write_hold(&req->out, &state->hold);
@@ -347,8 +365,8 @@ static void write_expired(struct request *req)
     end_reply(req);
 }
 
-/* Decides a DELETE, after the holds were read from slot 0. */
-static void lift(struct request *req)
+/* The `decide` of a DELETE: makes the dry run, or removes the hold from the list and sends that to the slots. */
+static void lift_hold(struct request *req)
 {
     struct holds_state *state = req->state;
     struct holds *holds = &state->update.all.holds;
@@ -356,17 +374,20 @@ static void lift(struct request *req)
     uint32_t at = holds_find(holds, req->name, &exists);
     state->hold = exists ? holds->items[at] : (struct hold){0};
 
+    /* If slot 0 has no such hold, other slots may still have it from an unfinished DELETE. So they get a copy of the
+     * list, also in a dry run: a 404 must mean that no slot has the hold. */
     if (!exists) {
-        rules_update_copy(req); /* also for a dry run, because 404 must mean that no slot has the hold */
+        rules_update_copy(req);
     } else if (state->is_dry_run) {
-        rules_update_count(req, &(struct msg_rules_query){.lifted = state->hold.name}, write_expired);
+        rules_update_count(req, &(struct msg_rules_query){.lifted = state->hold.name}, reply_expiring_counts);
     } else {
         *holds = holds_without(holds, at, &req->arena);
         rules_update_propose(req);
     }
 }
 
-static void was_lifted(struct request *req)
+/* The `done` of a DELETE: replies with the hold that was lifted, or with 404 if there was none. */
+static void reply_after_lift(struct request *req)
 {
     const struct holds_state *state = req->state;
     if (state->hold.name.len > 0) {
@@ -384,8 +405,8 @@ void hold_delete_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct bytes reason = BYTES_NONE;
-    struct holds_state *state = new_state(req, lift);
-    state->update.done = was_lifted;
+    struct holds_state *state = new_state(req, lift_hold);
+    state->update.done = reply_after_lift;
 
     enum err err = hold_check_name(req->name, &why);
     if (err == OK)
@@ -399,6 +420,7 @@ void hold_delete_run(struct request *req)
         return;
     }
 
-    audit(req, &(struct hold){0}, reason, state->is_dry_run);
+    /* A DELETE names no filter, so the audit log gets an empty one. */
+    set_audit_fields(req, &(struct hold){0}, reason, state->is_dry_run);
     rules_update_begin(req);
 }

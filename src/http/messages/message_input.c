@@ -1,6 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Parses and validates one message of a send, a batch, an import or an edit, and explains why an append was refused
- * (message_input.h). */
+ * (message_input.h).
+ *
+ * Terms: An item (struct message_input) is one parsed message. It also stores its error, so that one message of a
+ * batch can fail alone. A seq is the number of a message in its channel. A client_msg_no is an id that the sender
+ * gives a message, so that a retry stores it only once. An import stores messages from another system or from an
+ * export; a message's `original` has the time and seq that it had there. An import position says how far an import
+ * has come in a channel. A hole is an imported range of seqs without messages. A forgotten channel is an empty one
+ * that was removed together with its name. */
 #include "http/messages/message_input.h"
 
 #include <inttypes.h>
@@ -18,9 +25,10 @@
 #include "text/times.h"
 #include "text/words.h"
 
-/* Stores an error in item, and returns it. format takes the name, and may then take the two numbers (PRIu64). */
-static enum err fault(struct request *req, struct message_input *item, enum err err, const char *format,
-                      const char *name, uint64_t number, uint64_t limit)
+/* Stores an error in item, and returns it. The printf format has a %s for name, and may then have a PRIu64 for
+ * number and one for limit. */
+static enum err fail_item(struct request *req, struct message_input *item, enum err err, const char *format,
+                          const char *name, uint64_t number, uint64_t limit)
 {
     item->why = arena_zero(&req->arena, sizeof(*item->why));
     item->err = err;
@@ -28,7 +36,7 @@ static enum err fault(struct request *req, struct message_input *item, enum err 
 }
 
 /* Stores the error "'<name>' must be <wanted>" in item, and returns it. */
-static enum err wrong_type(struct request *req, struct message_input *item, const char *name, const char *wanted)
+static enum err fail_must_be(struct request *req, struct message_input *item, const char *name, const char *wanted)
 {
     item->why = arena_zero(&req->arena, sizeof(*item->why));
     item->err = ERR_BAD_PARAMETER;
@@ -36,7 +44,7 @@ static enum err wrong_type(struct request *req, struct message_input *item, cons
 }
 
 /* Stores a copy of why in item as its error, and returns that error. */
-static enum err keep_why(struct request *req, struct message_input *item, const struct why *why)
+static enum err fail_with_why(struct request *req, struct message_input *item, const struct why *why)
 {
     item->why = arena_alloc(&req->arena, sizeof(*item->why));
     *item->why = *why;
@@ -44,37 +52,38 @@ static enum err keep_why(struct request *req, struct message_input *item, const 
     return why->err;
 }
 
-static enum err check_name(struct request *req, struct message_input *item, const char *name, struct bytes text,
+/* Fails the item if text, the value of the member `name`, has more than max bytes or a control character. */
+static enum err check_text(struct request *req, struct message_input *item, const char *name, struct bytes text,
                            size_t max)
 {
     if (text.len > max)
-        return fault(req, item, ERR_BAD_PARAMETER, "'%s' has %" PRIu64 " bytes, but at most %" PRIu64 " are allowed",
-                     name, text.len, max);
+        return fail_item(req, item, ERR_BAD_PARAMETER,
+                         "'%s' has %" PRIu64 " bytes, but at most %" PRIu64 " are allowed", name, text.len, max);
     if (utf8_has_control(text))
-        return wrong_type(req, item, name, "a string without control characters");
+        return fail_must_be(req, item, name, "a string without control characters");
     return OK;
 }
 
 /* Reads an optional string member of at most max bytes without control characters. */
-static enum err read_name(struct request *req, struct message_input *item, const struct jvalue *object,
-                          const char *name, size_t max, struct bytes *ret)
+static enum err read_text_member(struct request *req, struct message_input *item, const struct jvalue *object,
+                                 const char *name, size_t max, struct bytes *ret)
 {
     const struct jvalue *value = jvalue_find(object, name);
     if (value == NULL)
         return OK;
     if (value->kind != JVALUE_STRING)
-        return wrong_type(req, item, name, "a string");
+        return fail_must_be(req, item, name, "a string");
     *ret = value->string;
-    return check_name(req, item, name, value->string, max);
+    return check_text(req, item, name, value->string, max);
 }
 
 /* Reads the optional member client_msg_no, which must not be empty. */
 static enum err read_client_msg_no(struct request *req, struct message_input *item, const struct jvalue *object)
 {
     struct bytes *text = &item->message.client_msg_no;
-    enum err err = read_name(req, item, object, "client_msg_no", MESSAGE_CLIENT_MSG_NO_MAX_BYTES, text);
+    enum err err = read_text_member(req, item, object, "client_msg_no", MESSAGE_CLIENT_MSG_NO_MAX_BYTES, text);
     if (err == OK && text->len == 0 && jvalue_find(object, "client_msg_no") != NULL)
-        return wrong_type(req, item, "client_msg_no", "a string of 1 to 128 bytes");
+        return fail_must_be(req, item, "client_msg_no", "a string of 1 to 128 bytes");
     return err;
 }
 
@@ -89,38 +98,41 @@ static enum err check_payload_size(struct request *req, struct message_input *it
 {
     uint64_t max = HTTP_TUNED(req->http, max_message_bytes);
     if (item->message.payload.len > max)
-        return fault(req, item, ERR_TOO_LARGE, "'%s' has %" PRIu64 " bytes, but 'http.max_message_bytes' is %" PRIu64,
-                     "payload", item->message.payload.len, max);
+        return fail_item(req, item, ERR_TOO_LARGE,
+                         "'%s' has %" PRIu64 " bytes, but 'http.max_message_bytes' is %" PRIu64, "payload",
+                         item->message.payload.len, max);
     return OK;
 }
 
-/* Without 'payload_encoding', the type of the payload decides. A number, a boolean or null is then refused: it is more
- * often a missing pair of quotes or an unset variable than a message. */
+/* Sets *ret to the payload's encoding. name is the member 'payload_encoding', or NULL. Without it, the type of the
+ * payload decides. A number, a boolean or null is then refused: it is more often a missing pair of quotes or an
+ * unset variable than a message. */
 static enum err read_encoding(struct request *req, struct message_input *item, const struct jvalue *name,
                               const struct jvalue *payload, uint8_t *ret)
 {
     if (name != NULL) {
         if (name->kind != JVALUE_STRING || !payload_encoding_parse(name->string, ret))
-            return wrong_type(req, item, "payload_encoding", "\"utf8\", \"json\" or \"base64\"");
+            return fail_must_be(req, item, "payload_encoding", "\"utf8\", \"json\" or \"base64\"");
         if (*ret != PAYLOAD_JSON && payload->kind != JVALUE_STRING)
-            return wrong_type(req, item, "payload", "a string with this 'payload_encoding'");
+            return fail_must_be(req, item, "payload", "a string with this 'payload_encoding'");
     } else if (payload->kind == JVALUE_STRING) {
         *ret = PAYLOAD_UTF8;
     } else if (payload->kind == JVALUE_OBJECT || payload->kind == JVALUE_ARRAY) {
         *ret = PAYLOAD_JSON;
     } else {
-        return wrong_type(req, item, "payload",
-                          "a string, an object or an array. For other JSON values, set "
-                          "'payload_encoding' to \"json\"");
+        return fail_must_be(req, item, "payload",
+                            "a string, an object or an array. For other JSON values, set "
+                            "'payload_encoding' to \"json\"");
     }
     return OK;
 }
 
+/* Reads the member `payload`, and decodes it into the bytes that are stored. */
 static enum err read_payload(struct request *req, struct message_input *item, const struct jvalue *object)
 {
     const struct jvalue *payload = jvalue_find(object, "payload");
     if (payload == NULL)
-        return fault(req, item, ERR_BAD_PARAMETER, "'%s' is missing", "payload", 0, 0);
+        return fail_item(req, item, ERR_BAD_PARAMETER, "'%s' is missing", "payload", /* number */ 0, /* limit */ 0);
 
     uint8_t *encoding = &item->message.payload_encoding;
     enum err err = read_encoding(req, item, jvalue_find(object, "payload_encoding"), payload, encoding);
@@ -132,46 +144,48 @@ static enum err read_payload(struct request *req, struct message_input *item, co
     else if (*encoding == PAYLOAD_JSON)
         item->message.payload = jvalue_compact(payload->raw, &req->arena);
     else if (!base64_decode(payload->string, &req->arena, &item->message.payload))
-        return wrong_type(req, item, "payload", "valid base64 (RFC 4648, padded)");
+        return fail_must_be(req, item, "payload", "valid base64 (RFC 4648, padded)");
     return check_payload_size(req, item);
 }
 
-static enum err read_expected(struct request *req, struct message_input *item, const struct jvalue *object)
+static enum err read_expected_last_seq(struct request *req, struct message_input *item, const struct jvalue *object)
 {
     const struct jvalue *value = jvalue_find(object, "expected_last_seq");
     if (value == NULL)
         return OK;
     if (value->kind != JVALUE_NUMBER || !value->is_integer || value->integer < 0)
-        return wrong_type(req, item, "expected_last_seq", "a whole number from 0 to 2^63-1");
+        return fail_must_be(req, item, "expected_last_seq", "a whole number from 0 to 2^63-1");
     item->has_expected_last_seq = true;
     item->expected_last_seq = (uint64_t)value->integer;
     return OK;
 }
 
-/* Parses `ttl`: a number of seconds, or a duration. */
-static enum err read_ttl(struct request *req, struct message_input *item, struct bytes text)
+/* Parses `ttl`, the message's time to live: a number of seconds, or a duration of whole seconds. */
+static enum err parse_ttl(struct request *req, struct message_input *item, struct bytes text)
 {
-    uint64_t seconds = 0, ms;
+    uint64_t seconds = 0, ms; /* seconds stays 0 if the text is invalid */
     if (times_parse_duration(text, UINT32_MAX * UINT64_C(1000), &ms))
         seconds = ms % 1000 == 0 ? ms / 1000 : 0;
     else if (!number_parse(text, UINT32_MAX, &seconds))
         seconds = 0;
 
     if (seconds == 0)
-        return wrong_type(req, item, "ttl", "1 to 4294967295 whole seconds, as a number or a duration like \"24h\"");
+        return fail_must_be(req, item, "ttl", "1 to 4294967295 whole seconds, as a number or a duration like \"24h\"");
     item->message.expire_s = (uint32_t)seconds;
     return OK;
 }
 
+/* Reads the channel that a message of a batch names, checks the caller's access to it, and sets item->slot, the
+ * shard that stores it. */
 static enum err read_channel(struct request *req, struct message_input *item, const struct jvalue *object)
 {
     const struct jvalue *type = jvalue_find(object, "channel_type");
     const struct jvalue *id = jvalue_find(object, "channel_id");
     bool is_integer = type != NULL && type->kind == JVALUE_NUMBER && type->is_integer;
     if (!is_integer || type->integer < 0 || type->integer > UINT8_MAX)
-        return wrong_type(req, item, "channel_type", "a whole number from 0 to 255");
+        return fail_must_be(req, item, "channel_type", "a whole number from 0 to 255");
     if (id == NULL || id->kind != JVALUE_STRING)
-        return wrong_type(req, item, "channel_id", "a string");
+        return fail_must_be(req, item, "channel_id", "a string");
 
     item->channel = (struct channel){(uint8_t)type->integer, id->string};
     struct why why;
@@ -179,31 +193,35 @@ static enum err read_channel(struct request *req, struct message_input *item, co
     if (err == OK)
         err = access_check_channel(req, item->channel, &why);
     if (err != OK)
-        return keep_why(req, item, &why);
+        return fail_with_why(req, item, &why);
 
     item->slot = channel_slot(item->channel, node_slot_count(http_node(req->http)));
     return OK;
 }
 
 /* Parses milliseconds since 1970. A value that looks like seconds is refused: retention by age would delete such a
- * message at once. */
-static enum err read_time(const char *name, struct bytes text, uint64_t *ret_ms, struct why *why)
+ * message at once. name is for the error. */
+static enum err parse_time(const char *name, struct bytes text, uint64_t *ret_ms, struct why *why)
 {
-    if (number_parse(text, UINT64_MAX, ret_ms) && *ret_ms != 0 && times_parse(text, 0, ret_ms))
+    /* number_parse admits only digits, so times_parse cannot see a date or a duration. It only checks that the
+     * number is plausible. */
+    if (number_parse(text, UINT64_MAX, ret_ms) && *ret_ms != 0 && times_parse(text, /* now_ms */ 0, ret_ms))
         return OK;
     return why_set(why, ERR_BAD_PARAMETER,
                    "'%s' must be a whole number of milliseconds since 1970, with 12 to 15 digits", name);
 }
 
+/* Reads an optional member with milliseconds since 1970. */
 static enum err read_time_member(const struct jvalue *object, const char *name, uint64_t *ret_ms, struct why *why)
 {
     const struct jvalue *value = jvalue_find(object, name);
-    return value == NULL ? OK : read_time(name, value->raw, ret_ms, why);
+    return value == NULL ? OK : parse_time(name, value->raw, ret_ms, why);
 }
 
-/* Reads `version`, `edited_at` and `expires_at`, which an imported message keeps from its export. */
-static enum err read_history(struct request *req, struct message_input *item, const struct jvalue *object,
-                             struct why *why)
+/* Reads `version`, `edited_at` and `expires_at`, which an imported message keeps from its export. The caller has
+ * already read `timestamp`. */
+static enum err read_edit_and_expiry(struct request *req, struct message_input *item, const struct jvalue *object,
+                                     struct why *why)
 {
     struct message_body *message = &item->message;
     uint64_t version = 1, expires_ms = 0, sent_ms = item->original.timestamp_ms;
@@ -239,6 +257,7 @@ static enum err read_history(struct request *req, struct message_input *item, co
     return OK;
 }
 
+/* Reads the optional member `import_position`, an object with exactly the members `timestamp` and `count`. */
 static enum err read_import_position(struct request *req, const struct jvalue *object, struct import_position *ret,
                                      struct why *why)
 {
@@ -248,7 +267,7 @@ static enum err read_import_position(struct request *req, const struct jvalue *o
         return OK;
 
     /* The body is parsed only down to the members of a message, so this value is still text. */
-    enum err err = jvalue_parse(value->raw, 1, &req->arena, &value, why);
+    enum err err = jvalue_parse(value->raw, /* node_depth */ 1, &req->arena, &value, why);
     if (err == OK && value->kind == JVALUE_OBJECT)
         err = json_fields_number(value, "timestamp", 0, INT64_MAX, &ret->time_ms, &has_time, why);
     if (err == OK && value->kind == JVALUE_OBJECT)
@@ -266,7 +285,7 @@ static enum err read_original(struct request *req, struct message_input *item, c
     struct why why;
     enum err err = read_time_member(object, "timestamp", &original->timestamp_ms, &why);
     if (err == OK)
-        err = read_history(req, item, object, &why);
+        err = read_edit_and_expiry(req, item, object, &why);
     if (err == OK)
         err = json_fields_number(object, "message_seq", 1, ORIGINAL_SEQ_MAX, &original->seq, NULL, &why);
     if (err == OK)
@@ -277,10 +296,11 @@ static enum err read_original(struct request *req, struct message_input *item, c
                       "'expected_last_seq' cannot be used with 'message_seq' or 'import_position'");
     if (err == OK && original->seq != 0)
         err = access_check_member(req, item->channel, "message_seq", ROLE_READ, &why);
-    return err == OK ? OK : keep_why(req, item, &why);
+    return err == OK ? OK : fail_with_why(req, item, &why);
 }
 
-/* Reads an imported range of seqs without messages. hole is the object's member 'deleted_range' or 'skipped_range'. */
+/* Reads an item that is a hole, not a message. `hole` is the object's member 'deleted_range', or 'skipped_range' for
+ * seqs that were never used. Importing a hole needs the role `delete`. */
 static enum err read_hole(struct request *req, struct message_input *item, const struct jvalue *object,
                           const struct jvalue *hole, struct why *why)
 {
@@ -294,7 +314,7 @@ static enum err read_hole(struct request *req, struct message_input *item, const
                            (int)member->key.len, (const char *)member->key.data);
 
     /* The body is parsed only down to the members of a message, so the range is still text. */
-    enum err err = jvalue_parse(hole->raw, 1, &req->arena, &hole, why);
+    enum err err = jvalue_parse(hole->raw, /* node_depth */ 1, &req->arena, &hole, why);
     if (err == OK && hole->kind == JVALUE_OBJECT)
         err = json_fields_number(hole, "start_seq", 1, ORIGINAL_SEQ_MAX, &original->seq, NULL, why);
     if (err == OK && hole->kind == JVALUE_OBJECT)
@@ -312,8 +332,9 @@ static enum err read_hole(struct request *req, struct message_input *item, const
     return err == OK ? access_check_member(req, item->channel, name, ROLE_DELETE, why) : err;
 }
 
-/* Clears item, and gives it the channel of the request's path and a random salt. */
-static void begin(struct request *req, struct message_input *item)
+/* Clears item, and gives it the channel of the request's path and a random salt. The salt keeps a hash of the
+ * message from revealing its text after a delete. */
+static void init_item(struct request *req, struct message_input *item)
 {
     memset(item, 0, sizeof(*item));
     item->channel = req->channel;
@@ -324,10 +345,12 @@ static void begin(struct request *req, struct message_input *item)
 enum err message_input_read_json(struct request *req, const struct jvalue *value, bool with_channel,
                                  struct message_input *item)
 {
-    begin(req, item);
+    init_item(req, item);
     if (value->kind != JVALUE_OBJECT)
-        return wrong_type(req, item, "message", "a JSON object");
+        return fail_must_be(req, item, "message", "a JSON object");
 
+    /* The route lists the members that a message may have. An exported message has 'message_id', so that gets a
+     * hint. */
     const struct route *route = req->route;
     struct why why;
     const char *members = route->message_members != NULL ? route->message_members : route->members;
@@ -336,37 +359,37 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
         why_set(&why, err,
                 "unknown member 'message_id': the server sets it; to store an export, use 'lethectl import'");
     if (err != OK)
-        return keep_why(req, item, &why);
+        return fail_with_why(req, item, &why);
 
     err = with_channel ? read_channel(req, item, value) : OK;
     const struct jvalue *hole = jvalue_find(value, "deleted_range");
     if (hole == NULL)
         hole = jvalue_find(value, "skipped_range");
     if (err == OK && hole != NULL)
-        return read_hole(req, item, value, hole, &why) == OK ? OK : keep_why(req, item, &why);
+        return read_hole(req, item, value, hole, &why) == OK ? OK : fail_with_why(req, item, &why);
 
     if (err == OK)
         err = read_payload(req, item, value);
     if (err == OK)
-        err = read_name(req, item, value, "from_uid", MESSAGE_FROM_UID_MAX_BYTES, &item->message.from_uid);
+        err = read_text_member(req, item, value, "from_uid", MESSAGE_FROM_UID_MAX_BYTES, &item->message.from_uid);
     if (err == OK)
         err = read_client_msg_no(req, item, value);
 
     if (err == OK)
-        err = read_expected(req, item, value);
+        err = read_expected_last_seq(req, item, value);
     const struct jvalue *ttl = jvalue_find(value, "ttl");
     if (err == OK && ttl != NULL)
-        err = read_ttl(req, item, ttl->kind == JVALUE_STRING ? ttl->string : ttl->raw);
+        err = parse_ttl(req, item, ttl->kind == JVALUE_STRING ? ttl->string : ttl->raw);
     return err == OK ? read_original(req, item, value) : err;
 }
 
 enum err message_input_read_raw(struct request *req, struct message_input *item)
 {
-    begin(req, item);
+    init_item(req, item);
     struct why *why = item->why = arena_zero(&req->arena, sizeof(*why));
 
     item->message.payload = req->body;
-    item->message.payload_encoding = PAYLOAD_BASE64;
+    item->message.payload_encoding = PAYLOAD_BASE64; /* for replies in JSON; the stored bytes are not encoded */
     enum err err = check_payload_size(req, item);
     if (err != OK)
         return err;
@@ -379,10 +402,10 @@ enum err message_input_read_raw(struct request *req, struct message_input *item)
         err = query_number(&req->query, "expected_last_seq", 0, HTTP_MAX_INTEGER, &item->expected_last_seq, why);
     struct bytes time;
     if (err == OK && query_find(&req->query, "timestamp", &time))
-        err = read_time("timestamp", time, &item->original.timestamp_ms, why);
+        err = parse_time("timestamp", time, &item->original.timestamp_ms, why);
     struct bytes ttl;
     if (err == OK && query_find(&req->query, "ttl", &ttl))
-        err = read_ttl(req, item, ttl);
+        err = parse_ttl(req, item, ttl);
 
     item->has_expected_last_seq = query_has(&req->query, "expected_last_seq");
     item->err = err;
@@ -392,6 +415,7 @@ enum err message_input_read_raw(struct request *req, struct message_input *item)
 void message_input_explain(const struct message_input *item, const struct msg_append_result *result, bool in_batch,
                            struct why *ret_why)
 {
+    /* For an error about the timestamp, result->timestamp_ms is the bound that the message has violated. */
     uint64_t seq = result->seq, bound_ms = result->timestamp_ms, given_ms = item->original.timestamp_ms;
     if (result->err == ERR_TIMESTAMP_IN_FUTURE)
         given_ms = MAX(item->original.timestamp_ms, item->original.import_position.time_ms);
@@ -429,7 +453,7 @@ void message_input_write_result(struct buf *buf, const struct message_input *ite
         jwrite_member_string(buf, "channel_id", item->channel.id);
     }
 
-    /* Every send needs this, so fixed text and numbers go directly into the buffer. */
+    /* Every send needs this, so for speed, fixed text and numbers go directly into reserved space of the buffer. */
     jwrite_comma(buf);
     buf_reserve(buf, RESULT_MAX_BYTES);
     uint8_t *at = buf->data + buf->len;

@@ -21,6 +21,8 @@ struct message_input {
     uint32_t slot, part, index;
 };
 
+/* Returns whether the client has given the message a timestamp, a seq or an import position. Its command must then
+ * carry item->original. */
 static inline bool message_input_has_original(const struct message_input *item)
 {
     return item->original.timestamp_ms != 0 || command_original_is_import(&item->original);
@@ -30,14 +32,15 @@ static inline bool message_input_has_original(const struct message_input *item)
  * also stored in item. Strings are borrowed from the body or are in the request's arena. */
 enum err message_input_read_json(struct request *req, const struct jvalue *value, bool with_channel,
                                  struct message_input *item);
-/* Parses a message from a raw body and the query. */
+/* Parses a message whose payload is the whole body, and whose other fields are in the query. The error is returned
+ * and also stored in item. */
 enum err message_input_read_raw(struct request *req, struct message_input *item);
 
 /* Sets *ret_why to the reason why an append was refused, or clears it if the standard text of the error says enough.
  * result->last_seq is the last seq after the whole command, so it may include later messages of the same batch. */
 void message_input_explain(const struct message_input *item, const struct msg_append_result *result, bool in_batch,
                            struct why *ret_why);
-/* Writes the members of a result into the object that is open in buf. */
+/* Writes the JSON members that report a stored message into the object that is open in buf. */
 void message_input_write_result(struct buf *buf, const struct message_input *item, bool with_channel,
                                 const struct msg_append_result *result);
 

@@ -4,7 +4,16 @@
  *
  * Each page has a position (msg/changes.h), which the client can pass to `channels:sync`. The cursor passes it to
  * the next page. The position keeps the log index of the first page, so that `channels:sync` reports any message of
- * an earlier page that was deleted since. */
+ * an earlier page that was deleted since.
+ *
+ * Terms: A seq is the number of a message in its channel. A client_msg_no is an id that the sender gives a message,
+ * so that a retry stores it only once. A position says how much of a channel a client knows: its messages up to a
+ * seq, and its deletes and edits up to an index of the Raft log. `channels:sync` returns what has changed since a
+ * position. A history is the life of a cluster between two restores. A cursor says where the next page begins, and
+ * its scope is a hash that ties it to one list. A READ is a call to the node that ends when the request's queries
+ * can be answered.
+ *
+ * A request selects messages by a range of seqs and times, by a list `seqs`, or by a search for a `client_msg_no`. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -24,23 +33,24 @@
 struct page_state {
     struct read_options options;
     struct msg_page_query query;
-    bool is_empty_window; /* the exclusive bounds have nothing between them */
-    uint64_t *seqs;       /* from the parameter seqs; NULL: a range */
+    bool is_empty_range; /* the exclusive bounds have nothing between them */
+    uint64_t *seqs;      /* from the parameter seqs; NULL: a range */
     uint32_t seqs_count;
     bool has_client_msg_no;
     struct bytes client_msg_no, from_uid;
     uint64_t next_seq;            /* where a request with seqs or client_msg_no continues; 0: at the beginning */
-    uint32_t searched;            /* number of reads so far in the search by client_msg_no */
+    uint32_t search_reads;        /* number of reads so far in the search by client_msg_no */
     struct msg_position earlier;  /* position of the previous page; history 0: none */
     struct msg_position position; /* of this page */
 };
 
+/* The meaning of cursor.numbers: the seq at which the next page begins, and the bounds of the request's range. */
 enum { CURSOR_NEXT, CURSOR_FROM, CURSOR_TO, CURSOR_SINCE, CURSOR_UNTIL, CURSOR_FLAGS };
 /* Flags in CURSOR_FLAGS. With either flag, the next page has the seqs from CURSOR_NEXT downwards. With CURSOR_NEWEST,
  * the messages within each page are still in ascending order. */
 enum { CURSOR_DESCENDING = 1, CURSOR_NEWEST = 2 };
 
-#define TAG_KEY 0x4c50414745000001ull /* seed of the hash in a page's ETag */
+#define ETAG_SEED 0x4c50414745000001ull /* seed of the hash in a page's ETag */
 
 /* ---- parameters ------------------------------------------------------------------------------ */
 static enum err read_order(struct request *req, bool *ret_descending, struct why *why)
@@ -62,7 +72,8 @@ static enum err refuse_both(const struct query *query, const char *a, const char
     return OK;
 }
 
-/* Reads the bounds of the range of seqs. start_seq and end_seq are inclusive, after_seq and before_seq exclusive. */
+/* Reads the bounds of the range of seqs into state->query, where 0 means no bound. The parameters start_seq and
+ * end_seq are inclusive, after_seq and before_seq exclusive. */
 static enum err read_bounds(struct request *req, struct page_state *state, struct why *why)
 {
     struct msg_page_query *query = &state->query;
@@ -81,6 +92,7 @@ static enum err read_bounds(struct request *req, struct page_state *state, struc
     if (err != OK)
         return err;
 
+    /* Turn both bounds into inclusive ones, to see whether the range is empty. */
     bool has_after = query_has(&req->query, "after_seq");
     bool has_before = query_has(&req->query, "before_seq");
     uint64_t start_seq = query->from_seq != 0 ? query->from_seq : 1;
@@ -92,7 +104,7 @@ static enum err read_bounds(struct request *req, struct page_state *state, struc
         bool has_exclusive_bound = has_after || has_before;
         if (!has_exclusive_bound || from != to + 1)
             return why_set(why, ERR_BAD_RANGE, "the range starts at %" PRIu64 ", but ends at %" PRIu64, from, to);
-        state->is_empty_window = true;
+        state->is_empty_range = true;
     }
 
     if (has_after)
@@ -129,6 +141,7 @@ static enum err read_seqs(struct request *req, struct page_state *state, struct 
     return OK;
 }
 
+/* Reads the parameters of a search: `client_msg_no`, and `from_uid`, which limits it to one sender. */
 static enum err read_client_msg_no(struct request *req, struct page_state *state, struct why *why)
 {
     state->has_client_msg_no = query_has(&req->query, "client_msg_no");
@@ -150,8 +163,8 @@ static enum err read_client_msg_no(struct request *req, struct page_state *state
  * `client_msg_no`. A cursor replaces the parameters of a range; `seqs` and `client_msg_no` must be repeated with it. */
 static enum err check_forms(const struct query *query, struct why *why)
 {
-    static const char *const windows[] = {"start_seq", "end_seq", "after_seq", "before_seq",
-                                          "since",     "until",   "order",     "limit"};
+    static const char *const range_parameters[] = {"start_seq", "end_seq", "after_seq", "before_seq",
+                                                   "since",     "until",   "order",     "limit"};
     static const char *const forms[] = {"seqs", "client_msg_no", "cursor"};
     enum err both = refuse_both(query, "seqs", "client_msg_no", why);
     if (both != OK)
@@ -160,11 +173,11 @@ static enum err check_forms(const struct query *query, struct why *why)
     for (size_t i = 0; i < ARRAY_LEN(forms); i++) {
         if (!query_has(query, forms[i]))
             continue;
-        size_t count = ARRAY_LEN(windows);
+        size_t count = ARRAY_LEN(range_parameters);
         if (strcmp(forms[i], "cursor") == 0)
-            count--; /* leaves out "limit", which may change from page to page */
+            count--; /* leaves out the last one, "limit", which may change from page to page */
         for (size_t j = 0; j < count; j++) {
-            enum err err = refuse_both(query, windows[j], forms[i], why);
+            enum err err = refuse_both(query, range_parameters[j], forms[i], why);
             if (err != OK)
                 return err;
         }
@@ -173,7 +186,7 @@ static enum err check_forms(const struct query *query, struct why *why)
 }
 
 /* Returns the scope of the request's cursors (cursor.h), so that a cursor of another channel or search is refused. */
-static uint64_t scope_of(const struct request *req, const struct page_state *state)
+static uint64_t cursor_scope_of(const struct request *req, const struct page_state *state)
 {
     struct bytes seqs = BYTES_NONE;
     if (query_find(&req->query, "seqs", &seqs))
@@ -181,6 +194,8 @@ static uint64_t scope_of(const struct request *req, const struct page_state *sta
     return cursor_scope(state->has_client_msg_no ? "client_msg_no" : "messages", req->channel, state->client_msg_no);
 }
 
+/* Continues at the parameter `cursor`, if there is one. It has the range and order of the first request, and in
+ * cursor.name the position of the previous page. */
 static enum err read_cursor(struct request *req, struct page_state *state, struct why *why)
 {
     struct bytes text;
@@ -188,10 +203,10 @@ static enum err read_cursor(struct request *req, struct page_state *state, struc
     if (!query_find(&req->query, "cursor", &text))
         return OK;
 
-    enum err err = cursor_parse(text, scope_of(req, state), &req->arena, &cursor, why);
+    enum err err = cursor_parse(text, cursor_scope_of(req, state), &req->arena, &cursor, why);
     if (err != OK)
         return err;
-    if (position_parse(cursor.name, req->channel, &state->earlier, NULL) != OK)
+    if (position_parse(cursor.name, req->channel, &state->earlier, /* why */ NULL) != OK)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
 
     state->next_seq = cursor.numbers[CURSOR_NEXT];
@@ -218,6 +233,7 @@ static bool begins_at_start(const struct query *query)
            !query_has(query, "until");
 }
 
+/* Reads all parameters that select the messages of the page. */
 static enum err read_page_query(struct request *req, struct page_state *state, struct why *why)
 {
     struct msg_page_query *query = &state->query;
@@ -242,6 +258,8 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
         err = read_cursor(req, state, why);
 
     query->limit = (uint32_t)limit;
+
+    /* `newest` selects the last messages of the range instead of the first. A cursor has already set it. */
     if (!query_has(&req->query, "cursor"))
         query->newest = !query->descending && !begins_at_start(&req->query);
     return err;
@@ -250,7 +268,7 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
 /* ---- replies --------------------------------------------------------------------------------- */
 /* Adds the edits of the messages to a hash, with their times, because a version number can be reused after a
  * restore. */
-static uint64_t add_edits(uint64_t hash, const struct msg_message *messages, uint32_t count)
+static uint64_t hash_edits(uint64_t hash, const struct msg_message *messages, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
         const struct msg_message *message = &messages[i];
@@ -264,21 +282,24 @@ static uint64_t add_edits(uint64_t hash, const struct msg_message *messages, uin
 
 /* Sets the ETag of a page: a hash of its seqs, deleted ranges and edits, and of the channel's first and last seq.
  * Payloads need not be hashed, because only an edit changes them. */
-static void set_tag(struct request *req, const struct msg_page *page)
+static void set_page_etag(struct request *req, const struct msg_page *page)
 {
-    uint64_t parts[7] = {page->first_seq, page->last_seq, page->messages_count, page->more, page->next_seq};
+    enum { FIRST_MESSAGE = 5, LAST_MESSAGE, PARTS };
+    uint64_t parts[PARTS] = {page->first_seq, page->last_seq, page->messages_count, page->more, page->next_seq};
     if (page->messages_count > 0) {
-        parts[5] = page->messages[0].seq;
-        parts[6] = page->messages[page->messages_count - 1].seq;
+        parts[FIRST_MESSAGE] = page->messages[0].seq;
+        parts[LAST_MESSAGE] = page->messages[page->messages_count - 1].seq;
     }
 
-    uint64_t hash = hash64_of(bytes_of(parts, sizeof(parts)), TAG_KEY);
+    uint64_t hash = hash64_of(bytes_of(parts, sizeof(parts)), ETAG_SEED);
+
+    /* With deleted ranges, the seqs of the messages have gaps, so each seq is hashed. */
     if (page->deleted_count > 0) {
         hash = hash64_of(bytes_of(page->deleted, page->deleted_count * sizeof(*page->deleted)), hash);
         for (uint32_t i = 0; i < page->messages_count; i++)
             hash = hash * 31 + page->messages[i].seq;
     }
-    hash = add_edits(hash, page->messages, page->messages_count);
+    hash = hash_edits(hash, page->messages, page->messages_count);
 
     snprintf(req->etag, sizeof(req->etag), "W/\"%016" PRIx64 "\"", hash);
 }
@@ -293,11 +314,12 @@ static const char *position_text(struct request *req, const struct page_state *s
     return ret;
 }
 
+/* Appends the cursor of the next page to buf. It carries the request's range and order, and this page's position. */
 static void write_cursor(struct request *req, const struct page_state *state, const struct msg_page *page,
                          struct buf *buf)
 {
     const struct msg_page_query *query = &state->query;
-    struct cursor cursor = {.scope = scope_of(req, state), .name = bytes_of_string(position_text(req, state))};
+    struct cursor cursor = {.scope = cursor_scope_of(req, state), .name = bytes_of_string(position_text(req, state))};
     cursor.numbers[CURSOR_NEXT] = page->next_seq;
     cursor.numbers[CURSOR_FROM] = query->from_seq;
     cursor.numbers[CURSOR_TO] = query->to_seq;
@@ -307,12 +329,12 @@ static void write_cursor(struct request *req, const struct page_state *state, co
     cursor_append(buf, &cursor);
 }
 
-static bool has_next(const struct msg_page *page)
+static bool has_next_page(const struct msg_page *page)
 {
     return page->more && page->next_seq != 0;
 }
 
-static void write_json(struct request *req, const struct page_state *state, const struct msg_page *page)
+static void reply_page(struct request *req, const struct page_state *state, const struct msg_page *page)
 {
     struct buf *out = &req->out;
     buf_put_u8(out, '{');
@@ -326,7 +348,7 @@ static void write_json(struct request *req, const struct page_state *state, cons
     jwrite_member_u64(out, "first_seq", page->first_seq);
     jwrite_member_u64(out, "last_seq", page->last_seq);
     jwrite_member_bool(out, "more", page->more);
-    if (has_next(page)) {
+    if (has_next_page(page)) {
         jwrite_key(out, "next_cursor");
         buf_put_u8(out, '"');
         write_cursor(req, state, page, out);
@@ -348,14 +370,14 @@ static enum msg_query_kind query_kind_of(const struct page_state *state)
     return state->has_client_msg_no ? MSG_QUERY_CLIENT_MSG_NO : MSG_QUERY_PAGE;
 }
 
-/* Adds the query for the page to the request. */
+/* Adds the query for the page to the request. Each kind of query uses only its own fields. */
 static void ask_page(struct request *req, const struct page_state *state)
 {
     struct msg_query *query = request_ask(req, query_kind_of(state));
     query->seqs = state->seqs;
     query->seqs_count = state->seqs_count;
     query->names = &state->client_msg_no;
-    query->names_count = state->has_client_msg_no;
+    query->names_count = state->has_client_msg_no; /* 1 or 0 */
     query->from_uid = state->from_uid;
     query->number = state->next_seq;
     if (query->kind != MSG_QUERY_PAGE)
@@ -363,12 +385,13 @@ static void ask_page(struct request *req, const struct page_state *state)
 
     query->page = state->query;
     query->page.lists_damaged = true;
-    /* first_seq and last_seq of the channel are still needed, so read a range that is always empty. */
-    if (state->is_empty_window)
+    /* For an empty range, the reply still needs first_seq and last_seq of the channel. So read a range that has no
+     * message. */
+    if (state->is_empty_range)
         query->page.from_seq = query->page.to_seq = HTTP_MAX_INTEGER;
 }
 
-/* Returns the highest seq that the page covers, for its position. */
+/* Returns the seq for the page's position: a later `channels:sync` sends only the messages above it. */
 static uint64_t covered_seq(const struct page_state *state, const struct msg_page *page)
 {
     const struct msg_page_query *query = &state->query;
@@ -376,7 +399,7 @@ static uint64_t covered_seq(const struct page_state *state, const struct msg_pag
     bool moves_up = !query->descending && !query->newest;
 
     /* If the pages move up, this one covers everything before the next page. */
-    if (is_range && moves_up && has_next(page))
+    if (is_range && moves_up && has_next_page(page))
         return page->next_seq - 1;
 
     /* Without `until`, the range covers all seqs up to its end, also deleted ones. */
@@ -396,6 +419,9 @@ static void set_position(struct request *req, struct page_state *state, const st
     struct msg_position *position = &state->position;
     uint64_t history = node_history(http_node(req->http));
     *position = state->earlier;
+
+    /* The first page gives the position its log index. Later pages can only lower it. A position from before a
+     * restore keeps its old history, so that `channels:sync` refuses it. */
     if (position->history == 0)
         *position = (struct msg_position){history, .index = page->applied_index};
     else if (position->history == history)
@@ -403,7 +429,8 @@ static void set_position(struct request *req, struct page_state *state, const st
         position->index = MIN(position->index, page->applied_index);
     position->seq = MAX(position->seq, covered_seq(state, page));
 
-    /* The client holds an edited message as of this log index. A replica behind it could return an older version. */
+    /* The client has an edited message as of this page's log index. seen_index keeps it from continuing on a replica
+     * that is further behind, which could return an older version. */
     for (uint32_t i = 0; i < page->messages_count; i++)
         if (page->messages[i].body.edits != 0 && position->history == history)
             position->seen_index = MAX(position->seen_index, page->applied_index);
@@ -413,11 +440,11 @@ static void set_position(struct request *req, struct page_state *state, const st
 static enum err get_page(struct request *req, struct page_state *state, struct msg_page *page, struct why *why)
 {
     struct msg_answer answer;
-    enum err err = request_answer(req, &req->call, 0, &answer, why);
+    enum err err = request_answer(req, &req->call, /* query */ 0, &answer, why);
     if (err != OK)
         return err;
     *page = answer.page;
-    if (state->is_empty_window) {
+    if (state->is_empty_range) {
         page->messages_count = page->deleted_count = 0;
         page->more = false;
         page->next_seq = 0;
@@ -427,29 +454,31 @@ static enum err get_page(struct request *req, struct page_state *state, struct m
     return OK;
 }
 
-static void messages_read(struct request *req);
+static void take_page(struct request *req);
 
-/* If a search by client_msg_no has found nothing yet, schedules its next read and returns true. */
-static bool search_on(struct request *req, struct page_state *state, const struct msg_page *page)
+/* A search by client_msg_no reads a limited number of messages at a time. If it has found nothing yet and may go on,
+ * schedules its next read and returns true. Otherwise the client gets this page, and can continue with its cursor. */
+static bool continue_search(struct request *req, struct page_state *state, const struct msg_page *page)
 {
     if (!state->has_client_msg_no || !page->more || page->messages_count > 0)
         return false;
     if (req->call.answer != NULL) /* another node has answered, so this node's store cannot continue the search */
         return false;
-    state->searched++;
-    if (state->searched == HTTP_SEARCH_PIECES)
+    state->search_reads++;
+    if (state->search_reads == HTTP_SEARCH_PIECES)
         return false;
 
     /* The READ has already made this node's store current, so the next query needs no new call. */
     state->next_seq = page->next_seq;
-    req->queries_count = 0;
+    req->queries_count = 0; /* drops the previous query */
     ask_page(req, state);
     req->call.read.queries = req->queries;
-    request_yield(req, messages_read);
+    request_yield(req, take_page);
     return true;
 }
 
-static void messages_read(struct request *req)
+/* Runs when the page can be read. Replies with it, or with 304 if the client has it, unless a search goes on. */
+static void take_page(struct request *req)
 {
     struct page_state *state = req->state;
     struct msg_page page = {.messages = NULL};
@@ -458,7 +487,7 @@ static void messages_read(struct request *req)
         return;
 
     enum err err = get_page(req, state, &page, &why);
-    if (err == OK && search_on(req, state, &page))
+    if (err == OK && continue_search(req, state, &page))
         return;
     if (err != OK) {
         reply_problem(req, err, &why);
@@ -466,12 +495,13 @@ static void messages_read(struct request *req)
     }
 
     reply_set_applied(req, page.applied_index);
-    set_tag(req, &page);
+    set_page_etag(req, &page);
     if (reply_is_unchanged(req))
         return;
-    write_json(req, state, &page);
+    reply_page(req, state, &page);
 }
 
+/* Handles GET .../messages. */
 void messages_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -484,10 +514,11 @@ void messages_run(struct request *req)
         return;
     }
 
+    /* A large page or a search may take long, so it must not run on the event loop. */
     req->is_long =
         state->query.limit > HTTP_PIECE_ITEMS || state->seqs_count > HTTP_PIECE_ITEMS || state->has_client_msg_no;
     ask_page(req, state);
-    read_options_start(req, &state->options, messages_read);
+    read_options_start(req, &state->options, take_page);
 }
 
 /* ---- a single message ------------------------------------------------------------------------ */
@@ -499,7 +530,7 @@ static void set_number_header(struct request *req, const char *name, uint64_t nu
 }
 
 /* Replies with the bare payload. The message's id, timestamp and version go into headers. */
-static void write_raw(struct request *req, const struct msg_message *message)
+static void reply_raw(struct request *req, const struct msg_message *message)
 {
     set_number_header(req, "Lethe-Message-Id", message->message_id);
     set_number_header(req, "Lethe-Timestamp", message->timestamp_ms);
@@ -523,14 +554,16 @@ static void refuse_message(struct request *req, enum err err, const struct why *
     reply_problem_end(req);
 }
 
-static void message_read(struct request *req)
+/* Runs when the message can be read. Replies with it as JSON or as its bare payload, or with 304 if the client has
+ * it. */
+static void reply_message(struct request *req)
 {
     struct why why = {.err = OK};
     struct msg_answer answer;
     if (reply_calls_error(req))
         return;
 
-    enum err err = request_answer(req, &req->call, 0, &answer, &why);
+    enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     reply_set_applied(req, answer.applied_index != 0 ? answer.applied_index : req->call.applied_index);
     if (err != OK) {
         refuse_message(req, err, &why, answer.delete_index);
@@ -543,13 +576,14 @@ static void message_read(struct request *req)
         return;
 
     if (req->accepts == MEDIA_RAW) {
-        write_raw(req, &message);
+        reply_raw(req, &message);
         return;
     }
     payload_write_message(&req->out, &message);
     reply_send(req, 200, MEDIA_JSON);
 }
 
+/* Handles GET .../messages/{seq}. req->number is that seq. */
 void message_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -559,5 +593,5 @@ void message_run(struct request *req)
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        read_options_start(req, options, message_read);
+        read_options_start(req, options, reply_message);
 }

@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes messages as JSON (payload.h). Every read uses this, so fixed text goes directly into the buffer. */
+/* Writes messages as JSON (payload.h). Every read uses this, so for speed, fixed text and numbers go directly into
+ * reserved space of the buffer: LITERAL_PUT and digits_put write at a pointer, and return the end of what they
+ * wrote. */
 #include "http/messages/payload.h"
 
 #include "text/base64.h"
 #include "text/jwrite.h"
 
-static const char *const names[] = {
+static const char *const encoding_names[] = {
     [PAYLOAD_BASE64] = "base64",
     [PAYLOAD_UTF8] = "utf8",
     [PAYLOAD_JSON] = "json",
@@ -13,8 +15,8 @@ static const char *const names[] = {
 
 bool payload_encoding_parse(struct bytes name, uint8_t *ret)
 {
-    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        if (bytes_is_equal(name, bytes_of_string(names[i]))) {
+    for (size_t i = 0; i < ARRAY_LEN(encoding_names); i++) {
+        if (bytes_is_equal(name, bytes_of_string(encoding_names[i]))) {
             *ret = (uint8_t)i;
             return true;
         }
@@ -22,12 +24,13 @@ bool payload_encoding_parse(struct bytes name, uint8_t *ret)
     return false;
 }
 
-#define PUT(buf, literal) buf_append(buf, literal, sizeof(literal) - 1)
+#define APPEND_LITERAL(buf, literal) buf_append(buf, literal, sizeof(literal) - 1)
 
 enum { FIXED_MAX_BYTES = 192 }; /* maximum size of names and numbers between two strings of a message */
 
 void payload_write_message(struct buf *buf, const struct msg_message *message)
 {
+    /* Reserve the likely size of the whole message, so that the buffer seldom has to grow again. */
     buf_reserve(buf, 3 * FIXED_MAX_BYTES + message->body.from_uid.len + message->body.client_msg_no.len +
                          base64_encoded_len(message->body.payload.len));
     uint8_t *at = buf->data + buf->len;
@@ -39,7 +42,7 @@ void payload_write_message(struct buf *buf, const struct msg_message *message)
     buf->len = (size_t)(at - buf->data);
 
     jwrite_string(buf, message->body.client_msg_no);
-    PUT(buf, ",\"from_uid\":");
+    APPEND_LITERAL(buf, ",\"from_uid\":");
     jwrite_string(buf, message->body.from_uid);
 
     buf_reserve(buf, FIXED_MAX_BYTES);
@@ -62,16 +65,16 @@ void payload_write_message(struct buf *buf, const struct msg_message *message)
     switch (message->body.payload_encoding) {
     case PAYLOAD_JSON:
         buf_append_bytes(buf, message->body.payload);
-        PUT(buf, ",\"payload_encoding\":\"json\"}");
+        APPEND_LITERAL(buf, ",\"payload_encoding\":\"json\"}");
         break;
     case PAYLOAD_UTF8:
         jwrite_string(buf, message->body.payload);
-        PUT(buf, ",\"payload_encoding\":\"utf8\"}");
+        APPEND_LITERAL(buf, ",\"payload_encoding\":\"utf8\"}");
         break;
     default:
         buf_put_u8(buf, '"');
         base64_append(buf, message->body.payload);
-        PUT(buf, "\",\"payload_encoding\":\"base64\"}");
+        APPEND_LITERAL(buf, "\",\"payload_encoding\":\"base64\"}");
         break;
     }
 }

@@ -7,6 +7,7 @@
 #include "base/buf.h"
 #include "msg/types.h"
 
+/* Sets *ret to the enum payload_encoding with this name. Returns false if there is none. */
 bool payload_encoding_parse(struct bytes name, uint8_t *ret);
 /* Writes a message as a JSON object. */
 void payload_write_message(struct buf *buf, const struct msg_message *message);

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* PUT, GET and DELETE .../retention: the retention limits of one channel. They are stored with the channel and
- * replicated through the Raft log. Rules for many channels are in rules.c. */
+/* PUT, GET and DELETE .../retention: the retention limits of one channel, beyond which its oldest messages are
+ * deleted. A limit of 0 means none. The limits are stored with the channel and replicated through the Raft log.
+ * Rules, which set limits for many channels, are in rules.c.
+ *
+ * Terms: A dry run reports what a request would do, and changes nothing. Held messages are those that a legal hold
+ * protects from being deleted. */
 #include <inttypes.h>
 
 #include "http/request/json_fields.h"
@@ -12,13 +16,14 @@
 #include "text/times.h"
 #include "wire/command.h"
 
-struct limits {
+struct limits_request {
     struct read_options options; /* for GET */
-    struct retention own;
+    struct retention values;
 };
 
-/* Writes a duration in the largest unit that divides it: "30d", "36h", "90s", "1500ms". */
-static void write_age(struct buf *out, const char *name, uint64_t ms)
+/* Writes a member with a duration in the largest unit that divides it: "30d", "36h", "90s", "1500ms". 0 is written
+ * as null. */
+static void write_duration(struct buf *out, const char *name, uint64_t ms)
 {
     static const struct {
         uint64_t ms;
@@ -39,21 +44,21 @@ static void write_age(struct buf *out, const char *name, uint64_t ms)
 
 void retention_limits_write(struct buf *out, const struct retention *limits, bool is_rule)
 {
-    write_age(out, "max_age", limits->max_age_ms);
+    write_duration(out, "max_age", limits->max_age_ms);
     jwrite_member_known(out, "max_messages", limits->max_messages != 0, limits->max_messages);
     jwrite_member_known(out, "max_bytes", limits->max_bytes != 0, limits->max_bytes);
     if (is_rule)
-        write_age(out, "max_idle", limits->max_idle_ms);
+        write_duration(out, "max_idle", limits->max_idle_ms);
 }
 
 /* Replies with the limits. counted is what a dry run would delete; NULL if this is not a dry run. */
-static void write_limits(struct request *req, const struct limits *limits, const struct msg_rules *counted)
+static void reply_limits(struct request *req, const struct limits_request *limits, const struct msg_rules *counted)
 {
     struct buf *out = &req->out;
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "channel_type", req->channel.type);
     jwrite_member_string(out, "channel_id", req->channel.id);
-    retention_limits_write(out, &limits->own, false);
+    retention_limits_write(out, &limits->values, /* is_rule */ false);
     if (counted != NULL) {
         jwrite_member_bool(out, "dry_run", true);
         jwrite_member_u64(out, "message_count", counted->messages);
@@ -64,80 +69,88 @@ static void write_limits(struct request *req, const struct limits *limits, const
 }
 
 /* ---- GET -------------------------------------------------------------------------------------------- */
-static void limits_read(struct request *req)
+/* Continues a GET after the channel's state was read. */
+static void reply_stored_limits(struct request *req)
 {
-    struct limits *limits = req->state;
+    struct limits_request *limits = req->state;
     struct msg_channel channel;
     if (!read_options_channel(req, &channel))
         return;
-    limits->own.max_age_ms = channel.retention_max_age_ms;
-    limits->own.max_messages = channel.retention_max_messages;
-    limits->own.max_bytes = channel.retention_max_bytes;
-    write_limits(req, limits, NULL);
+    limits->values.max_age_ms = channel.retention_max_age_ms;
+    limits->values.max_messages = channel.retention_max_messages;
+    limits->values.max_bytes = channel.retention_max_bytes;
+    reply_limits(req, limits, /* counted */ NULL);
 }
 
 void retention_get_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct limits *limits = req->state = arena_zero(&req->arena, sizeof(*limits));
+    struct limits_request *limits = req->state = arena_zero(&req->arena, sizeof(*limits));
     request_ask(req, MSG_QUERY_CHANNEL);
     enum err err = read_options_parse(req, &limits->options, &why);
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        read_options_start(req, &limits->options, limits_read);
+        read_options_start(req, &limits->options, reply_stored_limits);
 }
 
 /* ---- PUT and DELETE ------------------------------------------------------------------------------------ */
-static void limits_set(struct request *req)
+/* Runs when the command that sets or removes the limits has ended. */
+static void reply_after_command(struct request *req)
 {
-    const struct limits *limits = req->state;
+    const struct limits_request *limits = req->state;
     reply_set_applied(req, req->call.applied_index);
     if (reply_calls_error(req))
         return;
     msg_result_free(req->call.result);
-    write_limits(req, limits, NULL);
+    reply_limits(req, limits, /* counted */ NULL);
 }
 
-static void set_limits(struct request *req, const struct limits *limits)
+/* Sends the command that replaces the channel's limits, and then replies. */
+static void send_limits(struct request *req, const struct limits_request *limits)
 {
     struct command command = {.kind = COMMAND_SET_RETENTION,
                               .set_retention = {.channel = req->channel,
-                                                .max_age_ms = limits->own.max_age_ms,
-                                                .max_messages = limits->own.max_messages,
-                                                .max_bytes = limits->own.max_bytes}};
+                                                .max_age_ms = limits->values.max_age_ms,
+                                                .max_messages = limits->values.max_messages,
+                                                .max_bytes = limits->values.max_bytes}};
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
-    request_wait_calls(req, &req->call, 1, limits_set);
+    request_wait_calls(req, &req->call, 1, reply_after_command);
 }
 
 /* Replies to a dry run, after its read has ended. */
-static void counted(struct request *req)
+static void reply_dry_run(struct request *req)
 {
     struct msg_answer answer;
     struct why why = {.err = OK};
     if (reply_calls_error(req))
         return;
 
-    enum err err = request_answer(req, &req->call, 0, &answer, &why);
+    enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        write_limits(req, req->state, &answer.rules);
+        reply_limits(req, req->state, &answer.rules);
 }
 
-/* Counts the messages that the limits would delete, as the dry run of a rule for this channel alone. */
-static void count(struct request *req, const struct limits *limits)
+/* Starts counting the messages that the limits would delete. The query for that takes a rule, so the limits become a
+ * rule for this channel alone, with an arbitrary name. */
+static void start_dry_run(struct request *req, const struct limits_request *limits)
 {
-    request_ask(req, MSG_QUERY_RULES)->rules = (struct msg_rules_query){
-        .counts = true,
-        .is_one_channel = true,
-        .rule = {bytes_of_string("channel"), type_filter_of(req->channel.type), req->channel.id, limits->own, false}};
-    req->is_long = true;
+    request_ask(req, MSG_QUERY_RULES)->rules =
+        (struct msg_rules_query){.counts = true,
+                                 .is_one_channel = true,
+                                 .rule = {.name = bytes_of_string("channel"),
+                                          .channel_type = type_filter_of(req->channel.type),
+                                          .channel_prefix = req->channel.id,
+                                          .limits = limits->values}};
+    req->is_long = true; /* counting may wait for the disk */
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-    request_wait_calls(req, &req->call, 1, counted);
+    request_wait_calls(req, &req->call, 1, reply_dry_run);
 }
 
-static enum err read_age(const struct jvalue *body, const char *name, uint64_t *ret_ms, struct why *why)
+/* Reads a member with a duration above 0. Leaves *ret_ms unchanged if the member is absent or null. */
+static enum err read_duration(const struct jvalue *body, const char *name, uint64_t *ret_ms, struct why *why)
 {
     const struct jvalue *value = jvalue_find(body, name);
     if (value == NULL || value->kind == JVALUE_NULL)
@@ -152,26 +165,26 @@ static enum err read_age(const struct jvalue *body, const char *name, uint64_t *
 
 enum err retention_limits_read(const struct jvalue *body, struct retention *ret, struct why *why)
 {
-    enum err err = read_age(body, "max_age", &ret->max_age_ms, why);
+    enum err err = read_duration(body, "max_age", &ret->max_age_ms, why);
     if (err == OK)
         err = json_fields_number(body, "max_messages", 1, HTTP_MAX_INTEGER, &ret->max_messages, NULL, why);
     if (err == OK)
         err = json_fields_number(body, "max_bytes", 1, HTTP_MAX_INTEGER, &ret->max_bytes, NULL, why);
-    return err == OK ? read_age(body, "max_idle", &ret->max_idle_ms, why) : err;
+    return err == OK ? read_duration(body, "max_idle", &ret->max_idle_ms, why) : err;
 }
 
 void retention_put_run(struct request *req)
 {
     const struct jvalue *body = NULL;
     struct why why = {.err = OK};
-    struct limits *limits = req->state = arena_zero(&req->arena, sizeof(*limits));
+    struct limits_request *limits = req->state = arena_zero(&req->arena, sizeof(*limits));
     bool is_dry_run = false;
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
         err = json_fields_bool(body, "dry_run", &is_dry_run, &why);
     if (err == OK)
-        err = retention_limits_read(body, &limits->own, &why);
-    if (err == OK && retention_is_none(&limits->own))
+        err = retention_limits_read(body, &limits->values, &why);
+    if (err == OK && retention_is_none(&limits->values))
         err = why_set(&why, ERR_BAD_PARAMETER,
                       "at least one of 'max_age', 'max_messages' and 'max_bytes' is needed; use "
                       "DELETE to remove all limits");
@@ -179,28 +192,29 @@ void retention_put_run(struct request *req)
     if (err != OK)
         reply_problem(req, err, &why);
     else if (is_dry_run)
-        count(req, limits);
+        start_dry_run(req, limits);
     else
-        set_limits(req, limits);
+        send_limits(req, limits);
 }
 
-/* Removes the limits of the channel. If it has none, nothing is written to the log. */
-static void limits_end(struct request *req)
+/* Continues a DELETE after the channel's state was read. The limits in the request's state are all 0, so sending
+ * them removes the stored ones. If the channel has none, nothing is written to the Raft log. */
+static void remove_limits(struct request *req)
 {
-    const struct limits *limits = req->state;
+    const struct limits_request *limits = req->state;
     struct msg_channel channel;
     if (!read_options_channel(req, &channel))
         return;
     if (channel.retention_max_age_ms == 0 && channel.retention_max_messages == 0 && channel.retention_max_bytes == 0)
-        write_limits(req, limits, NULL);
+        reply_limits(req, limits, /* counted */ NULL);
     else
-        set_limits(req, limits);
+        send_limits(req, limits);
 }
 
 void retention_delete_run(struct request *req)
 {
-    req->state = arena_zero(&req->arena, sizeof(struct limits));
+    req->state = arena_zero(&req->arena, sizeof(struct limits_request));
     request_ask(req, MSG_QUERY_CHANNEL);
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-    request_wait_calls(req, &req->call, 1, limits_end);
+    request_wait_calls(req, &req->call, 1, remove_limits);
 }

@@ -1,5 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* /v1/retention: rules that set retention limits for all channels of a type and prefix. */
+/* /v1/retention: rules that set retention limits for all channels of a type and prefix. Messages beyond the limits
+ * are deleted.
+ *
+ * Slot 0 has the authoritative list of rules, and the other slots have copies (rules_update.h). Each request first
+ * reads that list into update.all, and then runs its handler update.decide. After a change, update.done runs when
+ * all slots have the copy.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. A limited token is an access token for only some
+ * channels. A caller sees only the rules whose channels its token covers. A dry run reports what a request would do,
+ * and changes nothing. */
 #include "http/messages/handlers.h"
 #include "http/messages/retention_limits.h"
 #include "http/messages/rules_update.h"
@@ -20,7 +29,7 @@ struct rules {
 };
 
 /* ---- reading ---------------------------------------------------------------------------------- */
-static enum err check_access(struct request *req, const struct retention_rule *rule, struct why *why)
+static enum err check_rule_access(struct request *req, const struct retention_rule *rule, struct why *why)
 {
     struct selection filter = retention_filter(rule);
     return access_check_selection(req, &filter, why);
@@ -32,7 +41,7 @@ static struct rules *new_state(struct request *req)
 }
 
 /* Returns the index that a rule of this name has, or would get, in the sorted list. */
-static uint32_t find(const struct retention_rules *all, struct bytes name, bool *ret_exists)
+static uint32_t find_rule(const struct retention_rules *all, struct bytes name, bool *ret_exists)
 {
     uint32_t at = 0;
     while (at < all->count && bytes_compare(all->items[at].name, name) < 0)
@@ -52,7 +61,7 @@ static void write_rule(struct buf *out, const struct retention_rule *rule)
         jwrite_member_string(out, "channel_prefix", rule->channel_prefix);
     else
         jwrite_member_null(out, "channel_prefix");
-    retention_limits_write(out, &rule->limits, true);
+    retention_limits_write(out, &rule->limits, /* is_rule */ true);
 }
 
 /* Replies with a rule, or with 404 if rule is NULL. */
@@ -70,12 +79,13 @@ static void reply_rule(struct request *req, const struct retention_rule *rule)
     reply_send(req, 200, MEDIA_JSON);
 }
 
-static void show_list(struct request *req)
+/* The `decide` of a GET: replies with the rules that the caller may see. */
+static void reply_list(struct request *req)
 {
     const struct retention_rules all = ((const struct rules *)req->state)->update.all;
     buf_append_string(&req->out, "{\"rules\":[");
     for (uint32_t i = 0; i < all.count; i++) {
-        if (check_access(req, &all.items[i], NULL) != OK)
+        if (check_rule_access(req, &all.items[i], /* why */ NULL) != OK)
             continue;
         jwrite_comma(&req->out);
         write_rule(&req->out, &all.items[i]);
@@ -87,12 +97,14 @@ static void show_list(struct request *req)
 
 void rules_run(struct request *req)
 {
-    new_state(req)->update.decide = show_list;
+    new_state(req)->update.decide = reply_list;
     rules_update_begin(req);
 }
 
 /* ---- the dry run ------------------------------------------------------------------------------ */
-static void show_counts(struct request *req)
+/* Replies to the dry run of a PUT, with the rule and with what it would delete now. held_message_count is what only
+ * legal holds would keep from being deleted. */
+static void reply_dry_run(struct request *req)
 {
     const struct rules *state = req->state;
     write_rule(&req->out, &state->rule);
@@ -105,8 +117,9 @@ static void show_counts(struct request *req)
 }
 
 /* ---- changes ---------------------------------------------------------------------------------- */
-/* Replies to a PUT or DELETE when all slots have the rules. After a DELETE that found no rule, state->rule is empty. */
-static void copied(struct request *req)
+/* The `done` of a PUT or DELETE: replies when all slots have the rules. After a DELETE that found no rule,
+ * state->rule is empty. */
+static void reply_after_change(struct request *req)
 {
     const struct rules *state = req->state;
     bool exists = state->rule.name.len > 0;
@@ -116,30 +129,31 @@ static void copied(struct request *req)
     reply_rule(req, exists ? &state->rule : NULL);
 }
 
-/* Checks that the caller may add another rule. */
+/* Checks that the caller may add another rule. The limit of a limited token counts the rules for its channels that
+ * any limited token has set. */
 static enum err check_rule_limit(struct request *req, const struct retention_rules *all, struct why *why)
 {
-    uint32_t own = 0;
+    uint32_t limited_count = 0;
     for (uint32_t i = 0; i < all->count; i++)
-        if (all->items[i].is_of_limited_token && check_access(req, &all->items[i], NULL) == OK)
-            own++;
+        if (all->items[i].is_of_limited_token && check_rule_access(req, &all->items[i], /* why */ NULL) == OK)
+            limited_count++;
 
     if (all->count == RULES_MAX)
         return why_set(why, ERR_CONFLICT, "there are %d rules, and no more are allowed: remove one", RULES_MAX);
-    if (own >= LIMITED_RULES_MAX && !access_is_unlimited(req))
+    if (limited_count >= LIMITED_RULES_MAX && !access_is_unlimited(req))
         return why_set(why, ERR_CONFLICT, "a token for some channels can have at most %d rules: remove one",
                        LIMITED_RULES_MAX);
     return OK;
 }
 
-/* Changes the list: drops the rule at index `at` if replaces is set, and inserts state->rule
- * there unless the request removes it. */
-static void edit(struct request *req, struct rules *state, uint32_t at, bool replaces)
+/* Changes the list in state->update.all. Drops the rule at index `at` if replaces is set. For a PUT, inserts
+ * state->rule there. */
+static void change_list(struct request *req, struct rules *state, uint32_t at, bool replaces)
 {
     struct retention_rules *all = &state->update.all;
     struct retention_rule *items = arena_alloc(&req->arena, (all->count + 1) * sizeof(*items));
     uint32_t count = 0;
-    for (uint32_t i = 0; i <= all->count; i++) {
+    for (uint32_t i = 0; i <= all->count; i++) { /* `at` can be one past the last rule */
         if (i == at && !state->removes)
             items[count++] = state->rule;
         bool is_dropped = i == at && replaces;
@@ -151,40 +165,40 @@ static void edit(struct request *req, struct rules *state, uint32_t at, bool rep
     all->count = count;
 }
 
-/* Decides a PUT or DELETE, after the rules were read from slot 0. */
-static void change(struct request *req)
+/* The `decide` of a PUT or DELETE: refuses it, makes the dry run, or changes the list and sends it to the slots. */
+static void check_and_change(struct request *req)
 {
     struct rules *state = req->state;
     struct why why = {.err = OK};
     bool exists;
     const struct retention_rules *all = &state->update.all;
-    uint32_t at = find(all, req->name, &exists);
+    uint32_t at = find_rule(all, req->name, &exists);
 
-    /* A caller sees only the rules whose channels its token covers. For a DELETE, any other rule does not exist. */
-    bool is_own = exists && check_access(req, &all->items[at], NULL) == OK;
+    /* For a DELETE, a rule that the caller cannot see does not exist. */
+    bool is_visible = exists && check_rule_access(req, &all->items[at], /* why */ NULL) == OK;
     if (state->removes)
-        state->rule = is_own ? all->items[at] : (struct retention_rule){0};
+        state->rule = is_visible ? all->items[at] : (struct retention_rule){0};
 
     enum err err = OK;
-    if (is_own && !all->items[at].is_of_limited_token && !access_is_unlimited(req))
+    if (is_visible && !all->items[at].is_of_limited_token && !access_is_unlimited(req))
         err = why_set(&why, ERR_FORBIDDEN,
                       "a token for all channels has set the rule '%.*s', and only such a token can change it",
                       (int)req->name.len, (const char *)req->name.data);
     else if (!state->removes && !exists)
         err = check_rule_limit(req, all, &why);
-    else if (!state->removes && !is_own)
+    else if (!state->removes && !is_visible)
         err = why_set(&why, ERR_FORBIDDEN, "a rule for other channels has the name '%.*s': use another name",
                       (int)req->name.len, (const char *)req->name.data);
 
     if (err != OK) {
         reply_problem(req, err, &why);
     } else if (state->is_dry_run) {
-        rules_update_count(req, &(struct msg_rules_query){.counts = true, .rule = state->rule}, show_counts);
-    } else if (state->removes && !is_own) {
+        rules_update_count(req, &(struct msg_rules_query){.counts = true, .rule = state->rule}, reply_dry_run);
+    } else if (state->removes && !is_visible) {
         /* Send the copies anyway: this may be the retry of a removal whose copies did not arrive. */
         rules_update_copy(req);
     } else {
-        edit(req, state, at, exists);
+        change_list(req, state, at, exists);
         rules_update_propose(req);
     }
 }
@@ -216,15 +230,15 @@ static enum err read_body(struct request *req, struct rules *state, struct why *
     if (err == OK && is_all == has_filter)
         err = why_set(why, ERR_BAD_PARAMETER,
                       "the body must have either \"all\":true, or at least one of 'channel_type' and 'channel_prefix'");
-    return err == OK ? check_access(req, rule, why) : err;
+    return err == OK ? check_rule_access(req, rule, why) : err;
 }
 
 /* Starts a PUT or DELETE. If parsing it has failed with err, replies with that. */
 static void begin_change(struct request *req, enum err err, const struct why *why)
 {
     struct rules *state = req->state;
-    state->update.decide = change;
-    state->update.done = copied;
+    state->update.decide = check_and_change;
+    state->update.done = reply_after_change;
     if (err == OK)
         rules_update_begin(req);
     else

@@ -1,5 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Changes the retention rules and legal holds in slot 0, and copies them to all other slots (rules_update.h). */
+/* Changes the retention rules and legal holds in slot 0, and copies them to all other slots (rules_update.h).
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. Slot 0 has the authoritative rules, and their
+ * revision rises with each change. A proposal is the command that asks slot 0 to store the next revision. The
+ * request's state begins with a struct rules_update, whose handler `decide` runs after each read of the rules, and
+ * `done` when all slots have a change. A dry run counts what a change would delete, with a slot scan (slot_scan.h):
+ * its callback `ask` sets a slot's query, and `visit` takes the answer of slot scan->at. */
 #include "http/messages/rules_update.h"
 
 #include <string.h>
@@ -7,7 +13,8 @@
 #include "http/request/reply.h"
 #include "http/request/slot_commands.h"
 
-static void rules_read(struct request *req)
+/* Runs when slot 0 was read. Stores its rules in update->all, and lets the caller of rules_update_begin continue. */
+static void take_rules(struct request *req)
 {
     struct rules_update *update = req->state;
     struct msg_answer answer;
@@ -15,7 +22,7 @@ static void rules_read(struct request *req)
     if (reply_calls_error(req))
         return;
 
-    enum err err = request_answer(req, &req->call, 0, &answer, &why);
+    enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -25,16 +32,17 @@ static void rules_read(struct request *req)
     update->decide(req);
 }
 
+/* Reads the rules from slot 0, with the query that rules_update_begin has added. */
 static void read_rules(struct request *req)
 {
-    request_prepare_read(req, &req->call, 0, NODE_LINEARIZABLE);
-    request_wait_calls(req, &req->call, 1, rules_read);
+    request_prepare_read(req, &req->call, /* slot */ 0, NODE_LINEARIZABLE);
+    request_wait_calls(req, &req->call, 1, take_rules);
 }
 
 void rules_update_begin(struct request *req)
 {
     request_ask(req, MSG_QUERY_RULES)->slot = 0;
-    req->is_long = true;
+    req->is_long = true; /* the following handlers may wait for the disk */
     read_rules(req);
 }
 
@@ -48,18 +56,18 @@ void rules_update_copy(struct request *req)
 
     struct command *copy = arena_alloc(&req->arena, sizeof(*copy));
     *copy = (struct command){.kind = COMMAND_RULES, .rules = {update->all, .is_copy = true}};
-    slot_commands_send(req, copy, 1, update->done);
+    slot_commands_send(req, copy, /* first_slot */ 1, update->done);
 }
 
 /* Continues after slot 0 has applied the proposal. If another request has changed the rules first, starts again. */
-static void proposed(struct request *req)
+static void continue_after_proposal(struct request *req)
 {
     if (reply_calls_error(req))
         return;
 
-    bool is_set = req->call.result->has_set_rules;
+    bool is_accepted = req->call.result->has_set_rules;
     node_call_free_result(&req->call);
-    if (is_set)
+    if (is_accepted)
         rules_update_copy(req);
     else
         read_rules(req);
@@ -79,12 +87,14 @@ void rules_update_propose(struct request *req)
         return;
     }
 
-    request_prepare_command(req, &req->call, 0, command_encode(&command));
-    request_wait_calls(req, &req->call, 1, proposed);
+    request_prepare_command(req, &req->call, /* slot */ 0, command_encode(&command));
+    request_wait_calls(req, &req->call, 1, continue_after_proposal);
 }
 
 /* ---- dry runs --------------------------------------------------------------------------------- */
 
+/* The dry run's `ask`: sets the query that counts in a slot. Only slot scan->at continues after an earlier answer:
+ * at the channel `next`, and within it at the place `ttls`. */
 static void ask_count(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct rules_update *update = (const struct rules_update *)scan;
@@ -96,7 +106,7 @@ static void ask_count(struct slot_scan *scan, uint32_t slot, uint32_t limit, str
     }
 }
 
-/* Adds the answer of slot scan->at to the sums, and notes where that slot continues. */
+/* The dry run's `visit`: adds the answer of slot scan->at to the sums, and notes where that slot continues. */
 static enum err add_count(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct rules_update *update = (struct rules_update *)scan;
@@ -109,6 +119,7 @@ static enum err add_count(struct request *req, struct slot_scan *scan, struct wh
         update->counted.held_messages += answer.rules.held_messages;
         update->counted.channels += answer.rules.channels;
 
+        /* The answer is freed below, so the id of the next channel is copied to next_id. An empty id ends the slot. */
         struct channel next = answer.rules.next;
         update->counted.next = (struct channel){next.type, bytes_of(update->next_id, next.id.len)};
         update->counted.ttls = answer.rules.ttls;
@@ -126,7 +137,7 @@ void rules_update_count(struct request *req, const struct msg_rules_query *query
     update->query = *query;
     update->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
                                       .consistency = NODE_LINEARIZABLE,
-                                      .left = 1,
+                                      .left = 1, /* never decreases, so every slot is visited */
                                       .ask = ask_count,
                                       .visit = add_count,
                                       .finish = next,

@@ -13,7 +13,8 @@
 struct rules_update {
     struct slot_scan scan;      /* for the caller; must be the first member */
     struct retention_rules all; /* as read from slot 0; in the request's arena */
-    /* Runs after each read. It replies, starts the scan, or calls one of the last three functions below. */
+    /* Runs after each read of `all`. It replies, starts the scan, or calls rules_update_propose, rules_update_copy
+     * or rules_update_count. */
     request_handler *decide;
     request_handler *done; /* runs when all slots have `all`, or a later revision */
 
@@ -23,14 +24,17 @@ struct rules_update {
     uint8_t next_id[CHANNEL_ID_MAX_BYTES]; /* holds counted.next.id */
 };
 
-/* Reads `all`, and runs `decide`. These functions reply with a problem if a slot fails. */
+/* Reads update->all from slot 0, and then runs update->decide. This function and the following ones reply with an
+ * error if a slot fails. */
 void rules_update_begin(struct request *req);
-/* Proposes `all`, which the caller has changed, as the next revision. */
+/* Asks slot 0 to store update->all, which the caller has changed, as the next revision, and then calls
+ * rules_update_copy. If another request has changed the rules first, reads them again and runs update->decide again. */
 void rules_update_propose(struct request *req);
-/* Only sends the copies. It serves the retry of a change that slot 0 has, but other slots may lack. */
+/* Sends update->all to the slots other than 0, and then runs update->done. Call it directly for the retry of a
+ * change that slot 0 has, but other slots may lack. */
 void rules_update_copy(struct request *req);
-/* Makes a dry run: asks all slots what they would delete, adds that up in `counted`, and runs `next`. The strings of
- * the query must live as long as the request. */
+/* Makes a dry run: asks all slots what they would delete, adds that up in update->counted, and runs next. The
+ * strings of the query must live as long as the request. */
 void rules_update_count(struct request *req, const struct msg_rules_query *query, request_handler *next);
 
 #endif

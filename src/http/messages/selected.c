@@ -1,8 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Counts the messages that a selector matches, and begins the job that deletes them.
+/* Counts the messages that a selector matches, and begins the job that deletes them. A selector (struct selection)
+ * chooses messages in many channels, by sender, channel and time.
  *
- * The job begins with one command in every slot. The slots' leaders then delete the messages (src/node/erasure), and
- * any node can report the job (http/cluster/delete_jobs.c). */
+ * The job begins with one command in every slot. The slots' leaders then delete the messages (src/node/jobs), and
+ * any node can report the job (http/cluster/delete_jobs.c).
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. A slot scan (slot_scan.h) goes through the slots
+ * in order: its callback `ask` sets a slot's query, `visit` takes the answer of slot scan->at, and `finish` runs at
+ * the end. A channel is held while a legal hold forbids deletes and edits in it. A blocked user cannot send. An
+ * erasure is a job that also removes the messages' bytes from the files at once. The salt is a random secret with
+ * which the selector's names are hashed, so that the cluster can drop the names while the client can still show what
+ * the job was for. A limited token is an access token for only some channels. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -30,11 +38,11 @@ struct count_state {
     struct selection_walk walk;
     uint64_t bytes, held_messages, held_empty_channels;
     bool is_blocked, dry_run;
-    struct channel examples[EXAMPLES_MAX]; /* the first channels; in the arena */
+    struct channel examples[EXAMPLES_MAX]; /* the first channels that match; ids in the arena */
 };
 
-/* Sets the query that counts in a slot. Only slot scan->at continues after an earlier answer. */
-static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
+/* The scan's `ask`: sets the query that counts in a slot. Only slot scan->at continues after an earlier answer. */
+static void ask_counts(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct count_state *state = (const struct count_state *)scan;
     (void)limit; /* the answer is a count */
@@ -46,11 +54,13 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
     }
 }
 
+/* Adds one channel of an answer to the counts, and keeps the first channels as examples. A channel can span two
+ * answers, but is counted once. */
 static void count_channel(struct request *req, struct count_state *state, const struct msg_selected_channel *found)
 {
     if (found->is_held) {
         state->held_messages += found->count;
-        if (state->dry_run) /* the other counts say what the job would delete */
+        if (state->dry_run) /* a dry run counts only what the job would delete */
             return;
     }
 
@@ -62,8 +72,8 @@ static void count_channel(struct request *req, struct count_state *state, const 
     state->bytes += found->bytes;
 }
 
-/* Adds the next answer of slot scan->at to the counts. */
-static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
+/* The scan's `visit`: adds the next answer of slot scan->at to the counts. */
+static enum err take_counts(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct count_state *state = (struct count_state *)scan;
     struct msg_answer answer;
@@ -97,7 +107,8 @@ static void write_examples(const struct count_state *state, struct buf *out)
     buf_put_u8(out, ']');
 }
 
-static void write_counts(struct request *req)
+/* The scan's `finish` for a count or a dry run: replies with the counts. */
+static void reply_counts(struct request *req)
 {
     const struct count_state *state = req->state;
     struct buf *out = &req->out;
@@ -120,21 +131,23 @@ static void write_counts(struct request *req)
     reply_send(req, 200, MEDIA_JSON);
 }
 
-/* Prepares a count in state, which must be zero, and be the first member of req->state. */
+/* Sets up the scan that counts the selection's messages in all slots. The caller has zeroed *state, and req->state
+ * must begin with it. */
 static void prepare_count(struct request *req, struct count_state *state, const struct selection *selection)
 {
     state->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
                                      .consistency = NODE_LINEARIZABLE,
-                                     .left = 1,
-                                     .ask = ask,
-                                     .visit = visit,
-                                     .finish = write_counts,
+                                     .left = 1, /* never decreases, so every slot is visited */
+                                     .ask = ask_counts,
+                                     .visit = take_counts,
+                                     .finish = reply_counts,
                                      .is_unbounded = true};
     state->walk.query = (struct msg_selection_query){.selection = *selection, .wants = MSG_SELECTED_COUNTS};
     req->is_long = true; /* counting reads every message of the matching channels */
 }
 
-static void count(struct request *req, const struct selection *selection, bool dry_run)
+/* Counts the selection's messages in all slots, and replies. dry_run: this is the dry run of a delete. */
+static void start_count(struct request *req, const struct selection *selection, bool dry_run)
 {
     struct count_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
     prepare_count(req, state, selection);
@@ -142,6 +155,7 @@ static void count(struct request *req, const struct selection *selection, bool d
     slot_scan_start(req);
 }
 
+/* Handles POST /v1/messages:count. */
 void selector_count_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -151,12 +165,12 @@ void selector_count_run(struct request *req)
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        count(req, &selection, false);
+        start_count(req, &selection, /* dry_run */ false);
 }
 
 /* ---- deletes ---------------------------------------------------------------------------------- */
 /* An erasure first counts the messages that match, but does not wait for that longer than this. */
-enum { COUNT_MS = 1000 };
+enum { COUNT_MAX_MS = 1000 };
 
 struct deletion {
     struct count_state count; /* must be the first member */
@@ -189,6 +203,7 @@ static struct bytes string_or_none(const struct jvalue *value)
     return value != NULL && value->kind == JVALUE_STRING ? value->string : BYTES_NONE;
 }
 
+/* Reads the selector and the options of a delete into *ret. A salt of the client is stored in the request's state. */
 static enum err read_body(struct request *req, struct command_delete_job *ret, bool *ret_dry_run, struct why *why)
 {
     const struct jvalue *body;
@@ -212,8 +227,9 @@ static enum err read_body(struct request *req, struct command_delete_job *ret, b
     return take_salt(req, string_or_none(salt), string_or_none(jvalue_find(body, "before")), why);
 }
 
-/* Replies with the job's id and salt. No node stores the salt, so the client must keep it. */
-static void begun(struct request *req, bool is_repeated)
+/* Replies with the job's id and salt, when all slots have begun the job. No node stores the salt, so the client must
+ * keep it. is_repeated: an earlier request has begun the same job. */
+static void reply_job_begun(struct request *req, bool is_repeated)
 {
     const struct deletion *deletion = req->state;
     jobs_set_location(req, req->job);
@@ -221,8 +237,9 @@ static void begun(struct request *req, bool is_repeated)
     jwrite_member_text(&req->out, "id", req->job);
     jwrite_member_text(&req->out, "salt", deletion->salt);
     jwrite_member_bool(&req->out, "repeated", is_repeated);
-    delete_reply_write_purged(&req->out, !is_repeated);
+    delete_reply_write_purged(&req->out, /* is_new */ !is_repeated);
 
+    /* Only an erasure counts its messages first. The count is null if it gave up. */
     if (deletion->is_counted)
         jwrite_member_u64(&req->out, "matching_message_count", deletion->count.walk.messages);
     else if (deletion->command.delete_job.erases)
@@ -231,9 +248,9 @@ static void begun(struct request *req, bool is_repeated)
     reply_send(req, 202, MEDIA_JSON);
 }
 
-/* Derives the job id from the salt and the command. So a repeated request continues the same job, and a different
- * request cannot. */
-static void name_job(struct request *req, const char *salt, struct command *command)
+/* Sets the job's id, in req->job and in the command, to a hash of the salt and the command. So a repeated request
+ * continues the same job, and a different request cannot. */
+static void set_job_id(struct request *req, const char *salt, struct command *command)
 {
     struct command_delete_job *job = &command->delete_job;
     job->selection.names_hash = certificate_hash_names(salt, &job->selection, &req->arena);
@@ -243,18 +260,23 @@ static void name_job(struct request *req, const char *salt, struct command *comm
 
     (void)snprintf(req->job, sizeof(req->job), DELETE_JOBS_PREFIX "%.*s", DELETE_JOBS_DIGITS, (const char *)hash.data);
     job->job = bytes_of_string(req->job);
-    /* set after the hash, so that the id does not depend on the kind of token */
+    /* Note the channel prefix of a limited token. This comes after the hash, so that the id does not depend on the
+     * kind of token. */
     access_set_token_prefix(req, &job->selection);
 }
 
+/* Sends the command that begins the job to all slots, and then replies. Only a request with the client's own salt
+ * can be a retry. */
 static void begin_in_slots(struct request *req)
 {
     struct deletion *deletion = req->state;
-    req->timed_from_ms = clock_mono_ms();
-    delete_jobs_begin(req, &deletion->command, deletion->has_client_salt, begun);
+    req->timed_from_ms = clock_mono_ms(); /* counting must not use up the request's timeout */
+    delete_jobs_begin(req, &deletion->command, /* may_be_known */ deletion->has_client_salt, reply_job_begun);
 }
 
-static void consumers_read(struct request *req)
+/* Runs when the consumers (registered readers of the change feed) were read. Records in the job those whose filters
+ * exclude all its channels, and who therefore need not confirm its deletes. Then begins the job. */
+static void note_excluded_consumers(struct request *req)
 {
     struct deletion *deletion = req->state;
     confirmations_set_foreign(req, &deletion->command.delete_job.selection);
@@ -262,7 +284,7 @@ static void consumers_read(struct request *req)
 }
 
 /* Gives the job its salt and its id, and begins it in all slots. */
-static void begin(struct request *req)
+static void begin_job(struct request *req)
 {
     struct deletion *deletion = req->state;
     if (!deletion->has_client_salt) {
@@ -270,40 +292,44 @@ static void begin(struct request *req)
         certificate_make_salt(salt);
         deletion->salt = salt;
     }
-    name_job(req, deletion->salt, &deletion->command);
+    set_job_id(req, deletion->salt, &deletion->command);
 
-    /* A job that loses the names of its channels cannot tell later which consumers these have excluded. So it notes
-     * them now. That comes after name_job, so that a retry has the same id whatever the consumers are. */
+    /* A job waits for the consumers (registered readers of the change feed) that may have its messages. Some jobs
+     * later drop their channel id or prefix, and can then no longer tell which consumers these are. So such a job
+     * notes the excluded consumers now. That comes after set_job_id, so that a retry has the same id whatever the
+     * consumers are. */
     if (selection_loses_channels(&deletion->command.delete_job.selection))
-        confirmations_ask(req, consumers_read);
+        confirmations_ask(req, note_excluded_consumers);
     else
         begin_in_slots(req);
 }
 
-/* Like visit, but gives up instead of delaying or failing the erasure. */
-static enum err visit_in_time(struct request *req, struct slot_scan *scan, struct why *why)
+/* The scan's `visit` for the count before an erasure. If the time is up or a slot fails, it ends the count as
+ * incomplete, instead of delaying or failing the erasure. */
+static enum err take_counts_or_give_up(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct deletion *deletion = (struct deletion *)scan;
     bool can_count = clock_mono_ms() < deletion->count_until_ms && slot_scan_call(scan)->err == OK;
-    deletion->is_counted = can_count && visit(req, scan, why) == OK;
+    deletion->is_counted = can_count && take_counts(req, scan, why) == OK;
     if (!deletion->is_counted) {
-        scan->left = 0; /* ends the scan */
+        scan->left = 0; /* together with `more`, ends the scan and runs its `finish` */
         scan->more = true;
     }
     return OK;
 }
 
-/* Counts the matching messages for at most COUNT_MS, and then begins the job. */
+/* Counts the matching messages for at most COUNT_MAX_MS, and then begins the job. */
 static void count_and_begin(struct request *req, struct deletion *deletion)
 {
     prepare_count(req, &deletion->count, &deletion->command.delete_job.selection);
-    deletion->count.scan.visit = visit_in_time;
-    deletion->count.scan.finish = begin;
+    deletion->count.scan.visit = take_counts_or_give_up;
+    deletion->count.scan.finish = begin_job;
     deletion->count.scan.takes_errors = true;
-    deletion->count_until_ms = clock_mono_ms() + COUNT_MS;
+    deletion->count_until_ms = clock_mono_ms() + COUNT_MAX_MS;
     slot_scan_start(req);
 }
 
+/* Handles POST /v1/messages:delete. */
 void selector_delete_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -311,7 +337,7 @@ void selector_delete_run(struct request *req)
     struct command_delete_job *job = &deletion->command.delete_job;
     deletion->command.kind = COMMAND_DELETE_JOB;
     job->step = DELETE_JOB_BEGIN;
-    job->job = bytes_of_string(DELETE_JOBS_PREFIX); /* placeholder for command_check; name_job sets the id */
+    job->job = bytes_of_string(DELETE_JOBS_PREFIX); /* placeholder for command_check; set_job_id sets the id */
 
     enum err err = read_body(req, job, &deletion->dry_run, &why);
     access_set_operator(req, &job->origin);
@@ -325,9 +351,9 @@ void selector_delete_run(struct request *req)
     if (err != OK)
         reply_problem(req, err, &why);
     else if (deletion->dry_run)
-        count(req, &job->selection, true);
+        start_count(req, &job->selection, /* dry_run */ true);
     else if (job->erases)
         count_and_begin(req, deletion);
     else
-        begin(req);
+        begin_job(req);
 }

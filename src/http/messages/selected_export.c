@@ -1,7 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Exports the messages that a selector matches as NDJSON: slot by slot, and within a slot by channel. Each line
  * has a cursor, which continues the export after that line. The last line has the totals of the whole export, so
- * that clients detect an incomplete one. */
+ * that clients detect an incomplete one.
+ *
+ * Terms: A selector (struct selection) chooses messages in many channels, by sender, channel and time. A slot is a
+ * shard of the channels, with its own Raft log. A replica is a node's copy of a slot. To confirm a slot is to wait
+ * until this node has applied everything that is committed there, so that the export has no message that was deleted
+ * before. The walk (selection_walk.h) has the totals, and the place where the next query continues. The scope of a
+ * cursor is a hash that ties it to one list. */
 #include "http/messages/handlers.h"
 #include "http/messages/payload.h"
 #include "http/messages/selector.h"
@@ -16,6 +22,9 @@
 
 /* Each part of the stream reads few rows, so that it does not hold up other requests on the same thread. */
 enum { PART_ROWS = 500, PART_MAX_BYTES = 64 * 1024 };
+
+/* The meaning of cursor.numbers: the channel type and seq of the last message that was sent, and the totals so far.
+ * cursor.name is the channel id. */
 enum { CURSOR_TYPE, CURSOR_SEQ, CURSOR_MESSAGES, CURSOR_CHANNELS };
 
 struct selected_export {
@@ -29,16 +38,15 @@ struct selected_export {
     struct node_call *calls;
 };
 
-/* Starts a linearizable read for each of the next slots, which waits until this node has applied everything that is
- * committed there. ERR_UNREADY from such a call is not a failure: the slot has no readable replica here, and read_part
- * gets its messages from another node. */
-static void confirm(struct request *req, struct selected_export *export, request_handler *next)
+/* Starts confirming the next slots, from export->at on, with one linearizable read each. Runs next when they have
+ * ended; in the stream, next is NULL and the stream's callback runs again. */
+static void start_confirming(struct request *req, struct selected_export *export, request_handler *next)
 {
     uint32_t count = export->end - export->at;
     if (count > HTTP_LIST_SLOTS_AT_ONCE)
         count = HTTP_LIST_SLOTS_AT_ONCE;
 
-    req->timed_from_ms = clock_mono_ms();
+    req->timed_from_ms = clock_mono_ms(); /* restarts the request's timeout */
     for (uint32_t i = 0; i < count; i++)
         request_prepare_read(req, &export->calls[i], export->at + i, NODE_LINEARIZABLE);
 
@@ -47,8 +55,9 @@ static void confirm(struct request *req, struct selected_export *export, request
     request_wait_calls(req, export->calls, count, next);
 }
 
-/* Ends the wait of confirm(). Returns a call that has failed, or NULL. */
-static const struct node_call *confirmed(struct selected_export *export)
+/* Ends the wait of start_confirming. Returns a read that has failed, or NULL. ERR_UNREADY is not a failure: the slot
+ * has no readable replica here, and its messages come from another node. */
+static const struct node_call *finish_confirming(struct selected_export *export)
 {
     export->is_confirming = false;
     for (uint32_t i = 0; i < export->confirmed_end - export->at; i++)
@@ -69,7 +78,7 @@ static void write_message(struct selected_export *export, struct channel channel
     cursor.numbers[CURSOR_CHANNELS] = export->walk.channels;
 
     payload_write_message(out, message);
-    out->len--; /* reopens the JSON object */
+    out->len--; /* drops the closing brace, so that more members can follow */
     jwrite_member_u64(out, "channel_type", channel.type);
     jwrite_member_string(out, "channel_id", channel.id);
     buf_append_string(out, ",\"cursor\":\"");
@@ -77,7 +86,7 @@ static void write_message(struct selected_export *export, struct channel channel
     buf_append_string(out, "\"}\n");
 }
 
-static void write_end(const struct selected_export *export, struct buf *out)
+static void write_totals(const struct selected_export *export, struct buf *out)
 {
     buf_append_string(out, "{\"done\":true");
     jwrite_member_u64(out, "message_count", export->walk.messages);
@@ -85,8 +94,10 @@ static void write_end(const struct selected_export *export, struct buf *out)
     buf_append_string(out, "}\n");
 }
 
-/* Reads the next messages of slot `at`. */
-static enum err read_part(struct request *req, struct selected_export *export, bool *ret_waits, struct why *why)
+/* Reads the next messages of slot export->at and writes them, and moves on to the next slot after the last of them.
+ * If it sets *ret_waits, the read has not ended yet, and it must be called again. */
+static enum err export_next_messages(struct request *req, struct selected_export *export, bool *ret_waits,
+                                     struct why *why)
 {
     struct stream_query *reader = &export->reader;
     req->slot = export->at;
@@ -109,20 +120,22 @@ static enum err read_part(struct request *req, struct selected_export *export, b
     selection_walk_pass(&export->walk, found);
     if (!found->more) {
         export->at++;
-        reader->by_call = false; /* the next slot may have a replica here */
+        reader->by_call = false; /* try this node's store again: the next slot may have a replica here */
     }
     return OK;
 }
 
-/* Logs the error, and returns STREAM_BREAKS. */
-static enum stream_next export_breaks(const struct request *req, enum err err, const char *why)
+/* Logs the error, and returns STREAM_BREAKS, which cuts the connection so that the client notices. */
+static enum stream_next break_stream(const struct request *req, enum err err, const char *why)
 {
-    log_every(100, LOG_LEVEL_WARN, "http", "an export failed", "code=%s why=%s " ORIGIN_FIELDS, err_slug(err),
+    log_every(/* ms */ 100, LOG_LEVEL_WARN, "http", "an export failed", "code=%s why=%s " ORIGIN_FIELDS, err_slug(err),
               LOG_QUOTED(why), ORIGIN_ARGS(req->id, req->trace));
     return STREAM_BREAKS;
 }
 
-static enum stream_next export_more(struct request *req)
+/* The stream's callback, which runs whenever the client can take more data. Confirms the next slots, or writes the
+ * next messages, or the totals after the last slot. */
+static enum stream_next write_next_part(struct request *req)
 {
     struct selected_export *export = req->stream_state;
     struct why why = {.err = OK};
@@ -132,38 +145,38 @@ static enum stream_next export_more(struct request *req)
     if (http_is_stopping(req->http))
         return STREAM_BREAKS;
     if (access_check_selection(req, &export->walk.query.selection, &why) != OK) /* the tokens may have been reloaded */
-        return export_breaks(req, why.err, why.text);
+        return break_stream(req, why.err, why.text);
 
     if (export->is_confirming) {
-        const struct node_call *failed = confirmed(export);
+        const struct node_call *failed = finish_confirming(export);
         if (failed != NULL)
-            return export_breaks(req, failed->err, failed->why.text);
+            return break_stream(req, failed->err, failed->why.text);
     }
 
     if (export->at == export->end) {
         export->is_done = true;
-        write_end(export, &req->out);
+        write_totals(export, &req->out);
         return STREAM_WROTE;
     }
     if (export->at == export->confirmed_end) {
-        confirm(req, export, NULL);
+        start_confirming(req, export, /* next */ NULL);
         return STREAM_WAITS;
     }
 
-    enum err err = read_part(req, export, &waits, &why);
+    enum err err = export_next_messages(req, export, &waits, &why);
     if (err != OK)
-        return export_breaks(req, err, why.text);
+        return break_stream(req, err, why.text);
     if (waits)
         return STREAM_WAITS;
     return req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN;
 }
 
 /* Begins the stream after the first slots were confirmed, so that their errors can still get an HTTP status. */
-static void export_begin(struct request *req)
+static void begin_stream(struct request *req)
 {
     struct selected_export *export = req->state;
     struct why why = {.err = OK};
-    const struct node_call *failed = confirmed(export);
+    const struct node_call *failed = finish_confirming(export);
     if (failed != NULL) {
         reply_call_error(req, failed);
         return;
@@ -173,7 +186,7 @@ static void export_begin(struct request *req)
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        request_stream(req, MEDIA_NDJSON, export_more, export);
+        request_stream(req, MEDIA_NDJSON, write_next_part, export);
 }
 
 /* Sets export->scope, and continues the export at the parameter `cursor`, if there is one. */
@@ -189,7 +202,7 @@ static enum err read_cursor(struct request *req, struct selected_export *export,
     if (err != OK)
         return err;
     struct channel channel = {(uint8_t)cursor.numbers[CURSOR_TYPE], cursor.name};
-    if (channel_check(channel, NULL) != OK || cursor.numbers[CURSOR_SEQ] >= HTTP_MAX_INTEGER)
+    if (channel_check(channel, /* why */ NULL) != OK || cursor.numbers[CURSOR_SEQ] >= HTTP_MAX_INTEGER)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
 
     selection_walk_seek(&export->walk, channel, cursor.numbers[CURSOR_SEQ]);
@@ -199,14 +212,15 @@ static enum err read_cursor(struct request *req, struct selected_export *export,
     return OK;
 }
 
-static void start(struct request *req, const struct selection *selection)
+/* Sets up the export of a selection, and confirms its first slots. */
+static void start_export(struct request *req, const struct selection *selection)
 {
     struct why why = {.err = OK};
     struct selected_export *export = req->state = arena_zero(&req->arena, sizeof(*export));
     export->end = node_slot_count(http_node(req->http));
     export->calls = arena_alloc(&req->arena, HTTP_LIST_SLOTS_AT_ONCE * sizeof(*export->calls));
-    export->reader.may_forward = true;
-    export->reader.confirms = true;
+    export->reader.may_forward = true; /* another node reads a slot that this one cannot read */
+    export->reader.confirms = true;    /* such reads are linearizable too */
 
     export->walk.query.selection = *selection;
     enum err err = read_cursor(req, export, &why);
@@ -217,7 +231,7 @@ static void start(struct request *req, const struct selection *selection)
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        confirm(req, export, export_begin);
+        start_confirming(req, export, begin_stream);
 }
 
 void selector_export_run(struct request *req)
@@ -231,6 +245,6 @@ void selector_export_run(struct request *req)
         return;
     }
 
-    fields_keep(&req->arena, selection_fields(&selection)); /* the stream outlives the body */
-    start(req, &selection);
+    fields_keep(&req->arena, selection_fields(&selection)); /* copies its strings: the stream outlives the body */
+    start_export(req, &selection);
 }

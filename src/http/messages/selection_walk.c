@@ -1,11 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Remembers between two queries how far a count or an export has come (selection_walk.h). */
+/* Remembers between two queries how far a count or an export has come (selection_walk.h).
+ *
+ * Terms: A selection chooses messages in many channels. A walk goes through them slot (shard) by slot, with several
+ * queries in each. A seq is the number of a message in its channel. */
 #include "http/messages/selection_walk.h"
 
 #include <string.h>
 
 /* Returns channel with its id copied into the buffer `id`. */
-static struct channel copy(struct channel channel, uint8_t id[CHANNEL_ID_MAX_BYTES])
+static struct channel copy_channel(struct channel channel, uint8_t id[CHANNEL_ID_MAX_BYTES])
 {
     assert(channel.id.len <= CHANNEL_ID_MAX_BYTES);
     if (channel.id.len > 0)
@@ -17,20 +20,20 @@ bool selection_walk_enter(struct selection_walk *walk, struct channel channel)
 {
     if (channel_is_equal(walk->last, channel))
         return false;
-    walk->last = copy(channel, walk->last_id);
+    walk->last = copy_channel(channel, walk->last_id);
     walk->channels++;
     return true;
 }
 
 void selection_walk_pass(struct selection_walk *walk, const struct msg_selected *found)
 {
-    walk->query.next = found->more ? copy(found->next, walk->next_id) : (struct channel){0};
+    walk->query.next = found->more ? copy_channel(found->next, walk->next_id) : (struct channel){0};
     walk->query.next_seq = found->more ? found->next_seq : 0;
 }
 
 void selection_walk_seek(struct selection_walk *walk, struct channel channel, uint64_t seq)
 {
-    walk->query.next = copy(channel, walk->next_id);
+    walk->query.next = copy_channel(channel, walk->next_id);
     walk->query.next_seq = seq + 1;
-    walk->last = copy(channel, walk->last_id);
+    walk->last = copy_channel(channel, walk->last_id);
 }

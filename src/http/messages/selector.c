@@ -1,22 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses selectors (selector.h). A mistake must never widen a selector, so empty values are refused, and so is a
- * selector without a condition, unless it has "all":true. */
+/* Parses selectors (selector.h). A selector (struct selection) chooses messages in many channels, by sender, channel
+ * and time. A mistake must never widen a selector, so empty values are refused, and so is a selector without a
+ * condition, unless it has "all":true. */
 #include "http/messages/selector.h"
 
 #include "base/utf8.h"
 #include "http/messages/deletes.h"
 #include "http/request/access.h"
 
+/* Sets ret->before_ms from the text of the member `before`. Only older messages are selected. */
 static enum err read_before(const struct request *req, struct bytes text, struct selection *ret, struct why *why)
 {
     enum err err = deletes_read_before(req, text, &ret->before_ms, why);
     if (ret->before_ms == 0)
-        ret->before_ms = 1; /* nothing is that old, and 0 would select all messages */
+        ret->before_ms = 1; /* 0 would mean no condition, and select all messages; 1 selects none */
     return err;
 }
 
 /* Validates a complete selector, and checks the caller's access to its channels. */
-static enum err finish(struct request *req, struct selection *ret, struct why *why)
+static enum err check_selector(struct request *req, struct selection *ret, struct why *why)
 {
     enum err err = selection_check(ret, why);
     if (err == OK && ret->channel_id.len > 0)
@@ -24,7 +26,8 @@ static enum err finish(struct request *req, struct selection *ret, struct why *w
     return err == OK ? access_check_selection(req, ret, why) : err;
 }
 
-/* Reads the users from `one`, the member from_uid, or from `list`, the member from_uids. One of them may be NULL. */
+/* Reads the senders from `one`, the member from_uid, or from `list`, the member from_uids. An absent member is NULL,
+ * and at least one is present. ret->from_uid gets all names, joined into one string. */
 static enum err read_users(struct request *req, const struct jvalue *one, const struct jvalue *list,
                            struct selection *ret, struct why *why)
 {
@@ -53,7 +56,7 @@ static enum err read_users(struct request *req, const struct jvalue *one, const 
 }
 
 /* Checks that the body has either "all":true or a condition, but not both. */
-static enum err check_all(const struct jvalue *body, bool has_condition, struct why *why)
+static enum err check_all_or_condition(const struct jvalue *body, bool has_condition, struct why *why)
 {
     bool is_all = false;
     enum err err = json_fields_bool(body, "all", &is_all, why);
@@ -86,6 +89,6 @@ enum err selector_of_body(struct request *req, const struct jvalue **ret_body, s
         err = read_before(req, before->kind == JVALUE_STRING ? before->string : before->raw, ret, why);
 
     if (err == OK)
-        err = check_all(body, fields_present(selection_fields(ret)) != 0, why);
-    return err == OK ? finish(req, ret, why) : err;
+        err = check_all_or_condition(body, /* has_condition */ fields_present(selection_fields(ret)) != 0, why);
+    return err == OK ? check_selector(req, ret, why) : err;
 }

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* POST /v1/channels/{channel_type}/{channel_id}/messages: sends one message with one command, and replies when the
- * command is applied. message_input.c parses the message. */
+ * command is applied. message_input.c parses the message.
+ *
+ * Terms: A command is a write that goes through the Raft log. A seq is the number of a message in its channel. A
+ * client_msg_no is an id that the sender gives a message, so that a retry stores it only once. An item (struct
+ * message_input) is the parsed message, or the reason why it is invalid. */
 #include <string.h>
 
 #include "base/utf8.h"
@@ -30,10 +34,11 @@ static void set_location(struct request *req, uint64_t seq)
     req->location = location;
 }
 
-static void write_refusal(struct request *req, const struct send *send, const struct msg_append_result *result)
+/* Replies that the message was not stored, for the reason that the command's result gives. */
+static void reply_refusal(struct request *req, const struct send *send, const struct msg_append_result *result)
 {
     struct why why;
-    message_input_explain(&send->item, result, false, &why);
+    message_input_explain(&send->item, result, /* in_batch */ false, &why);
     if (result->err == ERR_SEQ_MISMATCH && send->if_match.kind == ETAG_EXACT)
         etag_mismatch(result->last_seq, &why);
 
@@ -43,6 +48,8 @@ static void write_refusal(struct request *req, const struct send *send, const st
     reply_problem_end(req);
 }
 
+/* Runs when the command has ended. Replies 201 for a new message, and 200 for the retry of one that is already
+ * stored. */
 static void send_done(struct request *req)
 {
     const struct send *send = req->state;
@@ -54,10 +61,10 @@ static void send_done(struct request *req)
     assert(result != NULL && result->appends_count == 1);
     const struct msg_append_result *append = &result->appends[0];
     if (append->err != OK) {
-        write_refusal(req, send, append);
+        reply_refusal(req, send, append);
     } else {
         buf_put_u8(&req->out, '{');
-        message_input_write_result(&req->out, &send->item, true, append);
+        message_input_write_result(&req->out, &send->item, /* with_channel */ true, append);
         buf_put_u8(&req->out, '}');
         set_location(req, append->seq);
         etag_set_sent(req, &send->if_match, append);
@@ -86,21 +93,21 @@ static enum err read_item(struct request *req, struct message_input *item, struc
     }
 
     const struct jvalue *value = NULL;
-    enum err err = jvalue_parse(req->body, 1, &req->arena, &value, why);
+    enum err err = jvalue_parse(req->body, /* node_depth */ 1, &req->arena, &value, why);
     if (err == OK && value->kind == JVALUE_ARRAY)
         return why_set(
             why, ERR_BAD_PARAMETER,
             "the body must be a JSON object; send several messages to messages:batch, as {\"messages\":[...]}");
     if (err == OK) {
-        err = message_input_read_json(req, value, false, item);
+        err = message_input_read_json(req, value, /* with_channel */ false, item);
         if (err != OK)
             *why = *item->why;
     }
     return err;
 }
 
-/* Uses Idempotency-Key as the client_msg_no. Quotes are optional: the specification has them, but most clients do
- * not. */
+/* Uses the header Idempotency-Key, if there is one, as the client_msg_no. Quotes around it are optional: the
+ * header's specification has them, but most clients do not. */
 static enum err read_idempotency_key(const struct request *req, struct bytes *client_msg_no, struct why *why)
 {
     if (req->headers.idempotency_key == NULL)
@@ -120,9 +127,10 @@ static enum err read_idempotency_key(const struct request *req, struct bytes *cl
     return OK;
 }
 
-/* Starts the append. Its conditions are checked when the command is applied, so that no other write can come in
- * between, and so that a retry with a known client_msg_no gets its first result. */
-static enum err start(struct request *req, struct send *send, struct why *why)
+/* Sends the command that appends the message. Its conditions (expected_last_seq and If-Match) are checked when the
+ * command is applied, so that no other write can come in between, and so that a retry with a known client_msg_no
+ * gets its first result. */
+static enum err start_append(struct request *req, struct send *send, struct why *why)
 {
     struct message_input *item = &send->item;
     struct command_part part = {.channel = item->channel,
@@ -151,7 +159,7 @@ void send_run(struct request *req)
     if (err == OK)
         err = etag_read(req, &send->if_match, &why);
     if (err == OK)
-        err = start(req, send, &why);
+        err = start_append(req, send, &why);
     if (err != OK)
         reply_problem(req, err, &why);
 }

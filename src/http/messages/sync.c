@@ -12,7 +12,13 @@
  *
  * Thousands of requests can wait. So the state for each channel and slot is in request_scratch, and is freed during
  * a wait. It is rebuilt from an encoded copy of the channels and positions (`packed`), and from the list of what the
- * request waits for (`interests`). */
+ * request waits for (`interests`).
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. A position says how much of a channel a client
+ * knows: its messages up to a seq, and its deletes and edits up to an index of the Raft log. An entry is one channel
+ * of the request, and its reader (struct msg_reader) is that channel and position as an item of a query. A READ is a
+ * call to the node that ends when the request's queries can be answered. A replica, a node's copy of a slot, is
+ * current if it was up to date a moment ago. An interest is a channel whose next change wakes the request. */
 #include "http/messages/delete_reply.h"
 #include "http/messages/handlers.h"
 #include "http/messages/payload.h"
@@ -69,7 +75,7 @@ struct sync {
 
 /* ---- the request ----------------------------------------------------------------------------- */
 /* Stores a copy of why as the error of a channel, unless it already has one. */
-static void fail(struct request *req, struct synced_channel *entry, const struct why *why)
+static void fail_entry(struct request *req, struct synced_channel *entry, const struct why *why)
 {
     if (entry->why == NULL)
         entry->why = (const void *)arena_copy(&req->arena, bytes_of(why, sizeof(*why))).data;
@@ -106,10 +112,11 @@ static enum err read_entry(struct request *req, const struct jvalue *item, struc
         err = position_parse(position->kind == JVALUE_STRING ? position->string : BYTES_NONE, reader->channel,
                              &reader->position, why);
     if (err != OK)
-        fail(req, entry, why);
+        fail_entry(req, entry, why);
     return OK;
 }
 
+/* Sets sync->wait_end_ms from the parameter `wait`, counted from the start of the request. */
 static enum err read_wait(struct request *req, struct sync *sync, struct why *why)
 {
     struct bytes text;
@@ -134,7 +141,8 @@ static void add_group(struct request *req, struct sync *sync, uint32_t slot, uin
                                    .newest = sync->newest != 0};
 }
 
-/* Puts each entry without an error into the group of its slot. */
+/* Puts each entry without an error into the group of its slot. readers has the reader of each entry, in the same
+ * order. */
 static void make_groups(struct request *req, struct sync *sync, const struct msg_reader *readers)
 {
     uint32_t slot_count = node_slot_count(http_node(req->http)), groups_count = 0;
@@ -165,6 +173,8 @@ static void make_groups(struct request *req, struct sync *sync, const struct msg
         }
         struct synced_slot *group = &sync->groups[group_of_slot[slot]];
         uint32_t at = group->query.changes.readers_count++;
+
+        /* The query's array is const, but add_group has allocated it to be filled here. */
         ((struct msg_reader *)group->query.changes.readers)[at] = readers[i];
         group->entries[at] = entry;
         entry->reader = &group->query.changes.readers[at];
@@ -175,7 +185,7 @@ static void make_groups(struct request *req, struct sync *sync, const struct msg
 static enum err read_body(struct request *req, struct sync *sync, struct arena *parsed, struct why *why)
 {
     const struct jvalue *body;
-    enum err err = jvalue_parse(req->body, 3, parsed, &body, why);
+    enum err err = jvalue_parse(req->body, /* node_depth */ 3, parsed, &body, why);
     if (err != OK)
         return err;
 
@@ -206,17 +216,19 @@ static enum err read_body(struct request *req, struct sync *sync, struct arena *
 }
 
 /* ---- during a wait --------------------------------------------------------------------------- */
+/* Writes or reads a channel, its position and its read_seq, depending on the direction of the codec. */
 static void reader_fields(struct codec *codec, struct msg_reader *reader)
 {
     struct msg_position *at = &reader->position;
-    codec_channel(codec, &reader->channel, false);
+    codec_channel(codec, &reader->channel, /* may_be_none */ false);
     CODEC_NUMBERS(codec, &at->history, &at->index, &at->seq, &at->scan_seq, &at->scan_index, &at->seen_index,
                   &reader->read_seq);
 }
 
-/* Encodes the channels compactly and frees the scratch arena. Does nothing if an entry has an error: the error must
- * be kept, and soon ends the wait anyway. */
-static void pack(struct request *req, struct sync *sync)
+/* Saves memory during a wait: encodes the channels and positions in sync->packed, and frees the scratch arena, which
+ * has the entries and groups. Does nothing if an entry has an error: the error must be kept, and soon ends the wait
+ * anyway. */
+static void pack_for_wait(struct request *req, struct sync *sync)
 {
     for (uint32_t i = 0; i < sync->entries_count; i++)
         if (sync->entries[i].why != NULL)
@@ -237,10 +249,10 @@ static void pack(struct request *req, struct sync *sync)
     sync->groups_count = 0;
 }
 
-/* Rebuilds the entries and groups that pack has freed. */
-static void unpack(struct request *req, struct sync *sync)
+/* Rebuilds the entries and groups from sync->packed, after pack_for_wait has freed them. */
+static void unpack_after_wait(struct request *req, struct sync *sync)
 {
-    struct codec codec = codec_reader(sync->packed, NULL);
+    struct codec codec = codec_reader(sync->packed, /* arena */ NULL);
     struct msg_reader *readers = arena_zero(request_scratch(req), sync->entries_count * sizeof(*readers));
     sync->entries = arena_zero(request_scratch(req), sync->entries_count * sizeof(*sync->entries));
     for (uint32_t i = 0; i < sync->entries_count; i++) {
@@ -261,6 +273,8 @@ static void unpack(struct request *req, struct sync *sync)
 }
 
 /* ---- the reply ------------------------------------------------------------------------------- */
+/* Writes the members for a channel that has changed: its new position, its deletes, edits and new messages, and the
+ * `gap` of older messages that `newest` has left out. */
 static void write_change(struct buf *out, struct channel channel, const struct msg_change *change)
 {
     jwrite_member_u64(out, "status", 200);
@@ -282,25 +296,26 @@ static void write_change(struct buf *out, struct channel channel, const struct m
     }
 }
 
-static bool is_listed(const struct synced_channel *entry)
+static bool belongs_in_reply(const struct synced_channel *entry)
 {
     return entry->why != NULL || entry->change != NULL;
 }
 
-static void write_reply(struct request *req, const struct sync *sync)
+/* Replies with the channels that have changes or an error. The others are left out. */
+static void send_reply(struct request *req, const struct sync *sync)
 {
     struct buf *out = &req->out;
-    const char *start = "{";
+    const char *opening = "{";
     buf_put_u8(out, '{');
     jwrite_member_bool(out, "more", sync->more);
     buf_append_string(out, ",\"channels\":[");
 
     for (uint32_t i = 0; i < sync->entries_count; i++) {
         const struct synced_channel *entry = &sync->entries[i];
-        if (!is_listed(entry))
+        if (!belongs_in_reply(entry))
             continue;
-        buf_append_string(out, start);
-        start = ",{";
+        buf_append_string(out, opening);
+        opening = ",{";
         jwrite_member_u64(out, "channel_type", entry->channel.type);
         jwrite_member_string(out, "channel_id", entry->channel.id);
         if (entry->why != NULL)
@@ -321,8 +336,9 @@ static void fail_group(struct request *req, struct synced_slot *group, enum err 
     why.err = err;
     group->has_failed = true;
 
+    /* The first entry gets a copy of the error, which the others share. */
     group->entries[0]->why = NULL;
-    fail(req, group->entries[0], &why);
+    fail_entry(req, group->entries[0], &why);
     for (uint32_t i = 1; i < group->query.changes.readers_count; i++)
         group->entries[i]->why = group->entries[0]->why;
 }
@@ -334,12 +350,14 @@ static void take_changes(struct request *req, struct sync *sync, struct synced_s
     struct why why;
     group->applied_index = changes->applied_index;
     sync->bytes += changes->bytes;
+
+    /* An answer that has reached its size limit leaves out the later channels. */
     sync->more |= changes->count < group->query.changes.readers_count;
 
     for (uint32_t i = 0; i < changes->count; i++) {
         const struct msg_change *change = &changes->items[i];
         if (position_check(change, &why) != OK)
-            fail(req, group->entries[i], &why);
+            fail_entry(req, group->entries[i], &why);
         else if (change->is_changed)
             group->entries[i]->change = change;
         sync->more |= change->more;
@@ -347,7 +365,7 @@ static void take_changes(struct request *req, struct sync *sync, struct synced_s
 }
 
 /* Returns whether a channel of the group may have changed since the group's last pass. Reads only memory. */
-static bool has_changed(struct node *node, const struct synced_slot *group)
+static bool may_have_changed(struct node *node, const struct synced_slot *group)
 {
     const struct msg_changes_query *query = &group->query.changes;
     for (uint32_t i = 0; i < query->readers_count; i++)
@@ -356,8 +374,9 @@ static bool has_changed(struct node *node, const struct synced_slot *group)
     return false;
 }
 
-/* Gets the changes of a group: from its READ call if it has one, and otherwise from this node's store. Sets
- * needs_call if that store cannot answer. The changes are allocated in arena. */
+/* Makes one group's part of a pass. Gets its changes from its READ call if it has one, and otherwise from this
+ * node's store if the slot has changed. Sets needs_call if that store cannot answer. The changes are allocated in
+ * arena. */
 static void read_group(struct request *req, struct sync *sync, struct synced_slot *group, struct arena *arena)
 {
     struct node *node = http_node(req->http);
@@ -371,9 +390,10 @@ static void read_group(struct request *req, struct sync *sync, struct synced_slo
         fail_group(req, group, call->err, call->why);
         return;
     }
-    if (call == NULL && (group->has_failed || !has_changed(node, group)))
+    if (call == NULL && (group->has_failed || !may_have_changed(node, group)))
         return;
 
+    /* The reply is full. The client gets this group's changes with its next request. */
     if (sync->bytes >= MSG_PAGE_MAX_BYTES) {
         sync->more = true;
         return;
@@ -386,9 +406,11 @@ static void read_group(struct request *req, struct sync *sync, struct synced_slo
     }
 
     group->query.changes.max_bytes = MSG_PAGE_MAX_BYTES - sync->bytes;
+
+    /* call->answer is set only if another node did the read. */
     if (call != NULL && call->answer != NULL)
         sync->remote_bytes += call->answer->len;
-    enum err err = call != NULL ? node_answer(node, call, 0, arena, &answer, &why)
+    enum err err = call != NULL ? node_answer(node, call, /* query */ 0, arena, &answer, &why)
                                 : node_ask(node, &group->query, arena, &answer, &why);
     if (err == OK)
         take_changes(req, sync, group, &answer.changes);
@@ -398,16 +420,17 @@ static void read_group(struct request *req, struct sync *sync, struct synced_slo
         fail_group(req, group, err, why);
 }
 
-/* Returns whether any channel has changed. Also checks access again, because the tokens may have been reloaded
- * during the wait, and shortens the wait if an entry has an error. */
-static bool has_changes(struct request *req, struct sync *sync)
+/* Goes through the entries after a pass, and returns whether any has a change. If the request has waited
+ * (is_reader), checks access again, because the tokens may have been reloaded. Shortens the wait if an entry has an
+ * error. */
+static bool review_entries(struct request *req, struct sync *sync)
 {
     bool ret = false;
     for (uint32_t i = 0; i < sync->entries_count; i++) {
         struct synced_channel *entry = &sync->entries[i];
         struct why why;
         if (req->is_reader && access_check_channel(req, entry->channel, &why) != OK)
-            fail(req, entry, &why);
+            fail_entry(req, entry, &why);
         if (entry->why != NULL)
             sync->wait_end_ms = MIN(sync->wait_end_ms, req->started_us / 1000 + ERROR_WAIT_MS);
         ret |= entry->change != NULL;
@@ -415,11 +438,12 @@ static bool has_changes(struct request *req, struct sync *sync)
     return ret;
 }
 
-static void sync_read(struct request *req);
+static void run_pass(struct request *req);
 
-/* Starts a READ for each group if is_first, otherwise for each group that needs a call. Returns false if none was
- * started. */
-static bool start_calls(struct request *req, struct sync *sync, bool is_first)
+/* Starts a READ for each group if is_first, otherwise for each group that needs a call. The next pass runs when they
+ * have ended. Returns false if none was started. Only the first READs must be linearizable, to show everything that
+ * was acknowledged before the request. */
+static bool start_reads(struct request *req, struct sync *sync, bool is_first)
 {
     uint32_t count = 0;
     if (!is_first) /* the wait may have been longer than the request timeout */
@@ -431,6 +455,9 @@ static bool start_calls(struct request *req, struct sync *sync, bool is_first)
             continue;
         struct node_call *call = &sync->calls[count++];
         request_prepare_read(req, call, group->query.changes.slot, is_first ? NODE_LINEARIZABLE : NODE_LEADER);
+
+        /* Another node cannot know how much room the other groups leave, so each query gets an even share of the
+         * reply. */
         group->query.changes.max_bytes = MAX(MSG_PAGE_MAX_BYTES / sync->groups_count, REMOTE_MIN_BYTES);
         group->call = call;
         call->read.queries = &group->query;
@@ -438,16 +465,17 @@ static bool start_calls(struct request *req, struct sync *sync, bool is_first)
     }
 
     if (count > 0)
-        request_wait_calls(req, sync->calls, count, sync_read);
+        request_wait_calls(req, sync->calls, count, run_pass);
     return count > 0;
 }
 
-static void sync_wake(struct request *req)
+/* Runs when a channel may have changed, or the wait has ended. */
+static void continue_after_wait(struct request *req)
 {
     struct sync *sync = req->state;
     if (sync->entries == NULL)
-        unpack(req, sync);
-    sync_read(req);
+        unpack_after_wait(req, sync);
+    run_pass(req);
 }
 
 /* Suspends the request until one of its channels changes or the wait ends. */
@@ -455,6 +483,8 @@ static void wait_for_changes(struct request *req, struct sync *sync)
 {
     struct why why = {.err = OK};
     uint32_t count = 0;
+
+    /* The first wait counts the request towards the server's limit on waiting readers. */
     if (!req->is_reader && request_become_reader(req, &why) != OK) {
         reply_problem(req, why.err, &why);
         return;
@@ -470,11 +500,12 @@ static void wait_for_changes(struct request *req, struct sync *sync)
                 (struct request_interest){query->slot, channel_hash(query->readers[k].channel), group->applied_index};
     }
 
-    pack(req, sync);
-    request_wait_changes(req, sync->interests, count, sync->wait_end_ms, sync_wake);
+    pack_for_wait(req, sync);
+    request_wait_changes(req, sync->interests, count, sync->wait_end_ms, continue_after_wait);
 }
 
-/* Returns whether the request must reply now, even without changes. */
+/* Returns whether the request must reply now, even without changes: its time is up, the server stops, or the answers
+ * of other nodes, which stay in memory until the reply, have grown too large. */
 static bool is_wait_over(struct request *req, const struct sync *sync)
 {
     if (clock_mono_ms() >= sync->wait_end_ms || http_is_stopping(req->http))
@@ -483,7 +514,7 @@ static bool is_wait_over(struct request *req, const struct sync *sync)
 }
 
 /* Makes one pass over all groups. Then it replies, starts the READ calls that groups need, or waits. */
-static void sync_read(struct request *req)
+static void run_pass(struct request *req)
 {
     struct sync *sync = req->state;
     struct arena arena;
@@ -491,10 +522,10 @@ static void sync_read(struct request *req)
     for (uint32_t i = 0; i < sync->groups_count; i++)
         read_group(req, sync, &sync->groups[i], &arena);
 
-    bool is_changed = has_changes(req, sync); /* may shorten the wait, so it comes first */
+    bool is_changed = review_entries(req, sync); /* may shorten the wait, so it comes first */
     if (is_changed || is_wait_over(req, sync))
-        write_reply(req, sync);
-    else if (!start_calls(req, sync, false))
+        send_reply(req, sync);
+    else if (!start_reads(req, sync, /* is_first */ false))
         wait_for_changes(req, sync);
 
     arena_done(&arena);
@@ -518,7 +549,9 @@ void sync_run(struct request *req)
         return;
     }
 
-    req->is_long = true;
-    if (!start_calls(req, sync, true))
-        sync_read(req);
+    req->is_long = true; /* a pass may wait for the disk */
+
+    /* Without a group, because no channel is valid, there is nothing to read before the first pass. */
+    if (!start_reads(req, sync, /* is_first */ true))
+        run_pass(req);
 }

@@ -6,7 +6,13 @@
  * stream (PART_MAX_BYTES). A client that reads nothing is disconnected at its deadline.
  *
  * The id of an event is the position after it. Any node can continue from there as soon as it has applied that log
- * index. If this node cannot read its own store, another node runs the reads (stream_query.h). */
+ * index. If this node cannot read its own store, another node runs the reads (stream_query.h).
+ *
+ * Terms: A seq is the number of a message in its channel. A position says how much of a channel a client knows: its
+ * messages up to a seq, and its deletes and edits up to an index of the Raft log. A history is the life of a cluster
+ * between two restores. A position with the history 0 is empty. A delete record is the stored description of one
+ * delete. A `head` event reports the channel's first and last seq, and keeps the stream alive. A READ is a call to
+ * the node that ends when the request's queries can be answered. */
 #include <inttypes.h>
 
 #include "http/messages/delete_reply.h"
@@ -22,14 +28,16 @@
 
 enum { PART_MAX_MESSAGES = 256, PART_MAX_BYTES = 64 * 1024 };
 
+/* The queries for one part of the stream. The second is asked only when a `head` event is due. */
+enum { CHANGES_QUERY, HEAD_QUERY, QUERIES_WITH_HEAD, QUERIES_WITHOUT_HEAD = 1 };
+
 struct tail_stream {
     struct read_options options; /* of the first read */
     bool has_after;
     uint64_t after_seq;
     struct msg_reader reader;
-    /* When the next `head` event is due; 0: at once. That event reports the channel's first and last seq, and keeps the
-     * stream alive. */
-    uint64_t head_ms;
+    /* When the next `head` event is due; 0: at once, because the stream has written nothing yet. */
+    uint64_t head_due_ms;
     struct stream_query source; /* queries: CHANGES, and CHANNEL for a `head` */
 };
 
@@ -44,8 +52,8 @@ static struct buf *begin_event(struct request *req, const char *name, struct msg
     return out;
 }
 
-/* Sends a `delete` event for a deleted range that comes without its delete record. */
-static void send_range(struct request *req, struct range range, struct msg_position after)
+/* Writes a `delete` event for a deleted range that comes without its delete record. Its id is the position `after`. */
+static void write_range_event(struct request *req, struct range range, struct msg_position after)
 {
     struct buf *out = begin_event(req, "delete", after);
     buf_append_string(out, "{\"delete_id\":null");
@@ -54,8 +62,8 @@ static void send_range(struct request *req, struct range range, struct msg_posit
     event_end(req);
 }
 
-/* Sends a `delete` event for a delete record. Its id is the position `before`, moved to the record's log index. */
-static void send_record(struct request *req, const struct msg_delete_record *record, struct msg_position before)
+/* Writes a `delete` event for a delete record. Its id is the position `before`, moved to the record's log index. */
+static void write_record_event(struct request *req, const struct msg_delete_record *record, struct msg_position before)
 {
     before.index = record->log_index;
     struct buf *out = begin_event(req, "delete", before);
@@ -63,29 +71,32 @@ static void send_record(struct request *req, const struct msg_delete_record *rec
     delete_reply_write_ranges(out, "ranges", record->ranges, record->ranges_count);
     jwrite_member_u64(out, "deleted_count", record->deleted_count);
     jwrite_member_u64(out, "deleted_at", record->deleted_at_ms);
-    jwrite_texts(out, delete_origin_given(&record->origin));
+    jwrite_texts(out, delete_origin_given(&record->origin)); /* operator and reason */
     buf_put_u8(out, '}');
     event_end(req);
 }
 
-/* Sends the events of one answer, and moves the stream's position past them. Each event's id must let a client
- * continue right after that event without missing anything (struct msg_change has the rules). */
-static void send_change(struct request *req, struct tail_stream *tail, const struct msg_change *change)
+/* Writes the events of one answer: edits, then deletes, then new messages. Moves the stream's position past them.
+ * Each event's id must let a client continue right after that event without missing anything (struct msg_change has
+ * the rules). */
+static void write_change_events(struct request *req, struct tail_stream *tail, const struct msg_change *change)
 {
+    /* `during` is the position of a client that has only some of the edits and deleted ranges. */
     struct msg_position during = msg_change_during(change, tail->reader.position);
     for (uint32_t i = 0; i < change->edited_count; i++) {
-        bool is_last = i + 1 == change->edited_count && change->deleted_count + change->records_count == 0;
-        struct msg_position after = is_last ? msg_change_after(change, change->start.seq) : during;
+        bool is_last_before_messages =
+            i + 1 == change->edited_count && change->deleted_count + change->records_count == 0;
+        struct msg_position after = is_last_before_messages ? msg_change_after(change, change->start.seq) : during;
         payload_write_message(begin_event(req, "edit", after), &change->edited[i]);
         event_end(req);
     }
 
     for (uint32_t i = 0; i < change->deleted_count; i++) {
         bool is_last = i + 1 == change->deleted_count;
-        send_range(req, change->deleted[i], is_last ? change->start : during);
+        write_range_event(req, change->deleted[i], is_last ? change->start : during);
     }
     for (uint32_t i = 0; i < change->records_count; i++)
-        send_record(req, &change->records[i], change->start);
+        write_record_event(req, &change->records[i], change->start);
 
     for (uint32_t i = 0; i < change->messages_count; i++) {
         const struct msg_message *message = &change->messages[i];
@@ -96,7 +107,7 @@ static void send_change(struct request *req, struct tail_stream *tail, const str
     tail->reader.position = change->next;
 }
 
-static void send_head(struct request *req, const struct tail_stream *tail, const struct msg_channel *channel)
+static void write_head_event(struct request *req, const struct tail_stream *tail, const struct msg_channel *channel)
 {
     struct buf *out = begin_event(req, "head", tail->reader.position);
     buf_put_u8(out, '{');
@@ -104,13 +115,16 @@ static void send_head(struct request *req, const struct tail_stream *tail, const
     jwrite_member_u64(out, "last_seq", channel->last_seq);
     jwrite_member_u64(out, "applied_index", channel->applied_index);
     jwrite_member_u64(out, "served_by", tail->source.served_by);
+
+    /* With by_call, another node has answered the read, so it does not matter whether this node knows a leader. */
     jwrite_member_bool(out, "has_leader", tail->source.by_call || !node_lacks_leader(http_node(req->http), req->slot));
     buf_put_u8(out, '}');
     event_end(req);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
-static struct msg_changes_query query_of(struct request *req, const struct tail_stream *tail, uint32_t limit)
+/* Returns the query for the channel's changes since the stream's position, with at most `limit` messages. */
+static struct msg_changes_query changes_query_of(struct request *req, const struct tail_stream *tail, uint32_t limit)
 {
     return (struct msg_changes_query){.slot = req->slot,
                                       .readers = &tail->reader,
@@ -120,7 +134,9 @@ static struct msg_changes_query query_of(struct request *req, const struct tail_
                                       .max_bytes = PART_MAX_BYTES};
 }
 
-static enum stream_next tail_more(struct request *req)
+/* The stream's callback, which runs whenever the client can take more data. Writes the changes since the stream's
+ * position, or waits for the next one. */
+static enum stream_next write_next_part(struct request *req)
 {
     struct tail_stream *tail = req->stream_state;
     struct stream_query *source = &tail->source;
@@ -130,40 +146,42 @@ static enum stream_next tail_more(struct request *req)
     if (http_is_stopping(req->http))
         return STREAM_ENDS;
 
-    /* The second query is for a `head` event. The queries must not change while a READ call has them. */
+    /* The queries must not change while a READ call has them. */
     if (!source->is_calling)
-        source->queries_count = now_ms >= tail->head_ms ? 2 : 1;
+        source->queries_count = now_ms >= tail->head_due_ms ? QUERIES_WITH_HEAD : QUERIES_WITHOUT_HEAD;
     enum err err = stream_query_read(req, source, &waits, &why);
     if (waits)
         return STREAM_WAITS;
     if (err != OK)
         return events_fail(req, err, &why);
 
-    const struct msg_changes *changes = &source->answers[0].changes;
+    const struct msg_changes *changes = &source->answers[CHANGES_QUERY].changes; /* has one item, for this channel */
     if (changes->items[0].err != OK)
         return STREAM_ENDS; /* the client gets the error when it reconnects */
 
-    if (tail->head_ms == 0)
+    if (tail->head_due_ms == 0) /* the first part */
         events_write_retry(req);
-    send_change(req, tail, &changes->items[0]);
-    if (source->queries_count == 2) {
-        tail->head_ms = now_ms + EVENTS_ALIVE_MS;
-        send_head(req, tail, &source->answers[1].channel);
+    write_change_events(req, tail, &changes->items[0]);
+    if (source->queries_count == QUERIES_WITH_HEAD) {
+        tail->head_due_ms = now_ms + EVENTS_ALIVE_MS;
+        write_head_event(req, tail, &source->answers[HEAD_QUERY].channel);
     }
 
-    req->is_long = changes->items[0].more;
+    req->is_long =
+        changes->items[0].more; /* a stream that is behind continues on a thread that may wait for the disk */
     if (req->out.len > 0)
         return STREAM_WROTE;
     if (changes->items[0].more)
         return STREAM_AGAIN;
-    request_wait_applied(req, changes->applied_index, tail->head_ms, NULL);
+    request_wait_applied(req, changes->applied_index, tail->head_due_ms, /* next */ NULL);
     return STREAM_WAITS;
 }
 
 /* ---- starting -------------------------------------------------------------------------------- */
-/* Checks the client's position. If it gave none, starts at after_seq or at the end of the channel. */
-static enum err take_position(struct request *req, struct tail_stream *tail, const struct msg_answer *answer,
-                              struct why *why)
+/* If the client gave a position, returns any error that the first read has found in it. Otherwise sets the position
+ * to after_seq or to the end of the channel. */
+static enum err set_start_position(struct request *req, struct tail_stream *tail, const struct msg_answer *answer,
+                                   struct why *why)
 {
     if (tail->reader.position.history != 0)
         return position_check(&answer->changes.items[0], why);
@@ -176,7 +194,8 @@ static enum err take_position(struct request *req, struct tail_stream *tail, con
     return OK;
 }
 
-static void tail_begin(struct request *req)
+/* Runs when the first read has ended. Sets or checks the start position, and begins the stream. */
+static void begin_stream(struct request *req)
 {
     struct tail_stream *tail = req->state;
     struct msg_answer answer;
@@ -184,9 +203,9 @@ static void tail_begin(struct request *req)
     if (reply_calls_error(req))
         return;
 
-    enum err err = request_answer(req, &req->call, 0, &answer, &why);
+    enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     if (err == OK)
-        err = take_position(req, tail, &answer, &why);
+        err = set_start_position(req, tail, &answer, &why);
     if (err == OK)
         err = request_become_reader(req, &why);
     if (err != OK) {
@@ -195,13 +214,14 @@ static void tail_begin(struct request *req)
     }
 
     reply_set_applied(req, answer.applied_index);
-    tail->source.queries[0] =
-        (struct msg_query){.kind = MSG_QUERY_CHANGES, .changes = query_of(req, tail, PART_MAX_MESSAGES)};
-    tail->source.queries[1] = (struct msg_query){.kind = MSG_QUERY_CHANNEL, .channel = req->channel};
-    events_start(req, tail_more, tail);
+    tail->source.queries[CHANGES_QUERY] =
+        (struct msg_query){.kind = MSG_QUERY_CHANGES, .changes = changes_query_of(req, tail, PART_MAX_MESSAGES)};
+    tail->source.queries[HEAD_QUERY] = (struct msg_query){.kind = MSG_QUERY_CHANNEL, .channel = req->channel};
+    events_start(req, write_next_part, tail);
 }
 
-/* Reads the start position. An EventSource repeats its query when it reconnects, so Last-Event-ID takes precedence. */
+/* Reads the start position, if the client gives one. A browser's EventSource repeats its query when it reconnects,
+ * so the position in its header Last-Event-ID takes precedence. */
 static enum err read_position(struct request *req, struct tail_stream *tail, struct why *why)
 {
     const char *last_id = req->headers.last_event_id;
@@ -228,7 +248,7 @@ void tail_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct tail_stream *tail = req->state = arena_zero(&req->arena, sizeof(*tail));
-    tail->reader = (struct msg_reader){.channel = req->channel, .read_seq = UINT64_MAX};
+    tail->reader = (struct msg_reader){.channel = req->channel, .read_seq = UINT64_MAX}; /* no unread count is needed */
     tail->has_after = query_has(&req->query, "after_seq");
 
     enum err err = read_options_parse(req, &tail->options, &why);
@@ -242,9 +262,10 @@ void tail_run(struct request *req)
         return;
     }
 
+    /* The first read sends nothing. It checks the client's position, or finds the end of the channel. */
     if (tail->reader.position.history != 0)
-        request_ask(req, MSG_QUERY_CHANGES)->changes = query_of(req, tail, 1);
+        request_ask(req, MSG_QUERY_CHANGES)->changes = changes_query_of(req, tail, /* limit */ 1);
     else
         request_ask(req, MSG_QUERY_CHANNEL);
-    read_options_start(req, &tail->options, tail_begin);
+    read_options_start(req, &tail->options, begin_stream);
 }
