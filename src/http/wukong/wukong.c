@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Translates between WuKongIM's formats and Lethe's: errors, channel ids and messages (wukong.h). Also has its
- * health route. */
+/* Translates between the formats of WuKongIM, a chat server, and Lethe's: errors, channel ids and messages
+ * (wukong.h). Also has its health route.
+ *
+ * Terms: A uid is the name of a user. A channel of the type WUKONG_PERSON is the conversation of two users.
+ * WuKongIM's clients name it by the other user's uid, and Lethe stores it as "uid1@uid2". A slot is the shard that
+ * stores a channel. */
 #include "http/wukong/wukong.h"
 
 #include <string.h>
@@ -19,6 +23,8 @@ int wukong_write_problem(struct buf *out, enum err err, const struct why *why)
 {
     int status = reply_status_of(err);
     enum err_kind kind = err_kind(err);
+
+    /* The request is invalid, or conflicts with what is stored. */
     bool is_client_error = kind == ERR_KIND_INPUT || kind == ERR_KIND_STATE;
     bool keeps_status = status == 401 || status == 403 || status == 405 || status == 406;
     if (is_client_error && !keeps_status)
@@ -31,7 +37,7 @@ int wukong_write_problem(struct buf *out, enum err err, const struct why *why)
 
 enum err wukong_parse(struct request *req, const struct jvalue **ret, struct why *why)
 {
-    enum err err = jvalue_parse(req->body, 2, &req->arena, ret, why);
+    enum err err = jvalue_parse(req->body, /* node_depth */ 2, &req->arena, ret, why);
     if (err == OK && (*ret)->kind != JVALUE_OBJECT)
         err = why_set(why, ERR_BAD_JSON, "the body must be a JSON object");
     if (err == OK && req->route->members != NULL)
@@ -41,7 +47,7 @@ enum err wukong_parse(struct request *req, const struct jvalue **ret, struct why
 
 /* ---- channels ----------------------------------------------------------------------------------- */
 /* For an id "uid@other" or "other@uid", returns "other". Empty for any other id. */
-static struct bytes other_half(struct bytes id, struct bytes uid)
+static struct bytes other_uid(struct bytes id, struct bytes uid)
 {
     if (uid.len == 0 || id.len <= uid.len + 1)
         return BYTES_NONE;
@@ -54,7 +60,7 @@ static struct bytes other_half(struct bytes id, struct bytes uid)
     return BYTES_NONE;
 }
 
-/* Returns whether the uid a comes before b in a channel id: the larger CRC-32 first, and then the larger name. */
+/* Returns whether the uid a comes before b in the id "uid1@uid2": the larger CRC-32 first, and then the larger name. */
 static bool goes_first(struct bytes a, struct bytes b)
 {
     uint32_t crc_a = crc32_ieee(a), crc_b = crc32_ieee(b);
@@ -74,7 +80,7 @@ struct bytes wukong_channel_id(uint8_t type, struct bytes uid, struct bytes id, 
         return id;
 
     /* A client may give the other person's uid, or the combined id in either order. */
-    struct bytes peer = other_half(id, uid);
+    struct bytes peer = other_uid(id, uid);
     if (peer.len == 0)
         peer = id;
     struct bytes first = goes_first(uid, peer) ? uid : peer;
@@ -87,7 +93,8 @@ struct bytes wukong_channel_id(uint8_t type, struct bytes uid, struct bytes id, 
     return bytes_of(text, first.len + 1 + second.len);
 }
 
-/* Sets req->channel and req->slot from WuKongIM's name of a channel, and checks the caller's access. */
+/* Sets req->channel and req->slot from WuKongIM's name of a channel, and checks the caller's access. uid is the user
+ * for whom the client acts; it may be empty. */
 static enum err set_channel(struct request *req, uint64_t type, struct bytes uid, struct bytes id, struct why *why)
 {
     req->channel = (struct channel){(uint8_t)type, wukong_channel_id((uint8_t)type, uid, id, &req->arena)};
@@ -132,11 +139,11 @@ enum err wukong_channel_of_query(struct request *req, struct why *why)
 /* ---- messages ----------------------------------------------------------------------------------- */
 /* Returns the channel id to show. In a conversation of two persons it is the receiver of the
  * message. */
-static struct bytes shown_channel(const struct request *req, const struct msg_message *message)
+static struct bytes shown_channel_id(const struct request *req, const struct msg_message *message)
 {
     if (req->channel.type != WUKONG_PERSON)
         return req->channel.id;
-    struct bytes peer = other_half(req->channel.id, message->body.from_uid);
+    struct bytes peer = other_uid(req->channel.id, message->body.from_uid);
     return peer.len == 0 ? req->channel.id : peer;
 }
 
@@ -144,9 +151,9 @@ void wukong_write_message(struct request *req, const struct msg_message *message
 {
     struct buf *out = &req->out;
     buf_append_string(out, "{\"header\":{");
-    jwrite_member_u64(out, "no_persist", message->body.header[0]);
-    jwrite_member_u64(out, "red_dot", message->body.header[1]);
-    jwrite_member_u64(out, "sync_once", message->body.header[2]);
+    jwrite_member_u64(out, "no_persist", message->body.header[WUKONG_NO_PERSIST]);
+    jwrite_member_u64(out, "red_dot", message->body.header[WUKONG_RED_DOT]);
+    jwrite_member_u64(out, "sync_once", message->body.header[WUKONG_SYNC_ONCE]);
     buf_put_u8(out, '}');
 
     jwrite_member_u64(out, "setting", message->body.setting);
@@ -155,7 +162,7 @@ void wukong_write_message(struct request *req, const struct msg_message *message
     jwrite_member_string(out, "client_msg_no", message->body.client_msg_no);
     jwrite_member_u64(out, "message_seq", message->seq);
     jwrite_member_string(out, "from_uid", message->body.from_uid);
-    jwrite_member_string(out, "channel_id", shown_channel(req, message));
+    jwrite_member_string(out, "channel_id", shown_channel_id(req, message));
     jwrite_member_u64(out, "channel_type", req->channel.type);
     if (message->body.topic.len > 0)
         jwrite_member_string(out, "topic", message->body.topic);
@@ -168,6 +175,7 @@ void wukong_write_message(struct request *req, const struct msg_message *message
     buf_append_string(out, "\"}");
 }
 
+/* Handles GET /health: succeeds if this node serves requests and is not shutting down. */
 void wukong_health_run(struct request *req)
 {
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));

@@ -7,9 +7,14 @@
 #include "text/jvalue.h"
 #include "http/request/request.h"
 
+/* The channel type of a conversation of two persons, and the default and largest number of messages in a reply. */
 enum { WUKONG_PERSON = 1, WUKONG_DEFAULT_LIMIT = 100, WUKONG_MAX_LIMIT = 10000 };
 
-/* Parses the body to a depth of two levels. Errors: ERR_BAD_JSON, ERR_TOO_LARGE */
+/* The indexes of WuKongIM's flags in message_body.header. */
+enum { WUKONG_NO_PERSIST, WUKONG_RED_DOT, WUKONG_SYNC_ONCE };
+
+/* Parses the body, which must be a JSON object, to a depth of two levels. If the route lists its members, refuses
+ * all others. Errors: ERR_BAD_JSON, ERR_TOO_LARGE, ERR_BAD_PARAMETER */
 MUST_USE enum err wukong_parse(struct request *req, const struct jvalue **ret, struct why *why);
 /* Returns the id under which a channel is stored. For a conversation of two persons it is
  * "uid1@uid2", with the uid that has the larger CRC-32 first, so that both get the same id.
@@ -21,6 +26,8 @@ MUST_USE enum err wukong_channel(struct request *req, const struct jvalue *objec
                                  struct why *why);
 /* Like wukong_channel, from the query parameters channel_id, channel_type and login_uid. */
 MUST_USE enum err wukong_channel_of_query(struct request *req, struct why *why);
+
+/* Appends a message of req->channel to the reply, as a JSON object in WuKongIM's format. */
 void wukong_write_message(struct request *req, const struct msg_message *message);
 
 #endif

@@ -1,6 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The WuKongIM-compatible routes that send, read and delete messages. Intended differences from WuKongIM: a send is
- * answered after its commit, `more` is set only if there are more messages, and every read is linearizable. */
+/* The routes that send, read and delete messages for the clients of WuKongIM, a chat server. Intended differences
+ * from WuKongIM: a send is answered after its commit, `more` is set only if there are more messages, and every read
+ * is linearizable, so it sees every write that was acknowledged before.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. A seq is the number of a message in its channel.
+ * A sync is WuKongIM's request for a page of messages. The preview of a delete is a read that finds the ranges which
+ * it would delete. A forgotten channel is an empty one that was removed together with its name. An undo is a restore
+ * that takes back chosen deletes. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -16,7 +22,7 @@
 #include "wire/command.h"
 
 /* Starts a linearizable READ of the request's slot, and runs next when it has ended. */
-static void ask_read(struct request *req, request_handler *next)
+static void start_read(struct request *req, request_handler *next)
 {
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
     request_wait_calls(req, &req->call, 1, next);
@@ -26,7 +32,8 @@ static void ask_read(struct request *req, request_handler *next)
 /* Reads the flags of the optional member `header` into message->header. */
 static enum err read_header(const struct jvalue *object, struct message_body *message, struct why *why)
 {
-    static const char *const names[] = {"no_persist", "red_dot", "sync_once"};
+    static const char *const names[] = {
+        [WUKONG_NO_PERSIST] = "no_persist", [WUKONG_RED_DOT] = "red_dot", [WUKONG_SYNC_ONCE] = "sync_once"};
     const struct jvalue *header = jvalue_find(object, "header");
     if (header == NULL || header->kind == JVALUE_NULL)
         return OK;
@@ -43,6 +50,7 @@ static enum err read_header(const struct jvalue *object, struct message_body *me
     return OK;
 }
 
+/* Returns the error for the member `name`, which would restrict who gets a message. */
 static enum err refuse_audience(const char *name, struct why *why)
 {
     return why_set(why, ERR_BAD_PARAMETER,
@@ -51,15 +59,16 @@ static enum err refuse_audience(const char *name, struct why *why)
 
 /* Refuses no_persist, sync_once and subscribers. WuKongIM keeps such messages out of the channel's history, whereas
  * Lethe would store them and show them to every member. */
-static enum err check_audience(const struct jvalue *object, const struct message_body *message, struct why *why)
+static enum err check_is_for_all_readers(const struct jvalue *object, const struct message_body *message,
+                                         struct why *why)
 {
     const struct jvalue *list = jvalue_find(object, "subscribers");
     bool is_absent = list == NULL || list->kind == JVALUE_NULL;
     bool is_empty = !is_absent && list->kind == JVALUE_ARRAY && list->count == 0;
 
-    if (message->header[0] != 0)
+    if (message->header[WUKONG_NO_PERSIST] != 0)
         return refuse_audience("no_persist", why);
-    if (message->header[2] != 0)
+    if (message->header[WUKONG_SYNC_ONCE] != 0)
         return refuse_audience("sync_once", why);
     if (!is_absent && !is_empty)
         return refuse_audience("subscribers", why);
@@ -80,6 +89,7 @@ static enum err read_payload(struct request *req, const struct jvalue *object, s
     return OK;
 }
 
+/* Parses the body of a send into *message, and sets req->channel and req->slot. */
 static enum err read_message(struct request *req, struct message_body *message, struct why *why)
 {
     const struct jvalue *object = NULL;
@@ -90,7 +100,7 @@ static enum err read_message(struct request *req, struct message_body *message, 
     if (err == OK)
         err = read_header(object, message, why);
     if (err == OK)
-        err = check_audience(object, message, why);
+        err = check_is_for_all_readers(object, message, why);
     if (err == OK)
         err = json_fields_string(object, "from_uid", MESSAGE_FROM_UID_MAX_BYTES, &message->from_uid, why);
     if (err == OK)
@@ -110,7 +120,8 @@ static enum err read_message(struct request *req, struct message_body *message, 
     return err;
 }
 
-static void send_done(struct request *req)
+/* Runs when the command that appends the message has ended. */
+static void reply_after_send(struct request *req)
 {
     const struct message_body *message = req->state;
     struct msg_result *result = req->call.result;
@@ -121,7 +132,7 @@ static void send_done(struct request *req)
     assert(result != NULL && result->appends_count == 1);
     const struct msg_append_result *append = &result->appends[0];
     if (append->err != OK) {
-        reply_problem(req, append->err, NULL);
+        reply_problem(req, append->err, /* why */ NULL);
     } else {
         struct buf *out = &req->out;
         buf_append_string(out, "{\"status\":200,\"data\":{");
@@ -142,7 +153,7 @@ void wukong_send_run(struct request *req)
     struct message_body *message = req->state = arena_zero(&req->arena, sizeof(*message));
     enum err err = read_message(req, message, &why);
 
-    random_salt(message->salt, sizeof(message->salt));
+    random_salt(message->salt, sizeof(message->salt)); /* keeps a hash from revealing the text after a delete */
     struct command_part part = {.channel = req->channel, .messages = message, .messages_count = 1};
     struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
     if (err == OK)
@@ -153,18 +164,21 @@ void wukong_send_run(struct request *req)
     }
 
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
-    request_wait_calls(req, &req->call, 1, send_done);
+    request_wait_calls(req, &req->call, 1, reply_after_send);
 }
 
 /* ---- POST /channel/messagesync ------------------------------------------------------------------------ */
+enum { PULL_DOWN, PULL_UP }; /* pull_mode: towards older or towards newer messages */
+
 struct sync_state {
     uint64_t start_seq, end_seq; /* as in the request */
-    bool is_up, is_empty;
+    bool is_up, is_empty;        /* is_up: pull_mode is PULL_UP. is_empty: the bounds leave no seq to read */
     struct msg_page_query query;
 };
 
-/* Replies to a sync. The messages must come out in ascending order, so `reversed` says that the array descends. */
-static void write_sync(struct request *req, uint64_t start_seq, uint64_t end_seq, bool more,
+/* Replies to a sync. The reply lists the messages in ascending order. reversed: the array `messages` is in
+ * descending order. */
+static void reply_sync(struct request *req, uint64_t start_seq, uint64_t end_seq, bool more,
                        const struct msg_message *messages, uint32_t count, bool reversed)
 {
     struct buf *out = &req->out;
@@ -183,7 +197,8 @@ static void write_sync(struct request *req, uint64_t start_seq, uint64_t end_seq
     reply_send(req, 200, MEDIA_JSON);
 }
 
-static void sync_read(struct request *req)
+/* Runs when the READ of a sync has ended. A sync with an empty range has no query, and gets an empty page. */
+static void reply_after_sync_read(struct request *req)
 {
     const struct sync_state *state = req->state;
     struct msg_answer answer = {.err = OK};
@@ -191,7 +206,7 @@ static void sync_read(struct request *req)
     if (reply_calls_error(req))
         return;
 
-    enum err err = state->is_empty ? OK : request_answer(req, &req->call, 0, &answer, &why);
+    enum err err = state->is_empty ? OK : request_answer(req, &req->call, /* query */ 0, &answer, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -199,13 +214,13 @@ static void sync_read(struct request *req)
 
     struct msg_page page = answer.page;
     reply_set_applied(req, state->is_empty ? req->call.applied_index : page.applied_index);
-    write_sync(req, state->start_seq, state->end_seq, page.more, page.messages, page.messages_count,
+    reply_sync(req, state->start_seq, state->end_seq, page.more, page.messages, page.messages_count,
                state->query.descending);
 }
 
-/* Converts WuKongIM's seq window into a page query. Pulling up (pull_mode 1): seqs in [start, end), where end 0
- * means no end. Pulling down: seqs in (end, start], where start 0 means the newest message. If both are 0: the
- * newest messages. */
+/* Converts the bounds of a sync into state->query, whose bounds are inclusive. Pulling up: seqs in [start, end),
+ * where end 0 means no end. Pulling down: seqs in (end, start], where start 0 means the newest message. If both are
+ * 0: the newest messages. */
 static void set_window(struct sync_state *state)
 {
     struct msg_page_query *query = &state->query;
@@ -240,13 +255,13 @@ void wukong_sync_run(struct request *req)
     if (err == OK)
         err = json_fields_number(object, "limit", 0, HTTP_MAX_INTEGER, &limit, NULL, &why);
     if (err == OK)
-        err = json_fields_number(object, "pull_mode", 0, 1, &mode, NULL, &why);
+        err = json_fields_number(object, "pull_mode", PULL_DOWN, PULL_UP, &mode, NULL, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
 
-    state->is_up = mode == 1;
+    state->is_up = mode == PULL_UP;
     state->query.channel = req->channel;
     if (limit == 0)
         limit = WUKONG_DEFAULT_LIMIT;
@@ -255,18 +270,19 @@ void wukong_sync_run(struct request *req)
 
     if (!state->is_empty)
         request_ask(req, MSG_QUERY_PAGE)->page = state->query;
-    ask_read(req, sync_read);
+    start_read(req, reply_after_sync_read);
 }
 
 /* ---- the end of a channel ---------------------------------------------------------------------------------- */
-static void max_seq_read(struct request *req)
+/* Runs when the channel's state was read. Replies with its last seq. */
+static void reply_max_seq(struct request *req)
 {
     struct msg_answer answer;
     struct why why = {.err = OK};
     if (reply_calls_error(req))
         return;
 
-    enum err err = request_answer(req, &req->call, 0, &answer, &why);
+    enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -287,7 +303,7 @@ void wukong_max_seq_run(struct request *req)
         return;
     }
     request_ask(req, MSG_QUERY_CHANNEL);
-    ask_read(req, max_seq_read);
+    start_read(req, reply_max_seq);
 }
 
 /* ---- POST /messages/deleteRange ----------------------------------------------------------------------------- */
@@ -296,7 +312,7 @@ struct range_state {
     struct delete_parts parts;
 };
 
-static void write_deleted(struct request *req, uint64_t count, uint64_t start, uint64_t end)
+static void reply_deleted(struct request *req, uint64_t count, uint64_t start, uint64_t end)
 {
     struct buf *out = &req->out;
     buf_append_string(out, "{\"status\":200,\"data\":{");
@@ -307,7 +323,9 @@ static void write_deleted(struct request *req, uint64_t count, uint64_t start, u
     reply_send(req, 200, MEDIA_JSON);
 }
 
-static void range_done(struct request *req)
+/* Runs when the commands of the delete have ended. Replies with what they have deleted, or that a legal hold forbids
+ * it. */
+static void reply_after_delete(struct request *req)
 {
     struct msg_result *result = req->call.result;
     reply_set_applied(req, req->call.applied_index);
@@ -319,23 +337,23 @@ static void range_done(struct request *req)
         delete_parts_held_begin(req, req->delete_parts, result->deleted.hold);
         reply_problem_end(req);
     } else {
-        write_deleted(req, result->deleted.deleted_count, result->deleted.start_seq, result->deleted.end_seq);
+        reply_deleted(req, result->deleted.deleted_count, result->deleted.start_seq, result->deleted.end_seq);
     }
     msg_result_free(result);
 }
 
-/* Replies after a forgotten channel's seal (store/forgotten.h) has recorded the request. No message was deleted. */
-static void range_sealed(struct request *req)
+/* Replies after a delete in a forgotten channel was recorded. No message was deleted. */
+static void reply_after_forgotten(struct request *req)
 {
     const struct range_state *state = req->state;
     if (reply_calls_error(req))
         return;
     msg_result_free(req->call.result);
-    write_deleted(req, 0, state->range.start, state->range.end);
+    reply_deleted(req, /* count */ 0, state->range.start, state->range.end);
 }
 
-/* Continues after the read that has cut the range at the channel's last seq: replies, or sends the delete. */
-static void range_resolved(struct request *req)
+/* Continues after the preview, which has cut the range at the channel's last seq: replies, or sends the delete. */
+static void continue_after_preview(struct request *req)
 {
     struct range_state *state = req->state;
     struct msg_answer answer;
@@ -343,7 +361,7 @@ static void range_resolved(struct request *req)
     if (reply_calls_error(req))
         return;
 
-    enum err err = request_answer(req, &req->call, 0, &answer, &why);
+    enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     struct msg_delete_result preview = answer.preview;
     if (err == OK && preview.err != OK)
         err = preview.err;
@@ -352,19 +370,21 @@ static void range_resolved(struct request *req)
         return;
     }
 
-    if (preview.demand.last_seq != 0) { /* the channel is forgotten, and its seal must cover the request */
+    /* Here a demand means that the channel is forgotten. Its messages are gone, but the request is still recorded
+     * (store/forgotten.h), so that no undo brings them back. */
+    if (preview.demand.last_seq != 0) {
         state->parts.origin.demand = preview.demand;
-        delete_parts_send(req, &state->parts, range_sealed);
+        delete_parts_send(req, &state->parts, reply_after_forgotten);
         return;
     }
     if (!preview.logged || preview.ranges_count == 0) { /* the whole range is after the last message */
-        write_deleted(req, 0, state->range.start, state->range.end);
+        reply_deleted(req, /* count */ 0, state->range.start, state->range.end);
         return;
     }
 
     state->parts.ranges = preview.ranges;
     state->parts.ranges_count = preview.ranges_count;
-    delete_parts_send(req, &state->parts, range_done);
+    delete_parts_send(req, &state->parts, reply_after_delete);
 }
 
 /* Reads a bound of the range from the member `name` or its alias `other`. If both are present, they must be equal. */
@@ -396,6 +416,8 @@ void wukong_delete_range_run(struct request *req)
     enum err err = wukong_parse(req, &object, &why);
     if (err == OK)
         err = wukong_channel(req, object, "login_uid", &why);
+
+    /* login_uid is also recorded as the operator, the one who asked for the delete. */
     if (err == OK)
         err = json_fields_string(object, "login_uid", MESSAGE_FROM_UID_MAX_BYTES, &state->parts.origin.operator_name,
                                  &why);
@@ -416,6 +438,6 @@ void wukong_delete_range_run(struct request *req)
     struct msg_delete_request *preview = &request_ask(req, MSG_QUERY_PREVIEW)->preview;
     *preview = (struct msg_delete_request){
         .channel = req->channel, .form = MSG_DELETE_RANGES, .ranges = &state->range, .ranges_count = 1, .clamp = true};
-    req->is_long = delete_parts_is_long(preview);
-    ask_read(req, range_resolved);
+    req->is_long = delete_parts_is_long(preview); /* the preview may wait for the disk */
+    start_read(req, continue_after_preview);
 }
