@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Checks the token of a request against the roles of its route and against its channels (access.h). Also writes the
- * audit log and the access log. */
+ * audit log and the access log.
+ *
+ * Terms: A channel is a named sequence of messages; its name is a type and an id. A grant is one role of a token,
+ * for all channels or, if it is limited, for those of one type whose ids have a prefix. A selection is a set of
+ * conditions on users, channels and time, by which a request chooses messages. The audit log records deletes and
+ * admin requests; the access log records all requests. */
 #include "http/request/access.h"
 
 #include <inttypes.h>
@@ -53,11 +58,13 @@ enum err access_reload(struct access *access, struct why *why)
 
 /* ---- authentication -------------------------------------------------------------------------- */
 
-/* Copies the grants of the token, because the token set may be replaced during the request. */
-static void keep_caller(struct request *req, const struct token *token)
+/* Sets req->caller to copies of the token's name and grants, because a reload may free the token during the request. */
+static void copy_caller(struct request *req, const struct token *token)
 {
     size_t size = token->grants_count * sizeof(*token->grants);
     struct bytes copy = arena_copy(&req->arena, bytes_of(token->grants, size));
+
+    /* The copy is new memory of the arena, so it may be written although arena_copy returns it as const. */
     struct token_grant *grants = (struct token_grant *)(uintptr_t)copy.data;
     for (uint32_t i = 0; i < token->grants_count; i++)
         grants[i].prefix = arena_copy(&req->arena, grants[i].prefix);
@@ -80,7 +87,7 @@ static bool find_caller(struct request *req, struct bytes token)
     exchange_of(req)->tokens_version = atomic_load(&access->version);
     const struct token *found = tokens_find(access->tokens, hash);
     if (found != NULL)
-        keep_caller(req, found);
+        copy_caller(req, found);
     mutex_unlock(&access->lock);
     return found != NULL;
 }
@@ -100,7 +107,7 @@ unsigned access_token_roles(struct request *req)
 
 /* Returns ERR_UNAUTHORIZED with the reason, and notes what the reply's WWW-Authenticate header must say. `access`
  * has the required roles; header is the Authorization header, or NULL. */
-static enum err no_token(struct request *req, unsigned access, const char *header, struct why *why)
+static enum err refuse_unauthorized(struct request *req, unsigned access, const char *header, struct why *why)
 {
     const char *roles = token_role_names(access & ROLES_ALL, &req->arena);
     exchange_of(req)->wants_token = true;
@@ -118,21 +125,22 @@ static enum err no_token(struct request *req, unsigned access, const char *heade
 
 /* ---- authorization --------------------------------------------------------------------------- */
 
-static bool names_channel(const struct route *route)
+static bool has_channel_in_path(const struct route *route)
 {
     return strstr(route->path, "{channel_id}") != NULL;
 }
 
 /* Returns whether this grant allows the route, as far as that can be decided before the channel is known. A grant
  * that is limited to some channels is enough if the channel is checked later, or if no channel matters. */
-static bool fits_route(const struct route *route, unsigned access, const struct token_grant *grant)
+static bool grant_allows_route(const struct route *route, unsigned access, const struct token_grant *grant)
 {
     if ((grant->role & access) == 0)
         return false;
-    return !grant->is_limited || names_channel(route) || (access & (ACCESS_NO_CHANNEL | ACCESS_IN_BODY)) != 0;
+    return !grant->is_limited || has_channel_in_path(route) || (access & (ACCESS_NO_CHANNEL | ACCESS_IN_BODY)) != 0;
 }
 
-/* If there is an admin listener, admin routes are served only there. */
+/* Returns whether a route that only admins may use was requested at the main listener, although the node has a
+ * separate one for admins (`http.admin_listen`). */
 static bool is_on_wrong_listener(const struct request *req, unsigned access)
 {
     bool has_admin_listener = req->http->options.admin_listen[0] != '\0';
@@ -141,20 +149,22 @@ static bool is_on_wrong_listener(const struct request *req, unsigned access)
 }
 
 /* Identifies the caller, and checks it against `access`: roles, of which one is enough, and ACCESS_ flags. */
-static enum err check(struct request *req, unsigned access, struct why *why)
+static enum err check_caller(struct request *req, unsigned access, struct why *why)
 {
     if (is_on_wrong_listener(req, access))
         return why_set(why, ERR_FORBIDDEN, "this route is served only at 'http.admin_listen'");
 
+    /* Without a tokens file, and on an open route, anyone is allowed. */
     const char *header = req->headers.authorization;
     if (req->http->access->path == NULL || (access & ACCESS_OPEN) != 0)
         return OK;
     if (header == NULL || req->headers.has_two_authorizations || !find_caller(req, token_of_header(header)))
-        return no_token(req, access, header, why);
+        return refuse_unauthorized(req, access, header, why);
 
+    /* One grant that allows the route is enough. has_role only chooses the error message. */
     bool has_role = false;
     for (uint32_t i = 0; i < req->caller.grants_count; i++) {
-        if (fits_route(req->route, access, &req->caller.grants[i]))
+        if (grant_allows_route(req->route, access, &req->caller.grants[i]))
             return OK;
         has_role = has_role || (req->caller.grants[i].role & access) != 0;
     }
@@ -169,16 +179,16 @@ static enum err check(struct request *req, unsigned access, struct why *why)
 
 enum err access_check(struct request *req, struct why *why)
 {
-    return check(req, req->route->access, why);
+    return check_caller(req, req->route->access, why);
 }
 
 enum err access_check_role(struct request *req, unsigned role, struct why *why)
 {
-    return check(req, role, why);
+    return check_caller(req, role, why);
 }
 
 /* Returns a grant of the caller that gives one of the roles for all channels of this type whose ids begin with
- * prefix, or NULL. A type of -1 stands for all types. */
+ * prefix, or NULL. With CHANNEL_TYPE_ANY, only a grant that is not limited is found. */
 static const struct token_grant *find_grant(const struct request *req, unsigned roles, int type, struct bytes prefix)
 {
     for (uint32_t i = 0; i < req->caller.grants_count; i++) {
@@ -191,15 +201,16 @@ static const struct token_grant *find_grant(const struct request *req, unsigned 
     return NULL;
 }
 
-/* Returns whether find_grant finds a grant, or none is needed because the node has no tokens file. */
-static bool covers(const struct request *req, unsigned roles, int type, struct bytes prefix)
+/* Returns whether the caller has one of the roles for all channels of this type whose ids begin with prefix. On a
+ * node without a tokens file, everyone has. */
+static bool is_allowed(const struct request *req, unsigned roles, int type, struct bytes prefix)
 {
     return find_grant(req, roles, type, prefix) != NULL || req->http->access->path == NULL;
 }
 
 enum err access_check_channel_role(struct request *req, unsigned role, struct why *why)
 {
-    if (covers(req, role, req->channel.type, req->channel.id))
+    if (is_allowed(req, role, req->channel.type, req->channel.id))
         return OK;
     return why_set(why, ERR_FORBIDDEN, "the token '%s' does not have the role %s for this channel",
                    req->caller.name == NULL ? "" : req->caller.name, token_role_names(role, &req->arena));
@@ -207,7 +218,7 @@ enum err access_check_channel_role(struct request *req, unsigned role, struct wh
 
 enum err access_check_channel(struct request *req, struct channel channel, struct why *why)
 {
-    if (covers(req, req->route->access, channel.type, channel.id))
+    if (is_allowed(req, req->route->access, channel.type, channel.id))
         return OK;
     return why_set(why, ERR_FORBIDDEN, "the token '%s' does not allow access to this channel",
                    req->caller.name == NULL ? "" : req->caller.name);
@@ -216,7 +227,7 @@ enum err access_check_channel(struct request *req, struct channel channel, struc
 enum err access_check_member(struct request *req, struct channel channel, const char *member, unsigned role,
                              struct why *why)
 {
-    if (covers(req, role, channel.type, channel.id))
+    if (is_allowed(req, role, channel.type, channel.id))
         return OK;
     return why_set(why, ERR_FORBIDDEN, "'%s' needs the role %s for this channel, which the token '%s' does not have",
                    member, token_role_names(role, &req->arena), req->caller.name);
@@ -225,7 +236,7 @@ enum err access_check_member(struct request *req, struct channel channel, const 
 enum err access_check_selection(struct request *req, const struct selection *selection, struct why *why)
 {
     struct bytes prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
-    if (covers(req, req->route->access, type_filter_get(selection->channel_type), prefix))
+    if (is_allowed(req, req->route->access, type_filter_get(selection->channel_type), prefix))
         return OK;
     return why_set(why, ERR_FORBIDDEN,
                    "the token '%s' is limited to some channels: name their type, and a prefix or an id among them",
@@ -249,12 +260,12 @@ void access_set_operator(const struct request *req, struct delete_origin *origin
 
 bool access_has_role_everywhere(const struct request *req, unsigned role)
 {
-    return covers(req, role, -1, BYTES_NONE);
+    return is_allowed(req, role, CHANNEL_TYPE_ANY, BYTES_NONE);
 }
 
 bool access_is_unlimited(const struct request *req)
 {
-    return covers(req, req->route->access, -1, BYTES_NONE);
+    return is_allowed(req, req->route->access, CHANNEL_TYPE_ANY, BYTES_NONE);
 }
 
 bool access_is_outdated(const struct request *req)
@@ -275,8 +286,8 @@ enum err access_check_again(struct request *req, struct why *why)
 
 /* ---- audit log ------------------------------------------------------------------------------- */
 
-/* The audit log has deletes, admin requests that change something, and every denied attempt at
- * either. With `audit_reads` it also has admin requests that only read. */
+/* Returns whether the request belongs in the audit log. That log has deletes, admin requests that change something,
+ * and every denied admin request. With the option `audit_reads` it also has admin requests that only read. */
 static bool is_audited(const struct request *req)
 {
     unsigned roles = req->route == NULL ? 0 : req->route->access & ROLES_ALL;
@@ -291,7 +302,7 @@ static bool is_audited(const struct request *req)
 
 /* Returns the path to log: the target without its query, which may hold private data. Logs must not keep the name of
  * a deleted user, so a path with {from_uid} is logged as its pattern, and an unknown path as "-". */
-static const char *path_of(const struct request *req, char ret_text[LOG_QUOTE_SIZE])
+static const char *loggable_path(const struct request *req, char ret_text[LOG_QUOTE_SIZE])
 {
     if (req->route == NULL)
         return "-";
@@ -329,16 +340,17 @@ void access_audit(const struct request *req, const char *remote)
     const char *result = req->status == 0 ? "unknown" : err_slug(req->err);
     log_info("audit", "delete or admin request",
              "operator=%s method=%s path=%s%s%s%s status=%d result=%s " ORIGIN_FIELDS " client=%s",
-             req->caller.name == NULL ? "-" : req->caller.name, req->route->method, LOG_QUOTED(path_of(req, path)),
-             req->job[0] == '\0' ? "" : " job=", req->job, req->audit_fields == NULL ? "" : req->audit_fields,
-             req->status, result, ORIGIN_ARGS(req->id, req->trace), remote);
+             req->caller.name == NULL ? "-" : req->caller.name, req->route->method,
+             LOG_QUOTED(loggable_path(req, path)), req->job[0] == '\0' ? "" : " job=", req->job,
+             req->audit_fields == NULL ? "" : req->audit_fields, req->status, result, ORIGIN_ARGS(req->id, req->trace),
+             remote);
 }
 
 /* ---- access log ------------------------------------------------------------------------------ */
 
-/* Limits the access log to HTTP_ACCESS_LINES_MAX lines per second. *ret_left_out is the number of lines skipped since
- * the last one that was written. The count is not exact: when a new second begins, event loops that run at the same
- * time may write a few more. */
+/* Returns whether the access log may get another line: it has at most HTTP_ACCESS_LINES_MAX per second. If so, sets
+ * *ret_left_out to the number of lines skipped since the last one that was written. The limit is not exact: when a
+ * new second begins, event loops that run at the same time may write a few more. */
 static bool may_write_line(struct access *access, uint64_t now_us, uint64_t *ret_left_out)
 {
     uint64_t second = now_us / 1000000, before = atomic_load(&access->line_second);
@@ -369,7 +381,7 @@ void access_log(const struct request *req, const char *remote, uint64_t now_us)
     log_write(LOG_LEVEL_INFO, "access", left_out, "request",
               " token=%s method=%s path=%s status=%d code=%s bytes=%" PRIu64 " us=%" PRIu64 " " ORIGIN_FIELDS
               " client=%s",
-              req->caller.name == NULL ? "-" : req->caller.name, method, LOG_QUOTED(path_of(req, path)), req->status,
-              err_slug(req->err), exchange_of(req)->sent_bytes, now_us - req->started_us,
+              req->caller.name == NULL ? "-" : req->caller.name, method, LOG_QUOTED(loggable_path(req, path)),
+              req->status, err_slug(req->err), exchange_of(req)->sent_bytes, now_us - req->started_us,
               ORIGIN_ARGS(req->id, req->trace), remote);
 }

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Authentication and authorization. The route table states which roles allow a route, and where the
  * route names its channel. Without a tokens file, every request is allowed. Thread: the request's.
- */
+ *
+ * Terms: A channel is a named sequence of messages; its name is a type and an id. A grant is one role of a token,
+ * for all channels or, if it is limited, for those of one type whose ids have a prefix. A selection is a set of
+ * conditions on users, channels and time, by which a request chooses messages. */
 #ifndef HTTP_ACCESS_H
 #define HTTP_ACCESS_H
 
@@ -58,11 +61,13 @@ MUST_USE enum err access_check_member(struct request *req, struct channel channe
 /* Checks that one of the caller's grants (tokens.h) covers all channels that the selection can match.
  * Errors: ERR_FORBIDDEN */
 MUST_USE enum err access_check_selection(struct request *req, const struct selection *selection, struct why *why);
-/* Sets selection->token_prefix to the prefix of the limited grant that covers the selection. Leaves it empty if
- * there is none, or if that prefix is the selection's whole channel id, which an ended job must not keep. */
+/* For a delete job of a limited token: sets selection->token_prefix to the channel prefix of the grant that covers
+ * the selection. A job drops its channel names when it ends, but keeps this prefix, so that it need not wait for
+ * consumers of other prefixes. Sets nothing if the grant is not limited, or if the prefix is the selection's whole
+ * channel id, which an ended job must not keep. */
 void access_set_token_prefix(const struct request *req, struct selection *selection);
-/* If the caller has a token, records the token's name as the operator of a delete. That overrides an operator named in
- * the request, which cannot be trusted. */
+/* Sets the operator of a delete (who ordered it, as the delete log shows) to the name of the caller's token, if
+ * there is one. That overrides an operator named in the request, which cannot be trusted. */
 void access_set_operator(const struct request *req, struct delete_origin *origin);
 /* Returns the roles (tokens.h) of the request's token, whatever the route; 0 if it has no valid token. The node must
  * have a tokens file. */
@@ -76,10 +81,12 @@ bool access_is_unlimited(const struct request *req);
 MUST_USE enum err access_check_again(struct request *req, struct why *why);
 /* Returns whether the tokens were replaced since the request was checked. */
 bool access_is_outdated(const struct request *req);
-/* Writes the audit log: one line for each delete and each admin request, whatever its result.
- * Successful admin requests that only read are logged only with `audit_reads`. */
+/* Call this when a request has ended. Writes one line to the audit log for each delete and each admin request,
+ * whatever its result. Admin requests that only read are logged only if they were denied, or with the option
+ * `audit_reads`. remote is the client's address. */
 void access_audit(const struct request *req, const char *remote);
-/* Writes one line for a finished request, if `log_access` is set. */
+/* Writes one line to the access log for a request that has ended, if the option `log_access` is set. remote is the
+ * client's address. */
 void access_log(const struct request *req, const char *remote, uint64_t now_us);
 
 #endif

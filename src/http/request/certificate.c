@@ -1,6 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Collects the signatures for a certificate of erasure (certificate.h). Every node is asked to sign. Some may fail,
- * as long as the signers are a majority of each slot's voters. */
+ * as long as the signers are a majority of each slot's voters.
+ *
+ * Terms: A certificate of erasure is a document in which nodes sign that deleted messages are purged, that is, gone
+ * from all files. Each signer adds a statement. The delete record is the item of the delete log that describes a
+ * delete. A slot is a shard of the channels, with its own Raft log. A call (struct node_call) is an asynchronous
+ * operation that the node carries out for a request. A consumer is a client that follows the changes of many
+ * channels under a name; its cursor says up to which log index it has processed each slot. A part (struct
+ * certificate_part) is a statement with its signature. */
 #include "http/request/certificate.h"
 
 #include <stdlib.h>
@@ -10,9 +17,9 @@
 #include "sys/clock.h"
 
 enum {
-    ANSWER_MS = 1500,  /* a node that does not answer within this time does not sign */
-    PAUSE_MS = 20,     /* between two attempts */
-    PATIENCE_MS = 4000 /* for followers that have not applied the record of the purge yet */
+    ANSWER_MS = 1500,   /* a node that does not answer within this time does not sign */
+    PAUSE_MS = 20,      /* between two attempts */
+    RETRY_FOR_MS = 4000 /* gives replicas time to learn that the purge is complete */
 };
 
 /* The state of a request that collects signatures (req->state). */
@@ -21,20 +28,21 @@ struct issuing {
     const struct confirmations *confirmations;
     struct node_cluster cluster;
     struct node_call *calls; /* in the arena; one for each of cluster.peers */
-    uint64_t until_ms;       /* monotonic time of the last attempt */
+    uint64_t retry_until_ms; /* monotonic time after which the nodes are not asked again */
 };
 
-/* Decodes the signed statement in a node's answer. Returns false if the node has signed nothing, or not what this
- * node expects: it may not know yet that a node was removed, or that the channel was forgotten. */
-static bool take_part(struct request *req, const struct node_call *call, struct arena *arena,
-                      struct certificate_part *ret)
+/* Decodes the signed statement in a node's answer into *ret. Returns false if the node has signed nothing, or not
+ * what this node expects: it may not know yet that a node has left the cluster, or that the channel and its name
+ * were removed. */
+static bool decode_valid_statement(struct request *req, const struct node_call *call, struct arena *arena,
+                                   struct certificate_part *ret)
 {
     const struct issuing *issuing = req->state;
     if (call->err != OK || !node_attested_decode(blob_bytes(call->answer), arena, ret))
         return false;
 
-    /* Fill in this node's own record and list of removed nodes. The signature then matches only if the signer has
-     * the same ones. */
+    /* Fill in the delete record and the list of removed nodes as this node knows them. The signature then matches
+     * only if the signer has used the same record and list. */
     struct certificate_statement *statement = &ret->statement;
     statement->record = issuing->record;
     statement->removed = issuing->cluster.removed;
@@ -52,8 +60,9 @@ static int compare_parts(const void *a, const void *b)
     return (one->statement.node > two->statement.node) - (one->statement.node < two->statement.node);
 }
 
-/* Writes the certificate from the answers to req->out, and verifies it. Frees the results of the calls. */
-static enum err assemble(struct request *req, struct arena *arena, struct why *why)
+/* Writes the certificate to req->out, from the answers of the nodes in req->calls, and verifies it. Frees these
+ * answers. Fails if too few nodes have signed. */
+static enum err write_certificate(struct request *req, struct arena *arena, struct why *why)
 {
     const struct issuing *issuing = req->state;
     struct node *node = http_node(req->http);
@@ -62,7 +71,7 @@ static enum err assemble(struct request *req, struct arena *arena, struct why *w
 
     /* Keep only the valid statements. The next one overwrites a statement that is not valid. */
     for (uint32_t i = 0; i < req->calls_count; i++) {
-        if (take_part(req, &req->calls[i], arena, &parts[certificate.parts_count]))
+        if (decode_valid_statement(req, &req->calls[i], arena, &parts[certificate.parts_count]))
             certificate.parts_count++;
         node_call_free_result(&req->calls[i]);
     }
@@ -70,7 +79,7 @@ static enum err assemble(struct request *req, struct arena *arena, struct why *w
         return why_set(why, ERR_BAD_FORMAT, "no node has signed");
     qsort(parts, certificate.parts_count, sizeof(*parts), compare_parts);
 
-    /* This counts all consumers, including those that the caller's token may not see. */
+    /* Count the consumers that have confirmed the deletes, including those that the caller's token may not see. */
     for (uint32_t i = 0; i < issuing->confirmations->count; i++)
         certificate.consumers_confirmed += issuing->confirmations->items[i].is_confirmed;
     certificate.consumers_pending = issuing->confirmations->count - certificate.consumers_confirmed;
@@ -87,21 +96,21 @@ static enum err assemble(struct request *req, struct arena *arena, struct why *w
 
 static void ask_nodes(struct request *req);
 
-/* Runs when all nodes have answered or timed out. Replies with the certificate, or asks all nodes again until
- * PATIENCE_MS have passed. */
-static void answered(struct request *req)
+/* Runs when all nodes have answered or timed out. Replies with the certificate. If it cannot be made yet, asks all
+ * nodes again, and gives up after RETRY_FOR_MS. */
+static void nodes_answered(struct request *req)
 {
     const struct issuing *issuing = req->state;
     struct why fault = {.err = OK}, why;
     struct arena arena;
     arena_init(&arena);
-    enum err err = assemble(req, &arena, &fault);
+    enum err err = write_certificate(req, &arena, &fault);
     arena_done(&arena);
 
     uint64_t now_ms = clock_mono_ms();
     if (err == OK) {
         reply_send(req, 200, MEDIA_JSON);
-    } else if (now_ms < issuing->until_ms && !http_is_stopping(req->http)) {
+    } else if (now_ms < issuing->retry_until_ms && !http_is_stopping(req->http)) {
         request_wait_until(req, now_ms + PAUSE_MS, ask_nodes);
     } else {
         buf_clear(&req->out);
@@ -113,16 +122,16 @@ static void answered(struct request *req)
 static void ask_nodes(struct request *req)
 {
     struct issuing *issuing = req->state;
-    req->timed_from_ms = clock_mono_ms();
+    req->timed_from_ms = clock_mono_ms(); /* each attempt gets its own time limit */
 
     for (uint32_t i = 0; i < issuing->cluster.peers_count; i++) {
         struct node_call *call = &issuing->calls[i];
-        request_prepare_call(req, call, NODE_CALL_JOB, 0);
+        request_prepare_call(req, call, NODE_CALL_JOB, /* slot */ 0);
         call->job.node = issuing->cluster.peers[i].id;
         call->command = node_job_ask_encode(NODE_JOB_ASK_ATTEST, req->name);
         call->deadline_ms = req->timed_from_ms + ANSWER_MS;
     }
-    request_wait_calls(req, issuing->calls, issuing->cluster.peers_count, answered);
+    request_wait_calls(req, issuing->calls, issuing->cluster.peers_count, nodes_answered);
 }
 
 void certificate_reply(struct request *req, const struct msg_delete_record *record,
@@ -131,7 +140,7 @@ void certificate_reply(struct request *req, const struct msg_delete_record *reco
     struct issuing *issuing = req->state = arena_alloc(&req->arena, sizeof(*issuing));
     issuing->record = record;
     issuing->confirmations = confirmations;
-    issuing->until_ms = clock_mono_ms() + PATIENCE_MS;
+    issuing->retry_until_ms = clock_mono_ms() + RETRY_FOR_MS;
     node_get_cluster(http_node(req->http), &issuing->cluster);
 
     issuing->calls = arena_alloc(&req->arena, issuing->cluster.peers_count * sizeof(*issuing->calls));

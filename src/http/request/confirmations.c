@@ -1,6 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Compares the cursors that consumers have confirmed, stored in slot 0, with the log indexes of deletes
- * (confirmations.h). */
+ * (confirmations.h).
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. A log index is the number of an entry in that
+ * log. A consumer is a client that follows the changes of many channels under a name; its cursor says up to which
+ * log index it has processed each slot. A call (struct node_call) is an asynchronous operation that the node carries
+ * out for a request. A consumer has confirmed a delete once its stored cursor has reached the log index of the
+ * delete. Slot 0 stores all consumers. */
 #include "http/request/confirmations.h"
 
 #include <string.h>
@@ -16,30 +22,32 @@ enum { DEFAULT_WAIT_MS = 30000 };
 void confirmations_ask(struct request *req, request_handler *next)
 {
     static const struct msg_query query = {.kind = MSG_QUERY_CONSUMERS};
-    request_prepare_read(req, &req->call, 0, NODE_LINEARIZABLE);
+    request_prepare_read(req, &req->call, /* slot */ 0, NODE_LINEARIZABLE);
     req->call.read.queries = &query;
     req->call.read.queries_count = 1;
 
     /* A request can wait longer than its timeout, so each call gets its own deadline. */
     req->call.deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
 
-    req->is_long = true; /* otherwise the event loop would read the answer ahead, into the request's arena */
+    /* Without is_long, the event loop would put the large answer into the request's arena (exchange_read_ahead), where
+     * it would stay until the request ends. */
+    req->is_long = true;
     request_wait_calls(req, &req->call, 1, next);
 }
 
-/* Returns whether the consumer has confirmed the deletes in all their slots. `cluster` is the cluster's current
- * history (node_history); a cursor is valid in only one. */
-static bool has_confirmed(const struct consumer *consumer, uint64_t cluster, const struct confirmable *deletes)
+/* Returns whether the consumer has confirmed the deletes in all their slots. history is the id from node_history,
+ * which changes with each restore of a backup; a cursor from before a restore confirms nothing. */
+static bool has_confirmed(const struct consumer *consumer, uint64_t history, const struct confirmable *deletes)
 {
     for (uint32_t i = 0; i < deletes->slots_count; i++)
-        if (consumer_confirmed(consumer, cluster, deletes->first_slot + i) < deletes->indexes[i])
+        if (consumer_confirmed(consumer, history, deletes->first_slot + i) < deletes->indexes[i])
             return false;
     return !deletes->is_incomplete;
 }
 
 /* Fills ret with the consumers that the deletes concern, and with whether each has confirmed them. */
-static void compare(struct request *req, const struct consumers *consumers, const struct confirmable *deletes,
-                    struct confirmations *ret)
+static void fill_confirmations(struct request *req, const struct consumers *consumers,
+                               const struct confirmable *deletes, struct confirmations *ret)
 {
     ret->is_known = true;
     ret->is_confirmed = !deletes->is_incomplete;
@@ -60,13 +68,13 @@ static void compare(struct request *req, const struct consumers *consumers, cons
 
 /* Decodes the consumers that confirmations_ask has read into arena, which the caller initializes. Call free_consumers
  * afterwards, also after an error. */
-static enum err take_consumers(struct request *req, struct arena *arena, struct consumers *ret, struct why *why)
+static enum err decode_consumers(struct request *req, struct arena *arena, struct consumers *ret, struct why *why)
 {
     if (req->call.err != OK)
         return why_set(why, req->call.err, "the consumers cannot be read from slot 0: %s", req->call.why.text);
 
     struct msg_answer answer;
-    enum err err = node_answer(http_node(req->http), &req->call, 0, arena, &answer, why);
+    enum err err = node_answer(http_node(req->http), &req->call, /* query */ 0, arena, &answer, why);
     if (err == OK)
         *ret = answer.consumers;
     return err;
@@ -89,9 +97,9 @@ enum err confirmations_take(struct request *req, const struct confirmable *delet
     arena_init(&arena);
     *ret = (struct confirmations){.count = 0};
 
-    enum err err = take_consumers(req, &arena, &consumers, why);
+    enum err err = decode_consumers(req, &arena, &consumers, why);
     if (err == OK)
-        compare(req, &consumers, deletes, ret);
+        fill_confirmations(req, &consumers, deletes, ret);
     free_consumers(req, &arena);
     return err;
 }
@@ -102,42 +110,44 @@ void confirmations_set_foreign(struct request *req, struct selection *selection)
     struct arena arena;
     arena_init(&arena);
 
-    if (take_consumers(req, &arena, &consumers, NULL) == OK)
+    if (decode_consumers(req, &arena, &consumers, NULL) == OK)
         selection->foreign_consumers = consumers_list_foreign(&consumers, selection, &req->arena);
     free_consumers(req, &arena);
 }
 
-json_t *confirmations_json(const struct confirmations *sum)
+json_t *confirmations_json(const struct confirmations *confirmations)
 {
     json_t *list = json_array();
-    for (uint32_t i = 0; i < sum->count; i++) {
-        const struct confirmation *item = &sum->items[i];
+    for (uint32_t i = 0; i < confirmations->count; i++) {
+        const struct confirmation *item = &confirmations->items[i];
         if (item->is_visible)
             json_array_append_new(list,
                                   JTREE_OBJECT({"name", jtree_text(item->name)},
                                                {"state", jtree_text(item->is_confirmed ? "confirmed" : "pending")}));
     }
-    return JTREE_OBJECT({"consumers", list},
-                        {"confirmed_everywhere", sum->is_known ? json_boolean(sum->is_confirmed) : json_null()});
+    return JTREE_OBJECT(
+        {"consumers", list},
+        {"confirmed_everywhere", confirmations->is_known ? json_boolean(confirmations->is_confirmed) : json_null()});
 }
 
-void confirmations_write(struct buf *out, const struct confirmations *sum)
+void confirmations_write(struct buf *out, const struct confirmations *confirmations)
 {
     struct buf object = BUF_INIT;
-    jtree_append_take(&object, confirmations_json(sum));
+    jtree_append_take(&object, confirmations_json(confirmations));
     buf_put_u8(out, ',');
     buf_append(out, object.data + 1, object.len - 2); /* without its braces */
     buf_done(&object);
 }
 
-enum err confirmations_read_wait(const struct request *req, bool needs_state, uint64_t *ret_until_ms, struct why *why)
+enum err confirmations_read_wait(const struct request *req, bool needs_wait_for, uint64_t *ret_until_ms,
+                                 struct why *why)
 {
     struct bytes text;
-    bool has_state = query_has(&req->query, "wait_for");
-    uint64_t wait_ms = has_state ? DEFAULT_WAIT_MS : 0;
+    bool has_wait_for = query_has(&req->query, "wait_for");
+    uint64_t wait_ms = has_wait_for ? DEFAULT_WAIT_MS : 0;
 
     if (query_find(&req->query, "wait", &text)) {
-        if (needs_state && !has_state)
+        if (needs_wait_for && !has_wait_for)
             return why_set(why, ERR_BAD_PARAMETER, "'wait' needs a state to wait for, like 'wait_for=purged&wait=30s'");
         if (!times_parse_duration(text, HTTP_MAX_WAIT_MS, &wait_ms))
             return why_set(why, ERR_BAD_PARAMETER, "'wait' must be a duration like 30s, at most %ds",

@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds out which consumers (named readers of the feed) have confirmed that they processed a delete, or all deletes
- * of a job. The status and the certificate of a delete report this. Thread: the request's. */
+ * of a job. The status and the certificate of a delete report this. Thread: the request's.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. A log index is the number of an entry in that
+ * log. A consumer is a client that follows the changes of many channels under a name; its cursor says up to which
+ * log index it has processed each slot. A delete job deletes messages in many channels, and goes on after its
+ * request was answered. */
 #ifndef HTTP_CONFIRMATIONS_H
 #define HTTP_CONFIRMATIONS_H
 
@@ -36,17 +41,19 @@ void confirmations_ask(struct request *req, request_handler *next);
  * Errors: those of the read of slot 0. *ret is valid even then, with is_known false */
 enum err confirmations_take(struct request *req, const struct confirmable *deletes, struct confirmations *ret,
                             struct why *why);
-/* Sets selection->foreign_consumers from the consumers that confirmations_ask has read. Call it instead of
- * confirmations_take. If slot 0 could not be read, it excludes no consumer. */
+/* For a delete job that begins: sets selection->foreign_consumers to the consumers whose filters exclude all
+ * channels of the selection. The job need not wait for them, and could not tell so later, when it has dropped its
+ * channel names. Call it after confirmations_ask, instead of confirmations_take. If slot 0 could not be read, it
+ * lists no consumer. */
 void confirmations_set_foreign(struct request *req, struct selection *selection);
 /* Returns an object with the members `consumers` and `confirmed_everywhere`. */
-struct json_t *confirmations_json(const struct confirmations *sum);
+struct json_t *confirmations_json(const struct confirmations *confirmations);
 /* Appends the members of confirmations_json to an open JSON object that already has a member. */
-void confirmations_write(struct buf *out, const struct confirmations *sum);
+void confirmations_write(struct buf *out, const struct confirmations *confirmations);
 /* Parses the parameter `wait` of a request for a delete, a job or a certificate, and sets *ret_until_ms to the
- * monotonic time at which the wait ends. With needs_state, `wait` is only allowed together with `wait_for`.
- * Errors: ERR_BAD_PARAMETER */
-MUST_USE enum err confirmations_read_wait(const struct request *req, bool needs_state, uint64_t *ret_until_ms,
+ * monotonic time at which the wait ends. With needs_wait_for, `wait` is only allowed together with `wait_for`, which
+ * names the state to wait for. Errors: ERR_BAD_PARAMETER */
+MUST_USE enum err confirmations_read_wait(const struct request *req, bool needs_wait_for, uint64_t *ret_until_ms,
                                           struct why *why);
 
 #endif

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encodes and decodes the cursors of paged lists (cursor.h). A cursor is base64url of: u8 version, le64 scope, the
- * numbers as varints, the name with its length, and le32 CRC-32C. */
+ * numbers as varints, the name with its length, and le32 CRC-32C.
+ *
+ * Terms: A cursor says where the next page of a list starts. Its scope is a hash that ties it to one list. A
+ * selection is a set of conditions on users, channels and time, by which a request chooses messages. */
 #include "http/request/cursor.h"
 
 #include "base/crc.h"
@@ -8,11 +11,13 @@
 #include "text/base64.h"
 
 enum { CURSOR_VERSION = 1, CRC_BYTES = 4 };
-#define CURSOR_KEY 0x4c43555253000001ull
+#define SCOPE_HASH_KEY 0x4c43555253000001ull
 
 uint64_t cursor_scope(const char *list, struct channel channel, struct bytes more)
 {
-    uint64_t scope = hash64_of(bytes_of_string(list), CURSOR_KEY);
+    uint64_t scope = hash64_of(bytes_of_string(list), SCOPE_HASH_KEY);
+
+    /* The hash so far is the key of each next hash, so the scope depends on all parts. */
     if (channel.id.len > 0)
         scope = hash64_of_pair(scope + channel.type + 1, channel.id);
     return more.len == 0 ? scope : hash64_of(more, scope);
@@ -20,7 +25,7 @@ uint64_t cursor_scope(const char *list, struct channel channel, struct bytes mor
 
 uint64_t cursor_scope_of_selection(const char *list, const struct selection *selection)
 {
-    uint64_t scope = hash64_of(bytes_of_string(list), CURSOR_KEY + selection->channel_type.encoded);
+    uint64_t scope = hash64_of(bytes_of_string(list), SCOPE_HASH_KEY + selection->channel_type.encoded);
     scope = hash64_of(selection->channel_id, scope);
     scope = hash64_of(selection->channel_prefix, scope);
     return hash64_of(selection->from_uid, scope);
@@ -47,9 +52,9 @@ enum err cursor_parse(struct bytes text, uint64_t scope, struct arena *arena, st
     if (!base64url_decode(text, arena, &raw) || raw.len <= CRC_BYTES)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' must be a 'next_cursor' of this server");
 
-    struct reader tail = reader_of(bytes_of(raw.data + raw.len - CRC_BYTES, CRC_BYTES));
+    struct reader crc = reader_of(bytes_of(raw.data + raw.len - CRC_BYTES, CRC_BYTES));
     raw.len -= CRC_BYTES;
-    if (reader_le32(&tail) != crc32c(raw))
+    if (reader_le32(&crc) != crc32c(raw))
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
 
     struct reader reader = reader_of(raw);

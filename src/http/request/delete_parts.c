@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends a delete as a series of commands, one after the other, and adds up their results (delete_parts.h). */
+/* Sends a delete as a series of commands, one after the other, and adds up their results (delete_parts.h).
+ *
+ * Terms: A seq is the number of a message in its channel. A command is one change to a slot, which goes through the
+ * slot's Raft log. A call (struct node_call) is an asynchronous operation that the node carries out for a request. A
+ * part is one command of the series. The delete log is the durable record of all deletes. */
 #include "http/request/delete_parts.h"
 
 #include <inttypes.h>
@@ -13,13 +17,13 @@
 #include "sys/clock.h"
 #include "wire/command.h"
 
-/* The pause after a command is PAUSES times the command's duration, but at most PAUSE_MOST_MS. */
-enum { PAUSES = 4, PAUSE_MOST_MS = 50 };
+/* The pause after a command is PAUSE_FACTOR times the command's duration, but at most PAUSE_MAX_MS. */
+enum { PAUSE_FACTOR = 4, PAUSE_MAX_MS = 50 };
 
-static void send(struct request *req);
+static void send_part(struct request *req);
 
 /* Removes the seqs up to through_seq from the ranges that are left to delete. */
-static void forget_ranges(struct delete_parts *parts, uint64_t through_seq)
+static void drop_ranges_through(struct delete_parts *parts, uint64_t through_seq)
 {
     while (parts->left_count > 0 && parts->left->end <= through_seq) {
         parts->left++;
@@ -45,29 +49,30 @@ static void part_done(struct request *req)
     struct delete_parts *parts = req->delete_parts;
     struct msg_result *result = req->call.result;
 
-    /* The record of each part refers to that of the part before it. */
+    /* If the part has written a record to the delete log, the record of the next part refers to it. */
     if (req->call.err == OK && result->deleted.logged) {
         add_log_index(req, parts, result->log_index);
         parts->origin.previous_index = result->log_index;
     }
 
+    /* The delete ends here if the command has failed, or its result has no range. */
     if (req->call.err != OK || result->deleted.ranges_count == 0) {
         parts->next(req);
         return;
     }
 
-    /* The state machine may have stopped early, so end_seq says how far this part got. */
+    /* The slot may have stopped before the end of the ranges, so end_seq says how far this part got. */
     struct msg_delete_result *deleted = &result->deleted;
     parts->is_unchecked = false;
-    forget_ranges(parts, deleted->end_seq);
+    drop_ranges_through(parts, deleted->end_seq);
     parts->deleted_count += deleted->deleted_count;
     parts->already_deleted += deleted->already_deleted;
 
     /* Pause before the next part, so that other requests can run. */
     if (parts->left_count > 0) {
         msg_result_free(result);
-        uint64_t now_ms = clock_mono_ms(), pause_ms = PAUSES * (now_ms - parts->sent_ms);
-        request_wait_until(req, now_ms + (MIN(pause_ms, PAUSE_MOST_MS)), send);
+        uint64_t now_ms = clock_mono_ms(), pause_ms = PAUSE_FACTOR * (now_ms - parts->sent_ms);
+        request_wait_until(req, now_ms + (MIN(pause_ms, PAUSE_MAX_MS)), send_part);
         return;
     }
 
@@ -81,13 +86,13 @@ static void part_done(struct request *req)
 }
 
 /* Sends one command with the first ranges that are left. */
-static void send(struct request *req)
+static void send_part(struct request *req)
 {
     struct delete_parts *parts = req->delete_parts;
     uint32_t count = MIN(parts->left_count, HTTP_DELETED_AT_ONCE);
     struct command command = {
         .kind = COMMAND_DELETE,
-        /* COMMAND_CLAMP: if the channel was forgotten after the ranges were checked, the command deletes nothing
+        /* COMMAND_CLAMP: if the channel was removed after the ranges were checked, the command deletes nothing
          * instead of failing */
         .flags = parts->flags | (parts->is_unchecked ? 0 : COMMAND_CLAMP),
         .delete_ = {.channel = req->channel, .ranges = parts->left, .ranges_count = count, .origin = parts->origin}};
@@ -121,8 +126,8 @@ void delete_parts_send(struct request *req, struct delete_parts *parts, request_
     size_t size = parts->ranges_count * sizeof(*parts->ranges);
     parts->next = next;
 
-    /* Work on a copy of the ranges: forget_ranges changes them, and the final result needs the originals. */
-    parts->left = arena_alloc(&req->arena, size + 1);
+    /* Work on a copy of the ranges: drop_ranges_through changes them, and the final result needs the originals. */
+    parts->left = arena_alloc(&req->arena, size);
     parts->left_count = parts->ranges_count;
     if (size > 0)
         memcpy(parts->left, parts->ranges, size);
@@ -131,5 +136,5 @@ void delete_parts_send(struct request *req, struct delete_parts *parts, request_
     access_set_operator(req, &parts->origin);
 
     req->delete_parts = parts;
-    send(req);
+    send_part(req);
 }

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Deletes ranges of a request's channel. A long delete is split into several commands ("parts"), with pauses between
- * them, so that other requests can run. A command has at most HTTP_DELETED_AT_ONCE ranges. The state machine may stop
- * before the end of these ranges (src/msg/apply/delete.c); the next command then has the rest. */
+ * them, so that other requests can run. A command has at most HTTP_DELETED_AT_ONCE ranges. The slot may stop
+ * before the end of these ranges (src/msg/apply/delete.c); the next command then has the rest.
+ *
+ * Terms: A seq is the number of a message in its channel. A command is one change to a slot, which goes through the
+ * slot's Raft log. */
 #ifndef HTTP_DELETE_PARTS_H
 #define HTTP_DELETE_PARTS_H
 
@@ -9,7 +12,7 @@
 
 struct delete_parts {
     /* set by the caller; all in the request's arena */
-    const struct range *ranges; /* ascending; none only with origin.demand */
+    const struct range *ranges; /* ascending; may be empty only if origin.demand is set */
     uint32_t ranges_count;
     uint16_t flags;              /* enum command_flag */
     struct delete_origin origin; /* delete_parts_send adds the request id and the name of the caller's token */
@@ -27,14 +30,15 @@ struct delete_parts {
     request_handler *next;
 };
 
-/* Returns true if the delete may have to read many deleted ranges from the store. The caller then sets req->is_long, so
- * that the next handlers run on a thread that may wait for the disk. */
+/* Returns true if the delete may have to read many rows of earlier deletes from the store: it covers many seqs, or
+ * does not name its seqs. The caller then sets req->is_long, so that the next handlers run on a thread that may wait
+ * for the disk. */
 bool delete_parts_is_long(const struct msg_delete_request *request);
 /* Sends the commands, and runs next when all ranges are deleted or a command has failed. req->call is then the call
  * of the last command. If all commands succeeded, its result has the ranges and counts of the whole delete. */
 void delete_parts_send(struct request *req, struct delete_parts *parts, request_handler *next);
-/* Begins the reply to a delete that the legal hold `hold` has refused, like reply_problem_begin. Earlier parts may
- * have been applied. */
+/* Begins the error reply to a delete that the legal hold `hold` (held.h) has refused, like reply_problem_begin. The
+ * reply says how many messages earlier parts have deleted. */
 void delete_parts_held_begin(struct request *req, const struct delete_parts *parts, struct bytes hold);
 
 #endif

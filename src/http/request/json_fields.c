@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses JSON request bodies and reads their members, with errors that name the member (json_fields.h). */
+/* Parses JSON request bodies and reads their members, with errors that name the member (json_fields.h).
+ *
+ * Terms: A member is a key of a JSON object with its value. The object to read from may be NULL, for a request
+ * without a body. If a member is absent, its function returns OK and leaves *ret unchanged. */
 #include "http/request/json_fields.h"
 
 #include <inttypes.h>
@@ -21,6 +24,7 @@ enum err json_fields_check(const struct request *req, const struct jvalue *objec
                            (const char *)member->key.data);
         }
 
+        /* The member is not allowed. Choose the most helpful error. */
         if (parameters != NULL && words_has(parameters, member->key))
             return why_set(why, ERR_BAD_PARAMETER, "'%.*s' belongs in the query, not in the body", (int)member->key.len,
                            (const char *)member->key.data);
@@ -37,7 +41,7 @@ enum err json_fields_parse(struct request *req, const struct jvalue **ret_object
         return OK;
     }
 
-    enum err err = jvalue_parse(req->body, 3, &req->arena, &body, why);
+    enum err err = jvalue_parse(req->body, /* levels */ 3, &req->arena, &body, why);
     if (err != OK)
         return err;
     if (body->kind != JVALUE_OBJECT)
@@ -47,8 +51,8 @@ enum err json_fields_parse(struct request *req, const struct jvalue **ret_object
     return json_fields_check(req, body, req->route->members, why);
 }
 
-/* Returns the member with this name, or NULL if it is absent. object may be NULL. */
-static const struct jvalue *find(const struct jvalue *object, const char *name)
+/* Returns the member with this name, or NULL if it is absent or null. object may be NULL. */
+static const struct jvalue *find_member(const struct jvalue *object, const char *name)
 {
     const struct jvalue *value = object == NULL ? NULL : jvalue_find(object, name);
     return value != NULL && value->kind == JVALUE_NULL ? NULL : value; /* null counts as absent (route->takes_null) */
@@ -57,7 +61,7 @@ static const struct jvalue *find(const struct jvalue *object, const char *name)
 enum err json_fields_number(const struct jvalue *object, const char *name, uint64_t min, uint64_t max, uint64_t *ret,
                             bool *ret_has, struct why *why)
 {
-    const struct jvalue *value = find(object, name);
+    const struct jvalue *value = find_member(object, name);
     if (value == NULL)
         return OK;
 
@@ -84,7 +88,7 @@ enum err json_fields_channel_type(const struct jvalue *object, struct type_filte
 
 enum err json_fields_text(const struct jvalue *object, const char *name, char *ret, size_t size, struct why *why)
 {
-    const struct jvalue *value = find(object, name);
+    const struct jvalue *value = find_member(object, name);
     if (value == NULL)
         return OK;
     if (value->kind != JVALUE_STRING || value->string.len >= size || utf8_has_control(value->string))
@@ -99,7 +103,7 @@ enum err json_fields_text(const struct jvalue *object, const char *name, char *r
 
 enum err json_fields_bool(const struct jvalue *object, const char *name, bool *ret, struct why *why)
 {
-    const struct jvalue *value = find(object, name);
+    const struct jvalue *value = find_member(object, name);
     if (value == NULL)
         return OK;
     if (value->kind != JVALUE_TRUE && value->kind != JVALUE_FALSE)
@@ -110,7 +114,7 @@ enum err json_fields_bool(const struct jvalue *object, const char *name, bool *r
 
 enum err json_fields_name(const struct jvalue *object, const char *name, struct bytes *ret, struct why *why)
 {
-    const struct jvalue *value = find(object, name);
+    const struct jvalue *value = find_member(object, name);
     if (value == NULL)
         return OK;
     if (value->kind != JVALUE_STRING || value->string.len == 0 || utf8_has_control(value->string))
@@ -123,7 +127,7 @@ enum err json_fields_name(const struct jvalue *object, const char *name, struct 
 enum err json_fields_string(const struct jvalue *object, const char *name, size_t max, struct bytes *ret,
                             struct why *why)
 {
-    const struct jvalue *value = find(object, name);
+    const struct jvalue *value = find_member(object, name);
     if (value == NULL)
         return OK;
 

@@ -47,7 +47,7 @@ enum {
     /* A list or page ends when its reply reaches this size. The reply then has `more` and `next_cursor`. */
     HTTP_REPLY_MAX_BYTES = 1024 * 1024,
     HTTP_TURN_MS = 4,                 /* after this time, long work yields to the other requests of its event loop */
-    HTTP_AWAY_MS = 50,                /* after this time, long work on a worker thread yields to other requests */
+    HTTP_WORKER_YIELD_MS = 50,        /* after this time, long work on a worker thread yields to other requests */
     HTTP_LONG_BODY_BYTES = 64 * 1024, /* a larger body is handled on a worker thread */
     HTTP_PIECE_ITEMS = 100,           /* items of a list that are read at once */
     /* A request that searches by client_msg_no ends after this many reads. Each read scans up to 2,000 messages. */

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses the headers Accept and Content-Type (media_type.h). */
+/* Parses the headers Accept and Content-Type (media_type.h).
+ *
+ * Terms: A media range is an item of Accept: a media type, which may have wildcards. Its quality (the parameter q)
+ * says how much the client prefers it. */
 #include "http/request/media_type.h"
 
 #include <string.h>
@@ -10,6 +13,7 @@ struct slice {
     size_t len;
 };
 
+/* Returns the len bytes from `at` on, without blanks and tabs at either end. */
 static struct slice trim(const char *at, size_t len)
 {
     while (len > 0 && (*at == ' ' || *at == '\t')) {
@@ -21,12 +25,12 @@ static struct slice trim(const char *at, size_t len)
     return (struct slice){at, len};
 }
 
-/* Compares a slice with text, ignoring case. */
-static bool is_text(struct slice slice, const char *text)
+static bool equals_ignoring_case(struct slice slice, const char *text)
 {
     return slice.len == strlen(text) && strncasecmp(slice.at, text, slice.len) == 0;
 }
 
+/* Ignores case. */
 static bool has_prefix(struct slice slice, const char *prefix)
 {
     size_t len = strlen(prefix);
@@ -35,7 +39,7 @@ static bool has_prefix(struct slice slice, const char *prefix)
 
 /* Returns the part before the next separator and moves *at past the separator. Quotes are ignored,
  * because no media type used here has quoted parameters. */
-static struct slice take(const char **at, const char *end, char separator)
+static struct slice take_until(const char **at, const char *end, char separator)
 {
     const char *first = *at, *found_at = memchr(first, separator, (size_t)(end - first));
     if (found_at == NULL)
@@ -72,10 +76,10 @@ static enum match match_range(struct slice range, enum media media)
         [MEDIA_METRICS] = {"text/plain", "text/plain"},
     };
 
-    if (is_text(range, "*/*"))
+    if (equals_ignoring_case(range, "*/*"))
         return MATCH_ANY;
     const char *name = names[media][0];
-    if (is_text(range, name) || is_text(range, names[media][1]))
+    if (equals_ignoring_case(range, name) || equals_ignoring_case(range, names[media][1]))
         return MATCH_EXACT;
 
     size_t type_len = (size_t)(strchr(name, '/') - name) + 1; /* with the slash */
@@ -85,8 +89,9 @@ static enum match match_range(struct slice range, enum media media)
     return MATCH_NONE;
 }
 
-/* Reads "q=0.5" in thousandths. An invalid value counts as 1. Returns -1 for other parameters. */
-static int quality(struct slice parameter)
+/* Returns the value of a parameter like "q=0.5" in thousandths, or -1 if it is another parameter. An invalid value
+ * counts as q=1. */
+static int parse_quality(struct slice parameter)
 {
     if (!has_prefix(parameter, "q="))
         return -1;
@@ -114,12 +119,12 @@ static int quality_of(const char *accept, enum media media)
     int best_quality = 0;
     while (at < end) {
         /* An item is a media range with optional parameters, like "text/csv;q=0.5". */
-        struct slice item = take(&at, end, ',');
+        struct slice item = take_until(&at, end, ',');
         const char *inner = item.at, *inner_end = item.at + item.len;
-        struct slice range = take(&inner, inner_end, ';');
+        struct slice range = take_until(&inner, inner_end, ';');
         int q = FULL_QUALITY;
         while (inner < inner_end) {
-            int found = quality(take(&inner, inner_end, ';'));
+            int found = parse_quality(take_until(&inner, inner_end, ';'));
             if (found >= 0)
                 q = found;
         }
@@ -153,10 +158,10 @@ enum media media_type_choose(const char *accept, const uint8_t *offers, uint32_t
 }
 
 /* Returns whether the parameters of a Content-Type, from `at` to `end`, name a charset other than UTF-8 or ASCII. */
-static bool has_foreign_charset(const char *at, const char *end)
+static bool has_unsupported_charset(const char *at, const char *end)
 {
     while (at < end) {
-        struct slice parameter = take(&at, end, ';');
+        struct slice parameter = take_until(&at, end, ';');
         if (!has_prefix(parameter, "charset="))
             continue;
 
@@ -164,7 +169,8 @@ static bool has_foreign_charset(const char *at, const char *end)
         struct slice value = {parameter.at + name_len, parameter.len - name_len};
         if (value.len >= 2 && value.at[0] == '"')
             value = (struct slice){value.at + 1, value.len - 2};
-        return !is_text(value, "utf-8") && !is_text(value, "utf8") && !is_text(value, "us-ascii");
+        return !equals_ignoring_case(value, "utf-8") && !equals_ignoring_case(value, "utf8") &&
+               !equals_ignoring_case(value, "us-ascii");
     }
     return false;
 }
@@ -175,15 +181,15 @@ bool media_type_of_body(const char *content_type, enum body_form *ret)
         return false;
 
     const char *at = content_type, *end = content_type + strlen(content_type);
-    struct slice type = take(&at, end, ';');
-    if (is_text(type, "application/json"))
+    struct slice type = take_until(&at, end, ';');
+    if (equals_ignoring_case(type, "application/json"))
         *ret = BODY_IS_JSON;
-    else if (is_text(type, "application/x-ndjson") || is_text(type, "application/ndjson"))
+    else if (equals_ignoring_case(type, "application/x-ndjson") || equals_ignoring_case(type, "application/ndjson"))
         *ret = BODY_IS_NDJSON;
-    else if (is_text(type, "application/octet-stream"))
+    else if (equals_ignoring_case(type, "application/octet-stream"))
         *ret = BODY_IS_RAW;
     else
         return false;
 
-    return *ret == BODY_IS_RAW || !has_foreign_charset(at, end);
+    return *ret == BODY_IS_RAW || !has_unsupported_charset(at, end);
 }

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Splits a request target into path segments and query, and decodes percent escapes (path.h). */
+/* Splits a request target into path segments and query, and decodes percent escapes (path.h).
+ *
+ * Terms: The target is the path and query in the request line. A segment is the text between two slashes of the
+ * path. */
 #include "http/request/path.h"
 #include "text/number.h"
 
@@ -97,7 +100,8 @@ enum err path_parse(struct bytes target, struct arena *arena, struct path *ret, 
             end++;
         if (path.count == HTTP_MAX_SEGMENTS)
             return why_set(why, ERR_NO_ROUTE, "unknown path: too many segments; a '/' in an id must be sent as %%2F");
-        if (!path_decode(bytes_of(path.raw.data + start, end - start), false, arena, &path.segments[path.count]))
+        if (!path_decode(bytes_of(path.raw.data + start, end - start), /* plus_is_space */ false, arena,
+                         &path.segments[path.count]))
             return why_set(why, ERR_BAD_REQUEST, "invalid percent escape in path segment %u", path.count + 1);
         path.count++;
         start = end + 1;

@@ -2,7 +2,11 @@
 /* Encodes and decodes the positions of readers (position.h).
  *
  * Format: u8 version, le64 history, le32 hash of the channel, varints index and seq, then varints scan_seq,
- * scan_index and seen_index unless all three are 0, and le32 CRC-32C. */
+ * scan_index and seen_index unless all three are 0, and le32 CRC-32C.
+ *
+ * Terms: A position says how much of a channel a client knows, so that it can ask for later changes. The history is
+ * an id of the cluster that changes with each restore of a backup. A seq is the number of a message in its channel.
+ * The fields are explained in msg/changes.h. */
 #include "http/request/position.h"
 
 #include "base/crc.h"
@@ -11,15 +15,15 @@
 
 enum { POSITION_VERSION = 1, CRC_BYTES = 4 };
 
-/* Hashes the channel, with the history as the key, so that a precomputed table of hashes cannot reveal channel names in
- * every cluster. */
-static uint32_t hash_of(struct channel channel, uint64_t history)
+/* Returns the short hash by which a position is tied to its channel. The history is the key, so that one precomputed
+ * table of hashes cannot reveal channel names in every cluster. */
+static uint32_t hash_channel(struct channel channel, uint64_t history)
 {
     return (uint32_t)hash64_of_pair(history + channel.type, channel.id);
 }
 
-/* Returns whether the position has any of the three optional fields (msg/changes.h). */
-static bool is_midway(const struct msg_position *position)
+/* Returns whether any of the three fields is set that the format leaves out when all are 0. */
+static bool has_optional_fields(const struct msg_position *position)
 {
     return position->scan_seq != 0 || position->scan_index != 0 || position->seen_index != 0;
 }
@@ -31,10 +35,10 @@ void position_append(struct buf *buf, struct channel channel, const struct msg_p
 
     buf_put_u8(&raw, POSITION_VERSION);
     buf_put_le64(&raw, position->history);
-    buf_put_le32(&raw, hash_of(channel, position->history));
+    buf_put_le32(&raw, hash_channel(channel, position->history));
     buf_put_varint(&raw, position->index);
     buf_put_varint(&raw, position->seq);
-    if (is_midway(position)) {
+    if (has_optional_fields(position)) {
         buf_put_varint(&raw, position->scan_seq);
         buf_put_varint(&raw, position->scan_index);
         buf_put_varint(&raw, position->seen_index);
@@ -61,18 +65,18 @@ static enum err decode(struct bytes raw, struct channel channel, struct msg_posi
     uint32_t hash = reader_le32(&reader);
     position.index = reader_varint(&reader);
     position.seq = reader_varint(&reader);
-    bool has_rest = reader_left(&reader) > 0;
-    if (has_rest) {
+    bool has_more_bytes = reader_left(&reader) > 0;
+    if (has_more_bytes) {
         position.scan_seq = reader_varint(&reader);
         position.scan_index = reader_varint(&reader);
         position.seen_index = reader_varint(&reader);
     }
 
     /* Accept only what position_append can have written. */
-    if (!reader_is_done(&reader) || position.history == 0 || has_rest != is_midway(&position) ||
+    if (!reader_is_done(&reader) || position.history == 0 || has_more_bytes != has_optional_fields(&position) ||
         !msg_position_is_valid(&position))
         return why_set(why, ERR_BAD_POSITION, "the position is damaged");
-    if (hash != hash_of(channel, position.history))
+    if (hash != hash_channel(channel, position.history))
         return why_set(why, ERR_BAD_POSITION, "the position is of another channel");
 
     *ret = position;

@@ -11,21 +11,21 @@
 #include "text/times.h"
 #include "text/words.h"
 
-enum { SHOWN_BYTES = 60 };
+enum { QUOTED_MAX_BYTES = 60 };
 
-/* Limits how much of a client's text is quoted in an error. */
-static int shown(struct bytes text)
+/* Returns how many bytes of a client's text an error message quotes, for "%.*s". */
+static int quoted_len(struct bytes text)
 {
-    return (int)(MIN(text.len, SHOWN_BYTES));
+    return (int)(MIN(text.len, QUOTED_MAX_BYTES));
 }
 
 enum err query_unknown(const char *kind, struct bytes name, const char *allowed, struct why *why)
 {
     struct bytes nearest = words_nearest(allowed, name);
     if (nearest.len == 0)
-        return why_set(why, ERR_BAD_PARAMETER, "unknown %s '%.*s'%s%s", kind, shown(name), (const char *)name.data,
+        return why_set(why, ERR_BAD_PARAMETER, "unknown %s '%.*s'%s%s", kind, quoted_len(name), (const char *)name.data,
                        allowed[0] == '\0' ? "" : "; known are: ", allowed);
-    return why_set(why, ERR_BAD_PARAMETER, "unknown %s '%.*s'; did you mean '%.*s'?", kind, shown(name),
+    return why_set(why, ERR_BAD_PARAMETER, "unknown %s '%.*s'; did you mean '%.*s'?", kind, quoted_len(name),
                    (const char *)name.data, (int)nearest.len, (const char *)nearest.data);
 }
 
@@ -34,15 +34,17 @@ static bool bytes_is_text(struct bytes bytes, const char *text)
     return bytes_is_equal(bytes, bytes_of_string(text));
 }
 
-/* An empty value is usually a variable that was not set. It must not mean "all", "absent" or "true". */
+/* Returns the error for a parameter with an empty value. That is usually a variable that was not set in the client,
+ * so it must not mean "all", "absent" or "true". */
 static enum err refuse_empty(struct bytes name, struct why *why)
 {
-    return why_set(why, ERR_BAD_PARAMETER, "'%.*s' is empty: give it a value, or leave it out", shown(name),
+    return why_set(why, ERR_BAD_PARAMETER, "'%.*s' is empty: give it a value, or leave it out", quoted_len(name),
                    (const char *)name.data);
 }
 
 /* Appends a decoded parameter to query, if it is valid, allowed and not repeated. */
-static enum err add(struct query *query, struct bytes name, struct bytes value, const char *allowed, struct why *why)
+static enum err add_parameter(struct query *query, struct bytes name, struct bytes value, const char *allowed,
+                              struct why *why)
 {
     if (!utf8_is_valid(name) || !utf8_is_valid(value) || utf8_has_control(name))
         return why_set(why, ERR_BAD_PARAMETER, "the query must be valid UTF-8");
@@ -50,7 +52,7 @@ static enum err add(struct query *query, struct bytes name, struct bytes value, 
         return query_unknown("parameter", name, allowed, why);
     for (uint32_t i = 0; i < query->count; i++)
         if (bytes_is_equal(query->items[i].name, name))
-            return why_set(why, ERR_BAD_PARAMETER, "parameter '%.*s' must not be repeated", shown(name),
+            return why_set(why, ERR_BAD_PARAMETER, "parameter '%.*s' must not be repeated", quoted_len(name),
                            (const char *)name.data);
     if (query->count == HTTP_MAX_PARAMETERS)
         return why_set(why, ERR_BAD_PARAMETER, "at most %d parameters are allowed", HTTP_MAX_PARAMETERS);
@@ -80,10 +82,11 @@ enum err query_parse(struct bytes text, const char *allowed, struct arena *arena
             value = bytes_of(separator + 1, (size_t)(item.data + item.len - separator) - 1);
             item.len = (size_t)(separator - item.data);
         }
-        if (!path_decode(item, true, arena, &item) || !path_decode(value, true, arena, &value))
+        if (!path_decode(item, /* plus_is_space */ true, arena, &item) ||
+            !path_decode(value, /* plus_is_space */ true, arena, &value))
             return why_set(why, ERR_BAD_PARAMETER, "invalid percent escape in the query");
 
-        enum err err = add(ret, item, value, allowed, why);
+        enum err err = add_parameter(ret, item, value, allowed, why);
         if (err != OK)
             return err;
         if (separator != NULL && value.len == 0)
@@ -118,8 +121,8 @@ enum err query_number(const struct query *query, const char *name, uint64_t min,
         return OK;
     if (!number_parse(text, max, &value) || value < min)
         return why_set(why, ERR_BAD_PARAMETER,
-                       "'%s' is '%.*s', but must be a whole number from %" PRIu64 " to %" PRIu64, name, shown(text),
-                       (const char *)text.data, min, max);
+                       "'%s' is '%.*s', but must be a whole number from %" PRIu64 " to %" PRIu64, name,
+                       quoted_len(text), (const char *)text.data, min, max);
     *ret = value;
     return OK;
 }
@@ -135,8 +138,8 @@ enum err query_bool(const struct query *query, const char *name, bool *ret, stru
     else if (bytes_is_text(text, "0") || bytes_is_text(text, "false"))
         *ret = false;
     else
-        return why_set(why, ERR_BAD_PARAMETER, "'%s' is '%.*s', but must be 1, 0, true or false", name, shown(text),
-                       (const char *)text.data);
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' is '%.*s', but must be 1, 0, true or false", name,
+                       quoted_len(text), (const char *)text.data);
     return OK;
 }
 

@@ -1,5 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses the consistency parameters of a read, and makes the READ call that satisfies them (read_options.h). */
+/* Parses the consistency parameters of a read, and makes the READ call that satisfies them (read_options.h).
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. A log index is the number of an entry in that
+ * log. A READ call waits until this node's store is up to date, or lets another node answer the request's queries. A
+ * linearizable read sees every write that was complete when it began; a local read may be stale. `min_index` is a
+ * log index that the slot must have applied before the read. */
 #include "http/request/read_options.h"
 
 #include "text/jwrite.h"
@@ -34,8 +39,9 @@ enum err read_options_parse(struct request *req, struct read_options *ret, struc
 
 static void slice_done(struct request *req);
 
-/* Starts a READ call. A call cannot be cancelled, and waiting for the slot to reach `min_index` can take the whole
- * timeout. So such a read is a series of calls of SLICE_MS each, and slice_done checks for a shutdown between them. */
+/* Starts the next READ call. A call cannot be cancelled, and waiting for the slot to reach `min_index` can take the
+ * whole timeout. So such a read is a series of short calls ("slices") of SLICE_MS each, and slice_done checks for a
+ * shutdown between them. */
 static void start_slice(struct request *req, struct read_options *options)
 {
     struct node_call *call = &req->call;
@@ -52,8 +58,8 @@ static void start_slice(struct request *req, struct read_options *options)
     request_wait_calls(req, call, 1, slice_done);
 }
 
-/* Runs when a READ call has ended. Passes its result to options->next, or starts another call if only the slice has
- * timed out. */
+/* Runs when a READ call has ended. Passes its result to options->next, unless the call was a slice (a short call
+ * that start_slice has made) that has timed out: then starts another call. */
 static void slice_done(struct request *req)
 {
     struct read_options *options = req->state;
@@ -81,6 +87,8 @@ void read_options_start(struct request *req, struct read_options *options, reque
 {
     assert(req->state == options);
     options->next = next;
+
+    /* Without min_index there is nothing to wait for, so one call is enough. */
     options->is_last_call = options->min_index == 0;
     start_slice(req, options);
 }
@@ -106,7 +114,7 @@ bool read_options_channel(struct request *req, struct msg_channel *ret)
     if (reply_calls_error(req))
         return false;
 
-    enum err err = request_answer(req, &req->call, 0, &answer, &why);
+    enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return false;

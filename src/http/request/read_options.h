@@ -23,7 +23,8 @@ void read_options_start(struct request *req, struct read_options *options, reque
 /* Gets the channel's state from a finished READ whose first query is MSG_QUERY_CHANNEL, and sets the reply's applied
  * index. Returns false if the read failed; it has then replied with the error. */
 bool read_options_channel(struct request *req, struct msg_channel *ret);
-/* Writes the member "read" of a reply. */
+/* Writes the member "read" of a JSON reply, which tells the client who served the READ in req->call, and how fresh
+ * its data is. */
 void read_options_write(struct request *req, const struct read_options *options, uint64_t applied_index);
 
 #endif

@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Maps errors to HTTP statuses, and writes replies and problem bodies into the request (reply.h). The server sends
- * them when the handler has returned. */
+ * them when the handler has returned.
+ *
+ * Terms: A handler is one step of a request: it sets the reply, or names the next handler and what to wait for. A
+ * call (struct node_call) is an asynchronous operation that the node carries out for a request. A problem is the
+ * JSON body of an error reply (RFC 9457). An error of the kind ERR_KIND_BROKEN is a fault of the server's hardware
+ * or software. The slug of an error is its stable name. */
 #include "http/request/reply.h"
 
 #include <stdio.h>
@@ -207,7 +212,7 @@ json_t *reply_add_problem(json_t *object, enum err err, const struct why *why)
 }
 
 /* Returns whether the route writes its errors in a format of its own, and not as RFC 9457 problems. */
-static bool has_own_form(const struct request *req)
+static bool has_own_error_format(const struct request *req)
 {
     return req->route != NULL && req->route->write_problem != NULL;
 }
@@ -227,11 +232,12 @@ void reply_problem_begin(struct request *req, enum err err, const struct why *wh
     int status = reply_status_of(err);
     req->err = err;
     if (status == 503 && req->retry_after == NULL)
-        req->retry_after = "1";
+        req->retry_after = "1"; /* second */
 
-    if (has_own_form(req)) {
+    /* Some routes have an error format of their own. Note where it ends, for reply_problem_end. */
+    if (has_own_error_format(req)) {
         status = req->route->write_problem(&req->out, err, why);
-        req->envelope_len = req->out.len;
+        req->own_format_len = req->out.len;
         reply_send(req, status, MEDIA_JSON);
         return;
     }
@@ -243,8 +249,8 @@ void reply_problem_begin(struct request *req, enum err err, const struct why *wh
 
 void reply_problem_end(struct request *req)
 {
-    if (has_own_form(req)) /* Such a format has no place for the members that the caller added. */
-        req->out.len = req->envelope_len;
+    if (has_own_error_format(req)) /* Such a format has no place for the members that the caller added. */
+        req->out.len = req->own_format_len;
     buf_put_u8(&req->out, '}');
 }
 
@@ -271,8 +277,9 @@ void reply_call_error(struct request *req, const struct node_call *call)
 
     /* Retry-After is in whole seconds. Round up, so that the client does not come back too early. */
     if (call->retry_after_ms > 0) {
-        char *text = arena_alloc(&req->arena, 16);
-        snprintf(text, 16, "%u", (call->retry_after_ms + 999) / 1000);
+        enum { SECONDS_TEXT_SIZE = 16 };
+        char *text = arena_alloc(&req->arena, SECONDS_TEXT_SIZE);
+        snprintf(text, SECONDS_TEXT_SIZE, "%u", (call->retry_after_ms + 999) / 1000);
         req->retry_after = text;
     }
 

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes replies: the HTTP status of every error, error bodies ("problems", RFC 9457), and common headers. Bodies are
- * written into req->out. Thread: the request's. */
+ * written into req->out. Thread: the request's.
+ *
+ * Terms: A handler is one step of a request: it sets the reply, or names the next handler and what to wait for. A
+ * call (struct node_call) is an asynchronous operation that the node carries out for a request. */
 #ifndef HTTP_REPLY_H
 #define HTTP_REPLY_H
 
@@ -38,7 +41,7 @@ struct json_t *reply_add_problem(struct json_t *object, enum err err, const stru
 void reply_call_error(struct request *req, const struct node_call *call);
 /* Finishes the handler with the first error among its calls. Returns false if all succeeded. */
 bool reply_calls_error(struct request *req);
-/* Returns true, and replies with 304, if If-None-Match has the reply's ETag. */
+/* If the request's If-None-Match names req->etag, finishes the handler with 304 and returns true. */
 bool reply_is_unchanged(struct request *req);
 /* Adds a header to the reply. name and value are not copied: they must be static or in the request's arena. */
 void reply_header(struct request *req, const char *name, const char *value);

@@ -1,6 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Prepares calls of the node for handlers, and records in the exchange what a handler waits for (request.h). The
- * waiting itself is done by server/suspend.c. */
+ * waiting itself is done by server/suspend.c.
+ *
+ * Terms: An exchange is a request together with the server's state for it. A handler is one step of a request: it
+ * sets the reply, or names the next handler and what to wait for. A call (struct node_call) is an asynchronous
+ * operation that the node carries out for a request. A READ call waits until this node's store is up to date, or
+ * lets another node answer the request's queries. A reader is a request that may stay open for long: a long poll or
+ * a stream. A stream is a reply of unknown length; its function `more` writes one part at a time. A worker is a
+ * thread for slow handlers; the disk-read threads are the workers that may wait for the disk. A turn is one
+ * iteration of an event loop. */
 #include "http/request/request.h"
 
 #include <string.h>
@@ -88,16 +96,17 @@ void request_yield(struct request *req, request_handler *next)
     request_wait_until(req, 1, next); /* a time that has passed */
 }
 
+/* request_wait_seen polls every SEEN_POLL_MS, for at most SEEN_MAX_MS. */
 enum { SEEN_POLL_MS = 20, SEEN_MAX_MS = 2000 };
 
 bool request_wait_seen(struct request *req, request_handler *next)
 {
     struct exchange *ex = exchange_of(req);
     uint64_t now_ms = clock_mono_ms();
-    if (ex->unseen_ms == 0)
-        ex->unseen_ms = now_ms;
+    if (ex->first_poll_ms == 0)
+        ex->first_poll_ms = now_ms;
 
-    if (now_ms - ex->unseen_ms >= SEEN_MAX_MS || http_is_stopping(req->http))
+    if (now_ms - ex->first_poll_ms >= SEEN_MAX_MS || http_is_stopping(req->http))
         return false;
     request_wait_until(req, now_ms + SEEN_POLL_MS, next);
     return true;
@@ -123,7 +132,7 @@ void request_wait_applied(struct request *req, uint64_t index, uint64_t wake_ms,
 
 struct arena *request_scratch(struct request *req)
 {
-    return &exchange_of(req)->part;
+    return &exchange_of(req)->scratch;
 }
 
 enum err request_reserve(struct request *req, uint64_t bytes, struct why *why)
@@ -142,7 +151,9 @@ enum err request_check_memory(struct request *req, struct why *why)
 {
     struct exchange *ex = exchange_of(req);
     uint64_t bytes = exchange_memory(ex);
-    if (ex->has_written || bytes <= ex->held_bytes)
+
+    /* A request that may have changed data is never refused: its client must learn the outcome. */
+    if (ex->has_written || bytes <= ex->counted_bytes)
         return OK;
     return inflight_take(ex, bytes, why);
 }
@@ -172,7 +183,7 @@ void request_stream(struct request *req, enum media media, request_stream_more *
         return;
 
     req->calls_count = 0; /* earlier calls are finished */
-    req->is_long = true;
+    req->is_long = true;  /* `more` runs on a disk-read thread */
     exchange_of(req)->stream_more = more;
     req->stream_state = state;
 }
@@ -180,7 +191,7 @@ void request_stream(struct request *req, enum media media, request_stream_more *
 bool request_should_yield(const struct request *req)
 {
     const struct exchange *ex = exchange_of(req);
-    if (ex->is_away)
-        return clock_mono_ms() - ex->away_ms >= HTTP_AWAY_MS;
+    if (ex->is_on_worker)
+        return clock_mono_ms() - ex->worker_since_ms >= HTTP_WORKER_YIELD_MS;
     return clock_mono_ms() - *ex->turn_ms >= HTTP_TURN_MS;
 }

@@ -8,7 +8,11 @@
  * that would hold up the event loop runs on a worker thread: handlers of large bodies in one pool, and handlers that
  * may wait for the disk in another (the "disk-read threads").
  *
- * Thread: one at a time: the connection's event loop, or the worker that runs the current handler. */
+ * Thread: one at a time: the connection's event loop, or the worker that runs the current handler.
+ *
+ * Terms: A channel is a named sequence of messages; its name is a type and an id. A slot is a shard of the channels,
+ * with its own Raft log. A log index is the number of an entry in that log. A reader is a request that may stay open
+ * for long: a long poll or a stream. A stream is a reply of unknown length, which is written one part at a time. */
 #ifndef HTTP_REQUEST_H
 #define HTTP_REQUEST_H
 
@@ -67,7 +71,7 @@ struct request_headers {
     bool has_other_coding; /* Transfer-Encoding is not only `chunked` */
     bool has_two_types;    /* Content-Type was repeated */
     bool has_two_authorizations, has_two_traceparents, has_two_origins;
-    bool asks_method; /* has Access-Control-Request-Method, as browsers' preflight requests do */
+    bool has_preflight_method; /* has Access-Control-Request-Method, as browsers' preflight requests do */
 };
 
 struct request {
@@ -83,8 +87,8 @@ struct request {
     enum media accepts;                 /* chosen from the route's offers */
     enum body_form body_form;
     struct bytes body; /* complete body; borrowed */
-    enum err early;    /* set by the server, not by a handler: why it refuses the request or ends its stream */
-    struct why early_why;
+    enum err refusal;  /* set by the server, not by a handler: why it refuses the request or ends its stream */
+    struct why refusal_why;
 
     /* the caller, set by access.h */
     struct {
@@ -134,7 +138,7 @@ struct request {
     uint32_t extra_count;
     /* For a route with its own error format: the length of `out` after route->write_problem. reply_problem_end cuts
      * `out` back to it, because that format has no place for further JSON members. */
-    size_t envelope_len;
+    size_t own_format_len;
 
     /* the following fields are kept for the next request of the connection */
     struct arena arena;
@@ -148,8 +152,8 @@ void request_prepare_call(struct request *req, struct node_call *call, enum node
 /* Initialises call as a READ with the queries of the request (request_ask). */
 void request_prepare_read(struct request *req, struct node_call *call, uint32_t slot,
                           enum node_consistency consistency);
-/* Adds a query to the request's READ calls, so that another node can run it if necessary. The
- * caller fills in the remaining fields. All queries of a request are sent together. */
+/* Adds a query to the request's READ calls, so that another node can run it if necessary. The query is about the
+ * channel and slot in the path; the caller fills in its other fields. All queries of a request are sent together. */
 struct msg_query *request_ask(struct request *req, enum msg_query_kind kind);
 /* Gets the answer to query number `at` of a call that ended with OK, from this node's store or from the node that
  * ran the call. The answer is valid as long as the request. Returns ret->err.
@@ -181,9 +185,9 @@ struct request_interest {
     uint64_t channel; /* channel_hash; 0: any entry of the slot */
     uint64_t index;   /* the reader knows the slot up to this log index */
 };
-/* Runs next as soon as one of the interests changes (a message, a delete, or a forgotten channel), wake_ms is
- * reached, or the server stops. Spurious wake-ups are possible. interests must stay valid until then. In a stream,
- * next is NULL, and its `more` function is called again. */
+/* Runs next as soon as one of the interests changes (by a message, a delete, or the removal of the channel), wake_ms
+ * is reached, or the server stops. Spurious wake-ups are possible. interests must stay valid until then. In a
+ * stream, next is NULL, and its `more` function is called again. Call request_become_reader first. */
 void request_wait_changes(struct request *req, const struct request_interest *interests, uint32_t count,
                           uint64_t wake_ms, request_handler *next);
 /* request_wait_changes for req->channel alone, which the reader knows up to log index `index`. */
@@ -193,12 +197,14 @@ void request_wait_applied(struct request *req, uint64_t index, uint64_t wake_ms,
 /* Returns a second arena that counts towards the memory limit like req->arena, but can be freed early with arena_done.
  * Streams must not use it, because the server frees it after each call of `more`. */
 struct arena *request_scratch(struct request *req);
-/* Counts `bytes` towards the memory limit until the reply, for memory outside the arenas, such as commands. A later
- * call can raise the amount, but does not add to it. Errors: as request_check_memory; nothing has changed then */
+/* Counts `bytes` towards the memory limit until the reply, for memory outside the arenas, such as commands. If it is
+ * used again, the larger of the two amounts counts, not their sum. Errors: as request_check_memory; nothing has
+ * changed then */
 MUST_USE enum err request_reserve(struct request *req, uint64_t bytes, struct why *why);
-/* Checks that the memory limit allows what the request has allocated. A request is admitted by the size of its body, so
- * a handler that grows in many steps must call this between them.
- * Errors: ERR_BUSY  other requests leave too little. Never after a write, whose outcome the client must learn */
+/* Checks that the limit on the memory of all requests (internal/inflight.h) allows what this request has allocated.
+ * The server has admitted the request by the size of its body, so a handler that grows in many steps must check
+ * between them.
+ * Errors: ERR_BUSY if other requests leave too little. Never after a write, whose outcome the client must learn */
 MUST_USE enum err request_check_memory(struct request *req, struct why *why);
 /* Frees the body, so that a request that waits for a long time does not hold its memory. */
 void request_free_body(struct request *req);
@@ -210,7 +216,7 @@ MUST_USE enum err request_become_reader(struct request *req, struct why *why);
 void request_stream(struct request *req, enum media media, request_stream_more *more, void *state);
 
 /* Returns whether long work should yield now: the event loop has worked for HTTP_TURN_MS in this iteration, or a
- * worker for HTTP_AWAY_MS in this handler. */
+ * worker for HTTP_WORKER_YIELD_MS in this handler. */
 bool request_should_yield(const struct request *req);
 
 #endif

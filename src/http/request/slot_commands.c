@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Sends a command to every slot, to a group of slots at a time, and reports partial failure (slot_commands.h). Each
- * slot gets its own copy of the command. So the size of a group is limited, and counts as memory of the request. */
+ * slot gets its own copy of the command. So the size of a group is limited, and counts as memory of the request.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. A command is one change to a slot, which goes
+ * through the slot's Raft log. A call (struct node_call) is an asynchronous operation that the node carries out for
+ * a request. A group is the slots that get the command at the same time, not a Raft group. A slot of the group is
+ * pending until it has applied the command. */
 #include "http/request/slot_commands.h"
 
 #include "http/request/reply.h"
@@ -13,21 +18,22 @@ enum { PAUSE_MS = 50 }; /* before a command is sent again to slots that were too
 struct slot_commands {
     const struct command *command;
     uint32_t group_size;
-    void *outer;      /* req->state of the caller */
-    uint32_t at, end; /* slots from `at` to end - 1 have not been sent the command yet */
+    void *caller_state; /* req->state of the caller */
+    uint32_t at, end;   /* slots from `at` to end - 1 have not been sent the command yet */
     /* The slots of the current group that have not applied the command yet. */
-    uint32_t open[HTTP_COMMAND_SLOTS_AT_ONCE], open_count;
+    uint32_t pending[HTTP_COMMAND_SLOTS_AT_ONCE], pending_count;
     uint64_t until_ms; /* monotonic time after which the group is not tried again */
     struct node_call *calls;
     request_handler *next;
 };
 
-static void send_open(struct request *req);
+static void send_to_pending(struct request *req);
 static void send_group(struct request *req);
 
-/* Replies with the error of the failed call if no slot has applied the command. Otherwise replies with
- * ERR_OUTCOME_UNKNOWN and the number of slots that have. */
-static void refuse(struct request *req, const struct node_call *failed, uint32_t applied)
+/* Replies when a slot has failed; `applied` other slots have applied the command. If that is none, or the error is a
+ * fault of the server, the reply has the error of the failed call. Otherwise it has ERR_OUTCOME_UNKNOWN, and asks
+ * the client to repeat the request. */
+static void reply_failure(struct request *req, const struct node_call *failed, uint32_t applied)
 {
     const struct slot_commands *state = req->state;
     if (applied == 0 || err_kind(failed->err) == ERR_KIND_BROKEN) {
@@ -63,16 +69,16 @@ static void group_done(struct request *req)
 
     /* Collect the slots that have not applied the command, and choose the error to report. */
     const struct node_call *failed = NULL;
-    bool are_busy = true;
-    state->open_count = 0;
+    bool are_all_busy = true;
+    state->pending_count = 0;
     for (uint32_t i = 0; i < req->calls_count; i++) {
         struct node_call *call = &req->calls[i];
         if (slot_commands_check_busy(call) == OK) {
             node_call_free_result(call);
             continue;
         }
-        state->open[state->open_count++] = call->slot;
-        are_busy &= call->err == ERR_BUSY || call->err == ERR_QUEUE_FULL;
+        state->pending[state->pending_count++] = call->slot;
+        are_all_busy &= call->err == ERR_BUSY || call->err == ERR_QUEUE_FULL;
         /* Prefer an error with unknown outcome, so that the reply does not claim that nothing was applied. */
         if (failed == NULL || (err_kind(call->err) == ERR_KIND_UNKNOWN && err_kind(failed->err) != ERR_KIND_UNKNOWN))
             failed = call;
@@ -80,25 +86,25 @@ static void group_done(struct request *req)
 
     /* A command that is applied in only some slots leaves its client with an unknown outcome. So once any slot has
      * applied it, the request waits for busy slots instead of failing. */
-    uint32_t applied = state->at - state->open_count;
+    uint32_t applied = state->at - state->pending_count;
     uint64_t now_ms = clock_mono_ms();
-    bool may_retry = are_busy && applied > 0 && now_ms < state->until_ms;
+    bool may_retry = are_all_busy && applied > 0 && now_ms < state->until_ms;
     if (failed == NULL)
         send_group(req);
     else if (may_retry && !http_is_stopping(req->http))
-        request_wait_until(req, now_ms + PAUSE_MS, send_open);
+        request_wait_until(req, now_ms + PAUSE_MS, send_to_pending);
     else
-        refuse(req, failed, applied);
+        reply_failure(req, failed, applied);
 }
 
 /* Sends the command to the slots of the current group that have not applied it yet. */
-static void send_open(struct request *req)
+static void send_to_pending(struct request *req)
 {
     struct slot_commands *state = req->state;
     req->timed_from_ms = clock_mono_ms(); /* each attempt gets the full request timeout */
-    for (uint32_t i = 0; i < state->open_count; i++)
-        request_prepare_command(req, &state->calls[i], state->open[i], command_encode(state->command));
-    request_wait_calls(req, state->calls, state->open_count, group_done);
+    for (uint32_t i = 0; i < state->pending_count; i++)
+        request_prepare_command(req, &state->calls[i], state->pending[i], command_encode(state->command));
+    request_wait_calls(req, state->calls, state->pending_count, group_done);
 }
 
 /* Starts the next group of slots. After the last group, runs the caller's next handler. */
@@ -106,19 +112,20 @@ static void send_group(struct request *req)
 {
     struct slot_commands *state = req->state;
     if (state->at == state->end) {
-        req->state = state->outer;
+        req->state = state->caller_state;
         state->next(req);
         return;
     }
 
-    state->open_count = 0;
-    while (state->at < state->end && state->open_count < state->group_size)
-        state->open[state->open_count++] = state->at++;
+    state->pending_count = 0;
+    while (state->at < state->end && state->pending_count < state->group_size)
+        state->pending[state->pending_count++] = state->at++;
     state->until_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
-    send_open(req);
+    send_to_pending(req);
 }
 
-/* Reserves the memory for one group of commands, and sets *ret_size to their number. */
+/* Sets *ret_size to the number of slots in a group, which is lower for a large command, and reserves the memory for
+ * that many copies of the command. */
 static enum err reserve_group(struct request *req, const struct command *command, uint32_t *ret_size, struct why *why)
 {
     struct blob *encoded = command_encode(command);
@@ -139,7 +146,7 @@ void slot_commands_send(struct request *req, const struct command *command, uint
 {
     struct why why = {.err = OK};
     struct slot_commands *state = arena_alloc(&req->arena, sizeof(*state));
-    *state = (struct slot_commands){.command = command, .outer = req->state, .at = first_slot, .next = next};
+    *state = (struct slot_commands){.command = command, .caller_state = req->state, .at = first_slot, .next = next};
     state->end = node_slot_count(http_node(req->http));
 
     enum err err = reserve_group(req, command, &state->group_size, &why);

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends one command to every slot, a batch of slots at a time. Thread: the request's. */
+/* Sends one command to every slot, a batch of slots at a time. Thread: the request's.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. A command is one change to a slot, which goes
+ * through the slot's Raft log. */
 #ifndef HTTP_SLOT_COMMANDS_H
 #define HTTP_SLOT_COMMANDS_H
 
@@ -13,7 +16,8 @@ void slot_commands_send(struct request *req, const struct command *command, uint
 /* Reserves the memory that slot_commands_send will need. A request that writes to slot 0 first calls it before that, so
  * that it is refused while it has changed nothing. Errors: ERR_BUSY */
 MUST_USE enum err slot_commands_reserve(struct request *req, const struct command *command, struct why *why);
-/* Makes a finished call fail with ERR_BUSY if its slot has refused to begin a job. Returns call->err. */
+/* Takes a call that has ended. If its slot has refused to begin a delete job because too many are running, frees the
+ * result and sets call->err to ERR_BUSY. Returns call->err. */
 MUST_USE enum err slot_commands_check_busy(struct node_call *call);
 
 #endif

@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Drives a list over several slots: starts the READ calls, calls the list's callbacks, and writes the cursor
- * (slot_scan.h). */
+ * (slot_scan.h).
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. A READ call waits until this node's store is up
+ * to date, or lets another node answer the request's queries. A scan builds one page of the list. A group is the
+ * slots whose calls run at the same time, not a Raft group. To visit a slot is to add its next items to the page;
+ * scan->at is the slot being visited. */
 #include "http/request/slot_scan.h"
 
 #include <string.h>
@@ -12,13 +17,14 @@
 #include "text/jwrite.h"
 
 /* Returns how many items the next read of a slot may return. */
-static uint32_t piece_limit(const struct slot_scan *scan)
+static uint32_t next_read_limit(const struct slot_scan *scan)
 {
     return scan->left < HTTP_PIECE_ITEMS ? (uint32_t)scan->left : HTTP_PIECE_ITEMS;
 }
 
-/* Lets the list take the next items of slot `at`, and checks the memory limit afterwards. */
-static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
+/* Runs the callback scan->visit, which adds the next items of slot `at` to the page. Checks the memory limit
+ * afterwards. */
+static enum err visit_slot(struct request *req, struct slot_scan *scan, struct why *why)
 {
     if (scan->is_unbounded && http_is_stopping(req->http))
         return why_set(why, ERR_STOPPING, "the server is stopping");
@@ -33,15 +39,15 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     return err == OK ? request_check_memory(req, why) : err;
 }
 
-static void group_asked(struct request *req);
+static void reads_done(struct request *req);
 
 /* Prepares the READ call and the query for one slot of the current group. */
-static void prepare(struct request *req, struct slot_scan *scan, uint32_t slot)
+static void prepare_slot_read(struct request *req, struct slot_scan *scan, uint32_t slot)
 {
     struct node_call *call = &scan->calls[slot - scan->group];
     struct msg_query *query = &scan->queries[slot - scan->group];
     request_prepare_read(req, call, slot, scan->consistency);
-    scan->ask(scan, slot, piece_limit(scan), query);
+    scan->ask(scan, slot, next_read_limit(scan), query);
     call->read.queries = query;
     call->read.queries_count = 1;
 }
@@ -66,9 +72,9 @@ static void visit_group(struct request *req)
             return;
         }
 
-        /* Look at the answer now, because visit frees it. */
-        bool is_elsewhere = slot_scan_call(scan)->answer != NULL;
-        enum err err = visit(req, scan, &why);
+        /* Only a call that another node has answered has an `answer`. Look now, because visit_slot frees it. */
+        bool is_remote = slot_scan_call(scan)->answer != NULL;
+        enum err err = visit_slot(req, scan, &why);
         if (err != OK) {
             reply_problem(req, err, &why);
             return;
@@ -77,9 +83,9 @@ static void visit_group(struct request *req)
         /* If the slot has more items in this node's store, the next iteration reads them without a new call. */
         if (!scan->more) {
             scan->at++;
-        } else if (is_elsewhere && !is_page_full(req, scan)) { /* ask the other node for the slot's next items */
-            prepare(req, scan, scan->at);
-            request_wait_calls(req, &scan->calls[scan->at - scan->group], 1, group_asked);
+        } else if (is_remote && !is_page_full(req, scan)) { /* ask the other node for the slot's next items */
+            prepare_slot_read(req, scan, scan->at);
+            request_wait_calls(req, &scan->calls[scan->at - scan->group], 1, reads_done);
             return;
         }
     }
@@ -90,8 +96,8 @@ static void visit_group(struct request *req)
         slot_scan_start(req);
 }
 
-/* Runs when READ calls of the current group have ended. */
-static void group_asked(struct request *req)
+/* Runs when READ calls of the current group have ended. Visits the slots, unless a failed call ends the request. */
+static void reads_done(struct request *req)
 {
     const struct slot_scan *scan = req->state;
     if (scan->takes_errors || !reply_calls_error(req))
@@ -127,8 +133,8 @@ void slot_scan_start(struct request *req)
     scan->group = scan->at;
     scan->group_end = scan->at + count;
     for (uint32_t slot = scan->at; slot < scan->group_end; slot++)
-        prepare(req, scan, slot);
-    request_wait_calls(req, scan->calls, count, group_asked);
+        prepare_slot_read(req, scan, slot);
+    request_wait_calls(req, scan->calls, count, reads_done);
 }
 
 void slot_scan_restart(struct request *req, struct slot_scan *scan, struct slot_scan next)
@@ -149,8 +155,8 @@ enum err slot_scan_answer(struct request *req, struct slot_scan *scan, struct ar
                           struct why *why)
 {
     /* The page may have filled up since the call was prepared, so set the query again with the current limit. */
-    scan->ask(scan, scan->at, piece_limit(scan), &scan->queries[scan->at - scan->group]);
-    return node_answer(http_node(req->http), slot_scan_call(scan), 0, arena, ret, why);
+    scan->ask(scan, scan->at, next_read_limit(scan), &scan->queries[scan->at - scan->group]);
+    return node_answer(http_node(req->http), slot_scan_call(scan), /* query */ 0, arena, ret, why);
 }
 
 enum err slot_scan_parse(struct request *req, struct slot_scan *scan, struct why *why)

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Builds one page of a list that spans several slots. Starts READ calls for several slots (a "group", not a Raft group)
  * at a time, and then reads the slots in order, a limited number of items at a time, until the page is full. The caller
- * allocates struct slot_scan in the request's arena, and supplies the callbacks. */
+ * allocates struct slot_scan in the request's arena, and supplies the callbacks.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log. A READ call waits until this node's store is up
+ * to date, or lets another node answer the request's queries. */
 #ifndef HTTP_SLOT_SCAN_H
 #define HTTP_SLOT_SCAN_H
 
@@ -38,10 +41,10 @@ const struct node_call *slot_scan_call(const struct slot_scan *scan); /* the cal
 
 /* Starts the scan, or its next group of slots. req->state must begin with the struct slot_scan. */
 void slot_scan_start(struct request *req);
-/* Replaces *scan, which has ended or is zeroed, by `next`, and starts it. The memory of the calls is used again, so a
- * request that scans many times does not grow. */
+/* Replaces *scan, which has ended or is zeroed, by `next`, and starts it. The arrays of calls and queries are used
+ * again, so a request that scans many times does not grow. */
 void slot_scan_restart(struct request *req, struct slot_scan *scan, struct slot_scan next);
-/* Reads the parameters limit and consistency. */
+/* Reads the URL parameters `limit` and `consistency` into scan. */
 MUST_USE enum err slot_scan_parse(struct request *req, struct slot_scan *scan, struct why *why);
 /* Ends the page and sends it. In JSON, the caller has closed the list. next is used only if the list has more items. */
 void slot_scan_reply(struct request *req, const struct slot_scan *scan, const struct cursor *next);

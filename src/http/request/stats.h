@@ -53,6 +53,7 @@ struct http_stats {
         failed[ERR_COUNT]; /* replies with 5xx, by the error that the client saw (reply_public_error) */
 };
 
+/* Adds value to a counter that no other thread writes. */
 void stats_add(atomic_uint_fast64_t *counter, uint64_t value);
 /* Adds the duration of one request to a histogram. */
 void stats_observe(struct stats_latency *latency, uint64_t took_us);

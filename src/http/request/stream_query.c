@@ -1,10 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs the queries for the next part of a stream, on this node's store or through another node (stream_query.h). */
+/* Runs the queries for the next part of a stream, on this node's store or through another node (stream_query.h).
+ *
+ * Terms: A stream is a reply of unknown length; its function `more` writes one part at a time. A READ call waits
+ * until this node's store is up to date, or lets another node answer the request's queries. A replica is this node's
+ * copy of a slot (a shard of the channels). It is current if it was up to date a moment ago. `reader` is the state
+ * of the stream's queries. */
 #include "http/request/stream_query.h"
 
 #include "http/request/internal/exchange.h"
 #include "sys/clock.h"
 
+/* Returns the consistency for the stream's READ calls. */
 static enum node_consistency consistency_of(const struct stream_query *reader)
 {
     if (!reader->may_forward)
@@ -23,30 +29,31 @@ static void start_call(struct request *req, struct stream_query *reader)
     call->read.queries_count = reader->queries_count;
     call->deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
 
-    request_wait_calls(req, call, 1, NULL);
+    request_wait_calls(req, call, 1, /* next */ NULL);
     reader->is_calling = true;
 }
 
 /* Runs the queries on this node's store. On an event loop, fails with ERR_WOULD_WAIT instead of waiting for the
  * disk. */
-static enum err read_here(struct request *req, struct stream_query *reader, struct why *why)
+static enum err read_local_store(struct request *req, struct stream_query *reader, struct why *why)
 {
     struct exchange *ex = exchange_of(req);
     struct node *node = http_node(req->http);
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < reader->queries_count; i++)
-        if (ex->is_away)
-            err = node_ask(node, &reader->queries[i], &ex->part, &reader->answers[i], why);
+        if (ex->is_on_worker)
+            err = node_ask(node, &reader->queries[i], &ex->scratch, &reader->answers[i], why);
         else
-            err = node_try_ask(node, &reader->queries[i], &ex->part, &reader->answers[i], why);
+            err = node_try_ask(node, &reader->queries[i], &ex->scratch, &reader->answers[i], why);
     return err;
 }
 
+/* Decodes the answers that another node has sent for req->call into reader->answers. */
 static enum err decode_answers(struct request *req, struct stream_query *reader, struct why *why)
 {
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < reader->queries_count; i++)
-        err = node_answer(http_node(req->http), &req->call, i, &exchange_of(req)->part, &reader->answers[i], why);
+        err = node_answer(http_node(req->http), &req->call, i, &exchange_of(req)->scratch, &reader->answers[i], why);
     return err;
 }
 
@@ -62,16 +69,17 @@ static enum err finish_call(struct request *req, struct stream_query *reader, st
 
     bool is_remote = call->answer != NULL;
     ex->part_answer = call->answer;
-    enum err err = is_remote ? decode_answers(req, reader, why) : read_here(req, reader, why);
-    call->answer = NULL; /* ex owns it now */
+    enum err err = is_remote ? decode_answers(req, reader, why) : read_local_store(req, reader, why);
+    call->answer = NULL; /* ex->part_answer owns it now */
 
     reader->served_by = call->served_by;
     reader->by_call = is_remote; /* after a local answer, the next part needs no call */
     return err;
 }
 
-/* Returns whether the answer may have payloads of messages. That of an idle tail has none, so it may come from a
- * replica that is not current. The tail can then continue to report that its node has no leader. */
+/* Returns whether the answer may have payloads of messages. Only a query for changes can tell that it has none, as
+ * for a stream that follows an idle channel. Such an answer may come from a replica that is not current, so the
+ * stream can go on reporting that its node has no leader. */
 static bool may_have_payloads(const struct stream_query *reader)
 {
     if (reader->queries[0].kind != MSG_QUERY_CHANGES)
@@ -88,11 +96,12 @@ static enum err read_without_call(struct request *req, struct stream_query *read
 
     /* A read can take long, so the replica must be current both before and after it. */
     bool was_current = node_is_current(node, req->slot);
-    enum err err = read_here(req, reader, why);
+    enum err err = read_local_store(req, reader, why);
     bool is_current = was_current && node_is_current(node, req->slot);
     reader->served_by = node_self(node);
 
-    /* A replica that is not current may have missed a delete, so its messages must not be sent. */
+    /* A replica that is not current may have missed a delete, so its messages must not be sent. ERR_UNREADY means
+     * that this node has no usable replica; a call lets another node answer. */
     bool may_be_deleted = err == OK && !is_current && may_have_payloads(reader);
     reader->by_call = may_be_deleted || (err == ERR_UNREADY && reader->may_forward);
     return err;

@@ -2,7 +2,11 @@
 /* Parses the tokens file, looks up tokens, and generates new ones (tokens.h).
  *
  * Generated tokens are 256 random bits, so they need no slow password hash. A plain SHA-256 keeps the lookup in every
- * request fast. Tokens chosen by a user must have at least 16 bytes. */
+ * request fast. Tokens chosen by a user must have at least 16 bytes.
+ *
+ * Terms: A grant is one role of a token, for all channels or, if it is limited, for those of one type whose ids have
+ * a prefix. A line of the file has a name, a list of grants, and the hash of a secret, which is the token that
+ * clients send. A name can have several lines, so that its secret can be replaced. */
 #include "http/request/tokens.h"
 
 #include <gnutls/crypto.h>
@@ -20,6 +24,8 @@
 
 #define HASH_NAME "sha256:"
 
+enum { EXCERPT_MAX_BYTES = 60 };
+
 struct tokens {
     struct arena arena;
     struct token *items; /* in arena */
@@ -35,6 +41,7 @@ struct token_line {
     struct why *why;
 };
 
+/* The name of the role 1 << i is at index i. */
 static const char *const role_names[ROLES_COUNT] = {"read", "write", "delete", "admin", "metrics"};
 
 const char *token_role_name(unsigned role)
@@ -80,8 +87,8 @@ struct bytes token_of_header(const char *header)
 /* ---- reading the file ---------------------------------------------------------------------------- */
 
 /* Returns ERR_BAD_CONFIG, with the file name and the line number before the message. */
-static enum err refuse(const struct token_line *line, const char *format, ...) PRINTF_LIKE(2, 3);
-static enum err refuse(const struct token_line *line, const char *format, ...)
+static enum err refuse_line(const struct token_line *line, const char *format, ...) PRINTF_LIKE(2, 3);
+static enum err refuse_line(const struct token_line *line, const char *format, ...)
 {
     char text[200];
     va_list args;
@@ -113,13 +120,12 @@ static struct bytes take_word(struct token_line *line)
     return word;
 }
 
-/* Returns whether text is a valid name for a token. */
-static bool is_name(struct bytes text)
+static bool is_valid_name(struct bytes text)
 {
     if (text.len == 0 || text.len > TOKEN_NAME_MAX_BYTES)
         return false;
     for (size_t i = 0; i < text.len; i++) {
-        uint8_t c = text.data[i], lower = c | 0x20;
+        uint8_t c = text.data[i], lower = c | 0x20; /* an ASCII letter in lower case */
         bool is_letter = lower >= 'a' && lower <= 'z';
         bool is_digit = c >= '0' && c <= '9';
         bool is_sign = c == '.' || c == '_' || c == '-' || c == '@' || c == '+';
@@ -130,7 +136,7 @@ static bool is_name(struct bytes text)
 }
 
 /* Percent-decodes text into arena. Returns false for an invalid escape. */
-static bool decode(struct bytes text, struct arena *arena, struct bytes *ret)
+static bool percent_decode(struct bytes text, struct arena *arena, struct bytes *ret)
 {
     uint8_t *to = arena_alloc(arena, text.len + 1);
     size_t len = 0;
@@ -152,9 +158,9 @@ static bool decode(struct bytes text, struct arena *arena, struct bytes *ret)
 }
 
 /* Returns the start of `bytes` as a C string, for an error message. */
-static const char *text_of(const struct token_line *line, struct bytes bytes)
+static const char *excerpt_of(const struct token_line *line, struct bytes bytes)
 {
-    return arena_string(line->arena, bytes_of(bytes.data, MIN(bytes.len, 60)));
+    return arena_string(line->arena, bytes_of(bytes.data, MIN(bytes.len, EXCERPT_MAX_BYTES)));
 }
 
 /* Parses a channel type and a prefix of channel ids, like "2/room-". */
@@ -164,13 +170,13 @@ static enum err parse_prefix(struct token_line *line, struct bytes text, struct 
     uint64_t type = 0;
     size_t type_len = slash == NULL ? 0 : (size_t)(slash - text.data);
     if (slash == NULL || !number_parse(bytes_of(text.data, type_len), UINT8_MAX, &type))
-        return refuse(line, "'%s' must be a channel type and a prefix of channel ids, like 2/room-",
-                      text_of(line, text));
+        return refuse_line(line, "'%s' must be a channel type and a prefix of channel ids, like 2/room-",
+                           excerpt_of(line, text));
 
     grant->is_limited = true;
     grant->type = (uint8_t)type;
-    if (!decode(bytes_of(slash + 1, text.len - type_len - 1), line->arena, &grant->prefix))
-        return refuse(line, "in '%s', '%%' must be followed by two hexadecimal digits", text_of(line, text));
+    if (!percent_decode(bytes_of(slash + 1, text.len - type_len - 1), line->arena, &grant->prefix))
+        return refuse_line(line, "in '%s', '%%' must be followed by two hexadecimal digits", excerpt_of(line, text));
     return OK;
 }
 
@@ -185,15 +191,16 @@ static enum err parse_grant(struct token_line *line, struct bytes text, struct t
     for (unsigned i = 0; i < ROLES_COUNT; i++)
         if (bytes_is_equal(role, bytes_of_string(role_names[i])))
             grant->role = (uint8_t)(1u << i);
-    if (grant->role == 0 && role.len > 16) /* probably the token in the wrong place, so do not print it */
-        return refuse(line, "the second word must be a list of roles: read, write, delete, admin, metrics");
+    if (grant->role == 0 && role.len > TOKEN_MIN_BYTES) /* may be a misplaced secret, so do not print it */
+        return refuse_line(line, "the second word must be a list of roles: read, write, delete, admin, metrics");
     if (grant->role == 0)
-        return refuse(line, "unknown role '%s'; use read, write, delete, admin or metrics", text_of(line, role));
+        return refuse_line(line, "unknown role '%s'; use read, write, delete, admin or metrics",
+                           excerpt_of(line, role));
 
     if (at == NULL)
         return OK;
     if (grant->role == ROLE_ADMIN || grant->role == ROLE_METRICS)
-        return refuse(line, "the role '%s' cannot be limited to channels", token_role_name(grant->role));
+        return refuse_line(line, "the role '%s' cannot be limited to channels", token_role_name(grant->role));
     return parse_prefix(line, bytes_of(at + 1, text.len - role_len - 1), grant);
 }
 
@@ -202,13 +209,13 @@ static enum err parse_roles(struct token_line *line, struct bytes text, struct t
 {
     struct token_grant grants[TOKEN_GRANTS_MAX];
     if (text.len == 0)
-        return refuse(line, "no roles after the name '%s'", token->name);
+        return refuse_line(line, "no roles after the name '%s'", token->name);
 
     while (true) {
         const uint8_t *comma = memchr(text.data, ',', text.len);
         size_t len = comma == NULL ? text.len : (size_t)(comma - text.data);
         if (token->grants_count == TOKEN_GRANTS_MAX)
-            return refuse(line, "a token has at most %d roles", TOKEN_GRANTS_MAX);
+            return refuse_line(line, "a token has at most %d roles", TOKEN_GRANTS_MAX);
         enum err err = parse_grant(line, bytes_of(text.data, len), &grants[token->grants_count++]);
         if (err != OK)
             return err;
@@ -217,7 +224,7 @@ static enum err parse_roles(struct token_line *line, struct bytes text, struct t
             break;
         text = bytes_of(comma + 1, text.len - len - 1);
         if (text.len == 0)
-            return refuse(line, "the list of roles must not end with a comma");
+            return refuse_line(line, "the list of roles must not end with a comma");
     }
 
     struct bytes copy = arena_copy(line->arena, bytes_of(grants, token->grants_count * sizeof(*grants)));
@@ -230,23 +237,23 @@ static enum err parse_hash(struct token_line *line, struct bytes text, struct to
 {
     size_t name_len = strlen(HASH_NAME);
     if (text.len < name_len || memcmp(text.data, HASH_NAME, name_len) != 0)
-        return refuse(line, "the third word must be 'sha256:' and a hash; 'lethed token' prints complete lines");
+        return refuse_line(line, "the third word must be 'sha256:' and a hash; 'lethed token' prints complete lines");
     if (text.len != name_len + 2 * (size_t)TOKEN_HASH_BYTES)
-        return refuse(line, "the hash has %zu hexadecimal digits, but needs %d", text.len - name_len,
-                      2 * TOKEN_HASH_BYTES);
+        return refuse_line(line, "the hash has %zu hexadecimal digits, but needs %d", text.len - name_len,
+                           2 * TOKEN_HASH_BYTES);
 
     for (size_t i = 0; i < TOKEN_HASH_BYTES; i++) {
         int high = number_hex_digit(text.data[name_len + 2 * i]);
         int low = number_hex_digit(text.data[name_len + 2 * i + 1]);
         if (high < 0 || low < 0)
-            return refuse(line, "the hash must have only hexadecimal digits");
+            return refuse_line(line, "the hash must have only hexadecimal digits");
         token->hash[i] = (uint8_t)(high << 4 | low);
     }
 
     uint8_t empty[TOKEN_HASH_BYTES];
     token_hash(BYTES_NONE, empty);
     if (memcmp(empty, token->hash, sizeof(empty)) == 0)
-        return refuse(line, "this is the hash of an empty token, which is not allowed");
+        return refuse_line(line, "this is the hash of an empty token, which is not allowed");
     return OK;
 }
 
@@ -279,9 +286,9 @@ static const struct token *find_newest(const struct tokens *tokens, const char *
     return NULL;
 }
 
-/* Checks that token has the same grants, in any order, as the earlier lines with its name. All secrets of a name
- * share its consumers and jobs. With other roles, one of them could see what it may not read, or be locked out of
- * its work. */
+/* Checks that token has the same grants, in any order, as the earlier lines with its name. The consumers and jobs
+ * that a client creates belong to the name, so all secrets of the name share them. With other roles, one secret
+ * could see what it may not read, or be locked out of its own work. */
 static enum err check_same_grants(const struct tokens *tokens, const struct token_line *line, const struct token *token)
 {
     const struct token *earlier = find_newest(tokens, token->name);
@@ -293,17 +300,18 @@ static enum err check_same_grants(const struct tokens *tokens, const struct toke
         differing = find_extra_grant(earlier, token);
     if (differing == NULL)
         return OK;
-    return refuse(line, "'%s' differs from line %u in the role '%s': all secrets of a name need the same roles",
-                  token->name, earlier->line, token_role_name(differing->role));
+    return refuse_line(line, "'%s' differs from line %u in the role '%s': all secrets of a name need the same roles",
+                       token->name, earlier->line, token_role_name(differing->role));
 }
 
 /* Parses the rest of a line whose first word was `name`, and adds its token. */
 static enum err add_token(struct tokens *tokens, struct token_line *line, struct bytes name)
 {
     if (tokens->count == TOKENS_MAX)
-        return refuse(line, "more than %d tokens", TOKENS_MAX);
-    if (!is_name(name))
-        return refuse(line, "the name must have 1 to %d letters, digits or characters of .-_@+", TOKEN_NAME_MAX_BYTES);
+        return refuse_line(line, "more than %d tokens", TOKENS_MAX);
+    if (!is_valid_name(name))
+        return refuse_line(line, "the name must have 1 to %d letters, digits or characters of .-_@+",
+                           TOKEN_NAME_MAX_BYTES);
 
     struct token *token = &tokens->items[tokens->count];
     *token = (struct token){.name = arena_string(&tokens->arena, name), .line = line->number};
@@ -311,7 +319,7 @@ static enum err add_token(struct tokens *tokens, struct token_line *line, struct
     if (err == OK)
         err = parse_hash(line, take_word(line), token);
     if (err == OK && take_word(line).len > 0)
-        err = refuse(line, "unexpected text after the hash");
+        err = refuse_line(line, "unexpected text after the hash");
     if (err == OK)
         err = check_same_grants(tokens, line, token);
     if (err != OK)
@@ -321,8 +329,8 @@ static enum err add_token(struct tokens *tokens, struct token_line *line, struct
     for (uint32_t i = 0; i < tokens->count; i++) {
         const struct token *earlier = &tokens->items[i];
         if (memcmp(earlier->hash, token->hash, sizeof(token->hash)) == 0)
-            return refuse(line, "'%s' has the same secret as '%s' in line %u", token->name, earlier->name,
-                          earlier->line);
+            return refuse_line(line, "'%s' has the same secret as '%s' in line %u", token->name, earlier->name,
+                               earlier->line);
     }
 
     tokens->count++;
@@ -330,7 +338,7 @@ static enum err add_token(struct tokens *tokens, struct token_line *line, struct
 }
 
 /* Parses all lines of text. Empty lines and comments are skipped. */
-static enum err parse_all(struct tokens *tokens, struct token_line *line, struct bytes text)
+static enum err parse_lines(struct tokens *tokens, struct token_line *line, struct bytes text)
 {
     while (text.len > 0) {
         const uint8_t *end = memchr(text.data, '\n', text.len);
@@ -359,7 +367,7 @@ enum err tokens_parse(const char *path, struct bytes text, struct tokens **ret_t
     tokens->items = arena_zero(&tokens->arena, TOKENS_MAX * sizeof(*tokens->items));
 
     struct token_line line = {.path = path, .arena = &tokens->arena, .why = why};
-    enum err err = parse_all(tokens, &line, text);
+    enum err err = parse_lines(tokens, &line, text);
     if (err != OK) {
         tokens_free(tokens);
         return err;
@@ -410,7 +418,7 @@ const struct token *tokens_find(const struct tokens *tokens, const uint8_t hash[
 enum err token_make_line(const char *name, const char *roles, struct bytes token, struct buf *line, struct why *why)
 {
     uint8_t hash[TOKEN_HASH_BYTES];
-    if (!is_name(bytes_of_string(name)))
+    if (!is_valid_name(bytes_of_string(name)))
         return why_set(why, ERR_BAD_PARAMETER, "the name must have 1 to %d letters, digits or characters of .-_@+",
                        TOKEN_NAME_MAX_BYTES);
     if (strpbrk(roles, " \t\r\n") != NULL)

@@ -88,10 +88,9 @@ MUST_USE enum err token_make(const char *name, const char *roles, char ret_token
  * Errors: ERR_BAD_PARAMETER the name or the roles are invalid, or the token is too short or has invalid characters */
 MUST_USE enum err token_make_line(const char *name, const char *roles, struct bytes token, struct buf *line,
                                   struct why *why);
-/* Appends the text of a file to `kept`, without the lines of this name that come before its last one. path is only used
- * in errors.
- * Errors: ERR_BAD_CONFIG     as tokens_parse
- *         ERR_BAD_PARAMETER  no token has this name */
+/* Completes the rotation of a token: appends the text of a tokens file to `kept`, but of the lines with this name
+ * only the last one. path is only used in errors.
+ * Errors: ERR_BAD_CONFIG as tokens_parse; ERR_BAD_PARAMETER if no token has this name */
 MUST_USE enum err tokens_drop_old_secrets(const char *path, struct bytes text, const char *name, struct buf *kept,
                                           struct why *why);
 

@@ -24,7 +24,7 @@ struct address_key address_key_of(const struct sockaddr *address)
 {
     struct address_key ret = {{0}};
     if (address->sa_family == AF_INET) {
-        ret.bytes[0] = 4;
+        ret.bytes[0] = 4; /* the IP version */
         memcpy(ret.bytes + 1, &((const struct sockaddr_in *)(const void *)address)->sin_addr, 4);
     } else if (address->sa_family == AF_INET6) {
         const struct in6_addr *v6 = &((const struct sockaddr_in6 *)(const void *)address)->sin6_addr;

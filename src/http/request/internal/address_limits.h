@@ -15,7 +15,7 @@
 struct sockaddr;
 
 struct address_key {
-    uint8_t bytes[9]; /* 4 or 6, then the IPv4 address or the first half of the IPv6 address */
+    uint8_t bytes[9]; /* the IP version, then the IPv4 address or the first half of the IPv6 address */
 };
 
 /* The usage of one client address. Exists as long as a connection refers to it. */
@@ -35,8 +35,10 @@ struct address_limits {
 
 void address_limits_init(struct address_limits *limits);
 void address_limits_done(struct address_limits *limits);
+
+/* Returns the key under which a client's socket address is counted. */
 struct address_key address_key_of(const struct sockaddr *address);
-/* Returns the address with a new reference. */
+/* Returns the usage of this address, with a new reference. Creates it if it is not in the table. */
 struct address *address_limits_add(struct address_limits *limits, struct address_key key);
 /* Releases the reference. The caller must have subtracted what it has added to the counters. */
 void address_limits_release(struct address_limits *limits, struct address *address);

@@ -1,6 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Manages the memory of a request from its start to its end, and answers small queries from cached rows on the event
- * loop, which saves a switch to another thread (exchange.h). */
+ * loop, which saves a switch to another thread (exchange.h).
+ *
+ * Terms: An exchange is a request together with the server's state for it. A handler is one step of a request: it
+ * sets the reply, or names the next handler and what to wait for. A call (struct node_call) is an asynchronous
+ * operation that the node carries out for a request. A READ call waits until this node's store is up to date, or
+ * lets another node answer the request's queries. A reader is a request that may stay open for long: a long poll or
+ * a stream. A worker is a thread for slow handlers; the disk-read threads are the workers that may wait for the
+ * disk. The share of an address is the part of a limit that one client address may use. */
 #include "http/request/internal/exchange.h"
 
 #include <string.h>
@@ -13,7 +20,7 @@ void exchange_init(struct exchange *ex, struct http_shared *http)
     ex->magic = EXCHANGE_MAGIC;
     ex->req.http = http;
     arena_init(&ex->req.arena);
-    arena_init(&ex->part);
+    arena_init(&ex->scratch);
     buf_init(&ex->body_buf);
     buf_init(&ex->req.out);
 }
@@ -42,27 +49,27 @@ void exchange_begin(struct exchange *ex, const char *target)
 }
 
 /* Frees a buffer that is too large to keep for the next request. */
-static void shrink(struct buf *buf)
+static void free_if_large(struct buf *buf)
 {
     if (buf->capacity > HTTP_KEPT_BYTES)
         buf_done(buf);
 }
 
 /* An item in the list of answers that other nodes have sent for a request. */
-struct kept {
-    struct kept *next;
+struct remote_answer {
+    struct remote_answer *next;
     struct blob *blob; /* owned */
 };
 
-void exchange_keep_answers(struct exchange *ex)
+void exchange_keep_remote_answers(struct exchange *ex)
 {
     for (uint32_t i = 0; i < ex->req.calls_count; i++) {
         if (ex->req.calls[i].kind != NODE_CALL_READ || ex->req.calls[i].answer == NULL)
             continue;
-        struct kept *kept = arena_alloc(&ex->req.arena, sizeof(*kept));
-        *kept = (struct kept){.next = ex->kept, .blob = ex->req.calls[i].answer};
-        ex->kept = kept;
-        ex->kept_bytes += kept->blob->len;
+        struct remote_answer *kept = arena_alloc(&ex->req.arena, sizeof(*kept));
+        *kept = (struct remote_answer){.next = ex->remote_answers, .blob = ex->req.calls[i].answer};
+        ex->remote_answers = kept;
+        ex->remote_answers_bytes += kept->blob->len;
     }
 }
 
@@ -71,20 +78,21 @@ void exchange_free_answer(struct exchange *ex, struct node_call *call)
     if (call->answer == NULL)
         return;
 
-    struct kept **link = &ex->kept;
+    /* Remove the answer from the list that exchange_keep_remote_answers has built. */
+    struct remote_answer **link = &ex->remote_answers;
     while (*link != NULL && (*link)->blob != call->answer)
         link = &(*link)->next;
     assert(*link != NULL);
     *link = (*link)->next;
 
-    ex->kept_bytes -= call->answer->len;
+    ex->remote_answers_bytes -= call->answer->len;
     blob_unref(call->answer);
     call->answer = NULL;
 }
 
 /* Returns whether the call is a successful READ whose queries must still be run on this node's store, because no
  * other node has answered them. */
-static bool reads_here(const struct node_call *call)
+static bool must_read_local_store(const struct node_call *call)
 {
     return call->kind == NODE_CALL_READ && call->err == OK && call->answer == NULL && call->read.queries_count > 0;
 }
@@ -93,7 +101,7 @@ void exchange_read_ahead(struct exchange *ex)
 {
     struct request *req = &ex->req;
     for (uint32_t i = 0; i < req->calls_count; i++)
-        ex->needs_disk |= reads_here(&req->calls[i]);
+        ex->needs_disk |= must_read_local_store(&req->calls[i]);
     if (!ex->needs_disk)
         return;
 
@@ -120,22 +128,22 @@ void exchange_read_ahead(struct exchange *ex)
 uint64_t exchange_memory(const struct exchange *ex)
 {
     uint64_t answer = ex->part_answer == NULL ? 0 : ex->part_answer->len;
-    return ex->body_buf.len + ex->req.out.len + ex->req.arena.used + ex->part.used + ex->kept_bytes + answer +
-           ex->watch_bytes + ex->reserved_bytes;
+    return ex->body_buf.len + ex->req.out.len + ex->req.arena.used + ex->scratch.used + ex->remote_answers_bytes +
+           answer + ex->watch_bytes + ex->reserved_bytes;
 }
 
 void exchange_end_part(struct exchange *ex)
 {
-    arena_done(&ex->part);
+    arena_done(&ex->scratch);
     blob_unref(ex->part_answer);
     ex->part_answer = NULL;
 }
 
-static void free_kept(struct exchange *ex)
+static void free_remote_answers(struct exchange *ex)
 {
-    for (; ex->kept != NULL; ex->kept = ex->kept->next)
-        blob_unref(ex->kept->blob);
-    ex->kept_bytes = 0;
+    for (; ex->remote_answers != NULL; ex->remote_answers = ex->remote_answers->next)
+        blob_unref(ex->remote_answers->blob);
+    ex->remote_answers_bytes = 0;
 }
 
 /* Lets the handler free what its state owns. That state is in the arena, so call this before the arena is freed. */
@@ -146,13 +154,13 @@ static void end_handler(struct exchange *ex)
     ex->req.on_end = NULL;
 }
 
-void exchange_forget(struct exchange *ex)
+void exchange_free_all_but_reply(struct exchange *ex)
 {
     end_handler(ex);
     buf_clear(&ex->body_buf);
-    shrink(&ex->body_buf);
-    arena_done(&ex->part);
-    free_kept(ex);
+    free_if_large(&ex->body_buf);
+    arena_done(&ex->scratch);
+    free_remote_answers(ex);
     ex->reserved_bytes = 0;
     if (ex->req.arena.used <= HTTP_KEPT_BYTES)
         return;
@@ -193,10 +201,10 @@ void exchange_end(struct exchange *ex)
 {
     end_handler(ex);
 
-    shrink(&ex->body_buf);
-    shrink(&ex->req.out);
+    free_if_large(&ex->body_buf);
+    free_if_large(&ex->req.out);
     exchange_end_part(ex);
-    free_kept(ex);
+    free_remote_answers(ex);
     if (ex->req.arena.used > HTTP_KEPT_BYTES)
         arena_done(&ex->req.arena);
 
@@ -206,12 +214,13 @@ void exchange_end(struct exchange *ex)
     ex->req.is_reader = false;
 }
 
-/* `waiting` is decremented last, because the loop and its mailbox may be freed as soon as it is 0. */
+/* mailbox->waiting counts the requests that the loop still expects back. It is decremented last, because the loop
+ * and its mailbox may be freed as soon as it is 0. */
 void exchange_give_back(struct exchange *ex, uint32_t kind)
 {
     struct mailbox *mailbox = ex->mailbox;
-    ex->done.kind = kind;
-    mailbox_add(mailbox, &ex->done);
+    ex->mail.kind = kind;
+    mailbox_add(mailbox, &ex->mail);
     /* After MAIL_ANSWERED, on_notification (server/http.c) wakes the loop, once for all finished requests. */
     if (kind != MAIL_ANSWERED)
         mailbox_deliver(mailbox);

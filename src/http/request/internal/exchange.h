@@ -1,7 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* An exchange is a request together with the server's state for it, which handlers do not see. The functions of
  * request/ record here what a handler waits for, and the server acts on that when the handler returns. Thread: the
- * connection's. */
+ * connection's.
+ *
+ * Terms: A handler is one step of a request: it sets the reply, or names the next handler and what to wait for. A
+ * call (struct node_call) is an asynchronous operation that the node carries out for a request. A reader is a
+ * request that may stay open for long: a long poll or a stream. A stream is a reply of unknown length, which is
+ * written one part at a time. A worker is a thread for slow handlers; the disk-read threads are the workers that may
+ * wait for the disk. */
 #ifndef HTTP_EXCHANGE_H
 #define HTTP_EXCHANGE_H
 
@@ -15,12 +21,12 @@ enum { EXCHANGE_MAGIC = 0x52455121 };
 enum { MAIL_ANSWERED, MAIL_WORKED, MAIL_ACCEPTED };
 
 enum request_stage {
-    REQUEST_NEW,     /* its head has not been checked yet */
-    REQUEST_BODY,    /* its body is being collected */
-    REQUEST_DISCARD, /* it was refused, and its body is read and thrown away */
-    REQUEST_WAITING, /* a handler waits for calls, for a change or for a time */
-    REQUEST_AWAY,    /* its handler runs, or has run, on another thread than the event loop */
-    REQUEST_REPLIED  /* its reply or stream is being sent */
+    REQUEST_NEW,       /* its head has not been checked yet */
+    REQUEST_BODY,      /* its body is being collected */
+    REQUEST_DISCARD,   /* it was refused, and its body is read and thrown away */
+    REQUEST_WAITING,   /* a handler waits for calls, for a change or for a time */
+    REQUEST_ON_WORKER, /* its handler runs, or has run, on another thread than the event loop */
+    REQUEST_REPLIED    /* its reply or stream is being sent */
 };
 
 /* Who has sent a request. This decides which connections and memory it can use. */
@@ -48,12 +54,12 @@ struct exchange {
     /* A call that may change data was started. The server must then not replace the reply by a 503, because the write
      * may have happened. */
     bool has_written;
-    bool wants_token, has_bad_token; /* for the header WWW-Authenticate */
-    unsigned tokens_version;         /* access->version when the token was checked */
-    struct kept *kept;               /* in arena; answers of other nodes, kept until the end */
-    /* kept_bytes: the size of the answers in `kept`. held_bytes: this request's memory, as counted towards
-     * `http.max_inflight_bytes` (inflight.h) */
-    uint64_t kept_bytes, held_bytes;
+    bool wants_token, has_bad_token;      /* for the header WWW-Authenticate */
+    unsigned tokens_version;              /* access->version when the token was checked */
+    struct remote_answer *remote_answers; /* in arena; answers of other nodes, kept until the end */
+    /* remote_answers_bytes: the size of the answers in `remote_answers`. counted_bytes: this request's memory, as
+     * counted towards `http.max_inflight_bytes` (inflight.h) */
+    uint64_t remote_answers_bytes, counted_bytes;
     uint64_t reserved_bytes;                                  /* see request_reserve */
     uint64_t received_bytes, max_discarded_bytes, sent_bytes; /* of the bodies */
 
@@ -63,7 +69,7 @@ struct exchange {
     atomic_uint open_calls;
     /* monotonic time at which the wait ends; 0: the request waits for calls */
     uint64_t wake_ms;
-    uint64_t unseen_ms;                       /* time of the first request_wait_seen; 0: none */
+    uint64_t first_poll_ms;                   /* time of the first request_wait_seen; 0: none */
     bool watches;                             /* the wait also ends when a channel or slot in `interests` changes */
     const struct request_interest *interests; /* borrowed */
     uint32_t interests_count;
@@ -72,13 +78,13 @@ struct exchange {
     uint64_t watch_bytes;
     struct heap_node deadline;
     struct list due_link;
-    uint64_t away_ms; /* when the request was queued for a worker; later, when the worker began */
-    bool needs_disk;  /* the next handler, or the next part of a stream, must run on a disk-read thread */
-    bool is_away;     /* the handler is running on a worker thread now, of either pool */
+    uint64_t worker_since_ms; /* when the request was queued for a worker; later, when the worker began */
+    bool needs_disk;          /* the next handler, or the next part of a stream, must run on a disk-read thread */
+    bool is_on_worker;        /* the handler is running on a worker thread now, of either pool */
     /* in arena: the answers that exchange_read_ahead has read for req.call, valid only for the next handler; or NULL */
     struct local_answer *answers;
     struct list wake_link;
-    struct mailbox_item done; /* sent to the loop when all calls have ended, or a worker is done */
+    struct mailbox_item mail; /* sent to the loop when all calls have ended, or a worker is done */
 
     /* a reply of unknown length: see request_stream */
     request_stream_more *stream_more; /* NULL: the reply is req.out */
@@ -87,8 +93,8 @@ struct exchange {
     struct blob *part_answer; /* owned; another node's answer for the current part of the stream */
     size_t streamed;          /* bytes of req.out that were passed to libmicrohttpd */
 
-    struct request req; /* everything from req.arena on stays for the next request */
-    struct arena part;  /* memory for the current part of a stream; in other requests, for request_scratch */
+    struct request req;   /* everything from req.arena on stays for the next request */
+    struct arena scratch; /* memory for the current part of a stream; in other requests, for request_scratch */
     struct buf body_buf;
 
     /* set by the server when the connection opens */
@@ -111,7 +117,7 @@ void exchange_begin(struct exchange *ex, const char *target);
 /* Ends the request: runs on_end, and frees memory that an idle connection should not keep. */
 void exchange_end(struct exchange *ex);
 /* Takes ownership of the answers that other nodes sent for the READ calls, until the request ends. */
-void exchange_keep_answers(struct exchange *ex);
+void exchange_keep_remote_answers(struct exchange *ex);
 /* Frees the answer to one call before the request ends. */
 void exchange_free_answer(struct exchange *ex, struct node_call *call);
 /* Call this on the event loop when the calls have ended. If the request made a single small READ, tries to answer its
@@ -120,14 +126,15 @@ void exchange_free_answer(struct exchange *ex, struct node_call *call);
 void exchange_read_ahead(struct exchange *ex);
 /* Returns the bytes in use for the body, the handler and the reply. */
 uint64_t exchange_memory(const struct exchange *ex);
-/* Frees everything except the reply and what the logs need. Call it when the reply is complete. */
-void exchange_forget(struct exchange *ex);
+/* Frees the request's memory, except for the reply and what the access log and the audit log need. Call it when the
+ * reply is complete. */
+void exchange_free_all_but_reply(struct exchange *ex);
 /* Frees what a stream needed to write its current part. */
 void exchange_end_part(struct exchange *ex);
 /* Counts a reader (a long poll or a stream). Returns false if there are too many, in total or from this address. */
 bool exchange_count_reader(struct exchange *ex);
-/* Passes a request back to its event loop as a mailbox item of this kind. The request may be freed at any time
- * afterwards. Thread: a worker's, or the one that ends the last call */
+/* Passes a request back to its event loop, as a mailbox item of the kind MAIL_ANSWERED or MAIL_WORKED. The request
+ * may be freed at any time afterwards. Thread: a worker's, or the one that ends the last call */
 void exchange_give_back(struct exchange *ex, uint32_t kind);
 
 #endif

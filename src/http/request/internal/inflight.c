@@ -3,7 +3,12 @@
  * address.
  *
  * The size of a part of a stream is known only when it is written, and many are written at once. So an address can
- * exceed its share. That excess does not count against the other addresses. */
+ * exceed its share. That excess does not count against the other addresses.
+ *
+ * Terms: An exchange is a request together with the server's state for it. An operator is a caller with the role
+ * `admin` or `metrics`. The share of an address is the part of a limit that one client address may use. The excess
+ * of an address is what it uses above its share. To take memory is to count it for a request, if the limit allows;
+ * nothing is allocated here. */
 #include "http/request/internal/inflight.h"
 
 #include <inttypes.h>
@@ -36,11 +41,11 @@ static void add_to_shared(struct exchange *ex, uint64_t difference)
 
 void inflight_set(struct exchange *ex, uint64_t bytes)
 {
-    /* The difference may be negative; see add_to_shared. */
-    uint64_t difference = bytes - ex->held_bytes;
+    /* The difference may be negative; unsigned arithmetic wraps around to the right sums. */
+    uint64_t difference = bytes - ex->counted_bytes;
     if (difference == 0)
         return;
-    ex->held_bytes = bytes;
+    ex->counted_bytes = bytes;
 
     if (ex->caller_kind == CALLER_ANONYMOUS) {
         atomic_fetch_add(&ex->req.http->anonymous_bytes, difference);
@@ -52,20 +57,20 @@ void inflight_set(struct exchange *ex, uint64_t bytes)
     add_to_shared(ex, difference);
 }
 
-/* Raises the amount that one request contributes to *sum from `held` to `bytes`, and never lowers it. Returns false
- * if the sum would exceed max, unless can_be_alone is set and no other request contributes. Sets *ret_others to the
- * amount of all other requests. */
-static bool raise_sum(atomic_uint_fast64_t *sum, uint64_t held, uint64_t bytes, uint64_t max, bool can_be_alone,
-                      uint64_t *ret_others)
+/* Raises the amount that one request contributes to *sum from `counted` to `bytes`, and never lowers it. Returns
+ * false if the sum would exceed max, unless may_exceed_if_alone is set and no other request contributes. Sets
+ * *ret_others to the amount of all other requests. */
+static bool raise_sum(atomic_uint_fast64_t *sum, uint64_t counted, uint64_t bytes, uint64_t max,
+                      bool may_exceed_if_alone, uint64_t *ret_others)
 {
     uint64_t used = atomic_load(sum);
     do {
-        *ret_others = used - held;
+        *ret_others = used - counted;
         bool fits = *ret_others < max && bytes <= max - *ret_others;
-        bool is_exempt = can_be_alone && *ret_others == 0;
+        bool is_exempt = may_exceed_if_alone && *ret_others == 0;
         if (!fits && !is_exempt)
             return false;
-    } while (!atomic_compare_exchange_weak(sum, &used, *ret_others + (MAX(bytes, held))));
+    } while (!atomic_compare_exchange_weak(sum, &used, *ret_others + (MAX(bytes, counted))));
     return true;
 }
 
@@ -77,44 +82,49 @@ static enum err refuse_shared(const char *who, uint64_t used, uint64_t max, cons
                    who, used, max, remark);
 }
 
-/* Takes memory from the budget of all clients, `http.max_inflight_bytes`. */
+/* inflight_take for a client: counts the memory in the budget that all clients share, `http.max_inflight_bytes`, and
+ * in the share of the request's address. */
 static enum err take_shared(struct exchange *ex, uint64_t bytes, struct why *why)
 {
     struct http_shared *http = ex->req.http;
     uint64_t max = HTTP_TUNED(http, max_inflight_bytes);
-    uint64_t held = ex->held_bytes, others;
+    uint64_t counted = ex->counted_bytes, others;
 
     /* Reserve the bytes in the server's budget first. What addresses use above their share does not count. */
     uint64_t excess = atomic_load(&http->excess_bytes);
-    if (!raise_sum(&http->inflight_bytes, held, bytes, max + excess, false, &others))
+    if (!raise_sum(&http->inflight_bytes, counted, bytes, max + excess, /* may_exceed_if_alone */ false, &others))
         return refuse_shared("requests and replies", others, max, "", why);
 
     /* One address gets only three quarters, so that it cannot lock out the others. Its only request may be larger. */
-    if (!raise_sum(&ex->address->bytes, held, bytes, address_share(max), true, &others)) {
-        if (bytes > held)
-            atomic_fetch_sub(&http->inflight_bytes, bytes - held);
+    if (!raise_sum(&ex->address->bytes, counted, bytes, address_share(max), /* may_exceed_if_alone */ true, &others)) {
+        if (bytes > counted)
+            atomic_fetch_sub(&http->inflight_bytes, bytes - counted);
         return refuse_shared("requests and replies of this client address", others, max,
                              ", and the last quarter is for others", why);
     }
     return OK;
 }
 
+/* inflight_take for a request without a valid token. All such requests share one small budget. */
 static enum err take_anonymous(struct exchange *ex, uint64_t bytes, struct why *why)
 {
     uint64_t others;
-    if (raise_sum(&ex->req.http->anonymous_bytes, ex->held_bytes, bytes, HTTP_ANONYMOUS_BYTES, false, &others))
+    if (raise_sum(&ex->req.http->anonymous_bytes, ex->counted_bytes, bytes, HTTP_ANONYMOUS_BYTES,
+                  /* may_exceed_if_alone */ false, &others))
         return OK;
     return why_set(why, ERR_BUSY, "requests without a token use %" PRIu64 " of their %d bytes; retry later", others,
                    HTTP_ANONYMOUS_BYTES);
 }
 
+/* inflight_take for an operator. */
 static enum err take_for_operator(struct exchange *ex, uint64_t bytes, struct why *why)
 {
-    uint64_t others, more = MAX(bytes, ex->held_bytes) - ex->held_bytes;
+    uint64_t others, more = MAX(bytes, ex->counted_bytes) - ex->counted_bytes;
 
-    /* Operators have a budget of their own. Memory from it also counts in the shared sums, but is not subject to
+    /* Operators have a separate budget. Memory from it also counts in the shared sums, but is not subject to
      * their limits. */
-    if (raise_sum(&ex->req.http->operator_bytes, ex->held_bytes, bytes, HTTP_OPERATOR_BYTES, false, &others)) {
+    if (raise_sum(&ex->req.http->operator_bytes, ex->counted_bytes, bytes, HTTP_OPERATOR_BYTES,
+                  /* may_exceed_if_alone */ false, &others)) {
         add_to_shared(ex, more);
         return OK;
     }
@@ -137,6 +147,6 @@ enum err inflight_take(struct exchange *ex, uint64_t bytes, struct why *why)
         err = take_shared(ex, bytes, why);
 
     if (err == OK)
-        ex->held_bytes = MAX(bytes, ex->held_bytes);
+        ex->counted_bytes = MAX(bytes, ex->counted_bytes);
     return err;
 }

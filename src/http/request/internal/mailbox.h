@@ -41,6 +41,8 @@ bool mailbox_is_empty(const struct mailbox *mailbox);
 /* Announces that the owner is about to wait for fd; call mailbox_wake_up afterwards. Returns false if there are
  * items, in which case the owner must not block. */
 bool mailbox_fall_asleep(struct mailbox *mailbox);
+
+/* Announces that the owner no longer waits, so that other threads need not wake it. */
 void mailbox_wake_up(struct mailbox *mailbox);
 
 #endif
