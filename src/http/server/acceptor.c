@@ -3,7 +3,11 @@
  * the fewest.
  *
  * While the lobby of a listener is full (places.h), or after accept() has failed for lack of descriptors or memory, the
- * loop stops listening for a moment, and new clients wait in the kernel's queue. */
+ * loop stops listening for a moment, and new clients wait in the kernel's queue.
+ *
+ * Terms: A listener is a listening socket: the main one, or the one for admins. A place is a connection's unit in
+ * the limits on connections (places.h). A connection above the limit gets a place in the lobby, where it can send
+ * the headers of one request. A turn is one iteration of an event loop. */
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -45,15 +49,16 @@ static void watch_listeners(struct loop *loop, bool watch)
         watch_listener(loop, i, watch);
 }
 
-/* Returns whether the listener can accept another connection. Sets is_full and then checks the count again;
- * places_leave lowers the count and then checks is_full. So if a connection closes at the same time, either this
- * function sees the lower count, or places_leave wakes the first loop. */
+/* Returns whether the listener's lobby has room for another connection. If not, sets is_full, so that places_leave
+ * wakes the first loop when there is room again. */
 static bool can_accept(struct http *http, int index)
 {
     struct listen_socket *listener = &http->listeners[index];
     if (!places_lobby_is_full(http, index))
         return true;
 
+    /* Set is_full and then check the count again; places_leave lowers the count and then checks is_full. So if a
+     * connection closes at the same time, either this check sees the lower count, or places_leave sees the flag. */
     atomic_store(&listener->is_full, true);
     if (places_lobby_is_full(http, index))
         return false;
@@ -61,15 +66,15 @@ static bool can_accept(struct http *http, int index)
     return true;
 }
 
-/* Returns the loop with the fewest connections. If is_crowded (the new connection is in the lobby), returns the loop
- * with the most idle connections instead, so that it can close one to make room. */
-static struct loop *choose_loop(struct http *http, bool is_crowded)
+/* Returns the loop that will serve a new connection: the one with the fewest connections. For a connection in the
+ * lobby, returns the loop with the most idle connections instead, so that it can close one to make room. */
+static struct loop *choose_loop(struct http *http, bool is_in_lobby)
 {
     struct loop *ret = &http->loops[0];
     for (uint32_t i = 1; i < http->loops_count; i++) {
         struct loop *loop = &http->loops[i];
         bool is_better;
-        if (is_crowded)
+        if (is_in_lobby)
             is_better = atomic_load(&loop->idle_count) > atomic_load(&ret->idle_count);
         else
             is_better = atomic_load(&loop->connections_count) < atomic_load(&ret->connections_count);
@@ -80,7 +85,7 @@ static struct loop *choose_loop(struct http *http, bool is_crowded)
 }
 
 /* Handles an error of accept(). Returns whether the caller should try the next connection. */
-static bool accept_failed(struct loop *loop, int fault)
+static bool handle_accept_error(struct loop *loop, int fault)
 {
     struct http *http = loop->http;
 
@@ -90,7 +95,7 @@ static bool accept_failed(struct loop *loop, int fault)
         log_every(1000, LOG_LEVEL_WARN, "http", "cannot accept connections, retrying shortly",
                   "detail=%s connections=%u", strerror(fault), http->shared.connections_count);
         http->accept_again_ms = loop->now_ms + ACCEPT_PAUSE_MS;
-        watch_listeners(loop, false);
+        watch_listeners(loop, /* watch */ false);
     }
 
     /* These errors concern only one client, or none. */
@@ -105,7 +110,7 @@ static void limit_unsent(int fd)
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof(bytes));
 }
 
-/* Limits how long sent data may stay unacknowledged. Otherwise the kernel needs 15 minutes to close a tail whose
+/* Limits how long sent data may stay unacknowledged. Otherwise the kernel needs 15 minutes to close a stream whose
  * client has lost its network. */
 static void limit_unacknowledged(const struct http *http, int fd)
 {
@@ -125,7 +130,7 @@ static bool accept_one(struct loop *loop, int index)
     if (accepted->fd < 0) {
         int fault = errno;
         free(accepted);
-        return accept_failed(loop, fault);
+        return handle_accept_error(loop, fault);
     }
 
     limit_unsent(accepted->fd);
@@ -150,7 +155,7 @@ void acceptor_accept(struct loop *loop, enum source source)
     int index = (int)source - SOURCE_LISTENER;
     for (int i = 0; i < HTTP_ACCEPTS_PER_TURN; i++) {
         if (!can_accept(loop->http, index)) {
-            watch_listener(loop, index, false);
+            watch_listener(loop, index, /* watch */ false);
             return;
         }
         if (!accept_one(loop, index))
@@ -169,14 +174,13 @@ static void close_listeners(struct loop *loop)
         while (can_accept(http, i) && accept_one(loop, i))
             continue;
 
-        watch_listener(loop, i, false);
+        watch_listener(loop, i, /* watch */ false);
         close(http->listeners[i].fd);
         http->listeners[i].fd = -1;
     }
     atomic_store(&http->has_closed_listeners, true);
 }
 
-/* Resumes accepting once a listener is below its limit again. When the server stops, closes the listeners instead. */
 void acceptor_update(struct loop *loop)
 {
     struct http *http = loop->http;
@@ -188,7 +192,7 @@ void acceptor_update(struct loop *loop)
     for (int i = 0; i < LISTENERS; i++) {
         if (!http->listeners[i].is_watched && loop->now_ms >= http->accept_again_ms && can_accept(http, i)) {
             atomic_store(&http->listeners[i].is_full, false);
-            watch_listener(loop, i, true);
+            watch_listener(loop, i, /* watch */ true);
         }
     }
 }

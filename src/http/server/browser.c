@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Protects a node without tokens from requests that a foreign web page makes a browser send. browser.h has the
- * rules. */
+/* Protects a node without tokens from requests that a web page of another site makes a browser send. browser.h has the
+ * rules.
+ *
+ * Terms: An origin is the scheme, host and port of a web page. In DNS rebinding, an attacker points the name of a
+ * page at the node, so that both have the same origin. An authority is "host:port". */
 #include "http/server/browser.h"
 
 #include <arpa/inet.h>
@@ -16,11 +19,11 @@ enum { HOST_NAME_SIZE = 256 };
 
 /* Copies the host name of "name:port", without the port and without a trailing dot. Returns false for an IP address,
  * and for a name that is too long. */
-static bool name_of(const char *authority, char ret_name[HOST_NAME_SIZE])
+static bool copy_host_name(const char *authority, char ret_name[HOST_NAME_SIZE])
 {
     struct in_addr address;
     size_t len = strcspn(authority, ":/");
-    if (authority[0] == '[' || len >= HOST_NAME_SIZE)
+    if (authority[0] == '[' || len >= HOST_NAME_SIZE) /* an IPv6 address is in brackets */
         return false;
 
     if (len > 0 && authority[len - 1] == '.')
@@ -31,30 +34,30 @@ static bool name_of(const char *authority, char ret_name[HOST_NAME_SIZE])
 }
 
 /* Returns whether authority, "host:port", has this host name. */
-static bool has_name(const char *authority, const char *name)
+static bool has_host_name(const char *authority, const char *name)
 {
     char other[HOST_NAME_SIZE];
-    return name_of(authority, other) && strcasecmp(other, name) == 0;
+    return copy_host_name(authority, other) && strcasecmp(other, name) == 0;
 }
 
-/* Returns whether name is the host of the HTTP or cluster address of any node. */
-static bool is_member(const struct http *http, const char *name)
+/* Returns whether name is the host in the HTTP address or the cluster address of any node of the cluster. */
+static bool is_host_of_a_node(const struct http *http, const char *name)
 {
     struct node_cluster *cluster = alloc(sizeof(*cluster));
     bool ret = false;
     node_get_cluster(http->shared.node, cluster);
     for (uint32_t i = 0; i < cluster->peers_count && !ret; i++)
-        ret = has_name(cluster->peers[i].http_address, name) || has_name(cluster->peers[i].address, name);
+        ret = has_host_name(cluster->peers[i].http_address, name) || has_host_name(cluster->peers[i].address, name);
     free(cluster);
     return ret;
 }
 
 /* Returns whether name is the host of an allowed origin (`http.cors_origins`). The origin "*" allows every name. */
-static bool is_origin(const struct cors *cors, const char *name)
+static bool is_host_of_allowed_origin(const struct cors *cors, const char *name)
 {
     for (uint32_t i = 0; i < cors->count; i++) {
         const char *authority = strstr(cors->origins[i], "://");
-        if (cors->is_any || (authority != NULL && has_name(authority + 3, name)))
+        if (cors->is_any || (authority != NULL && has_host_name(authority + strlen("://"), name)))
             return true;
     }
     return false;
@@ -70,12 +73,12 @@ static bool is_known_host(const struct http *http, const char *host)
     if (strlen(host) >= HOST_NAME_SIZE)
         return false;
 
-    if (!name_of(host, name)) /* an IP address */
+    if (!copy_host_name(host, name)) /* an IP address */
         return true;
     if (strchr(name, '.') == NULL)
         return true;
-    return has_name(http->address, name) || has_name(http->admin_address, name) || is_origin(&http->cors, name) ||
-           is_member(http, name);
+    return has_host_name(http->address, name) || has_host_name(http->admin_address, name) ||
+           is_host_of_allowed_origin(&http->cors, name) || is_host_of_a_node(http, name);
 }
 
 /* Returns false if a browser has sent the request for a page of another origin. Sec-Fetch-Site says so directly.
@@ -89,12 +92,14 @@ static bool is_same_origin(const struct request_headers *headers)
     if (headers->origin == NULL)
         return true; /* not a browser */
     const char *authority = strstr(headers->origin, "://");
-    return authority != NULL && headers->host != NULL && strcasecmp(authority + 3, headers->host) == 0;
+    return authority != NULL && headers->host != NULL && strcasecmp(authority + strlen("://"), headers->host) == 0;
 }
 
 enum err browser_check(const struct http *http, const struct request *req, struct why *why)
 {
     const struct request_headers *headers = &req->headers;
+
+    /* The rules do not apply to a node with a tokens file, to OPTIONS (which has no route), or to exempt routes. */
     if (http->access.path != NULL || req->route == NULL || (req->route->access & ACCESS_ANY_HOST) != 0)
         return OK;
 

@@ -1,6 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The connections of an event loop. Opens and frees them in the callbacks of libmicrohttpd ("the library"), enforces
- * their deadlines, and closes some to make room for new ones (places.h). */
+ * their deadlines, and closes some to make room for new ones (places.h).
+ *
+ * Terms: An exchange is a request together with the server's state for it. A reader is a request that may stay open
+ * for long: a long poll or a stream. A place is a connection's unit in the limits on connections (places.h). A
+ * connection above the limit gets a place in the lobby, where it can send the headers of one request. An operator is
+ * a caller with the role `admin` or `metrics`. An idle connection waits for its next request. A daemon is one
+ * instance of the library. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,13 +19,13 @@
 
 void connection_set_deadline(struct exchange *ex, uint64_t timeout_ms)
 {
-    struct connection *connection = connection_with(ex);
+    struct connection *connection = connection_of(ex);
     connection->deadline_ms = timeout_ms == 0 ? 0 : connection->loop->now_ms + timeout_ms;
 }
 
 void connection_extend_deadline(struct exchange *ex, uint64_t bytes, uint64_t timeout_ms)
 {
-    struct connection *connection = connection_with(ex);
+    struct connection *connection = connection_of(ex);
 
     /* The bytes earn as much time as the slowest allowed client would need for them. */
     bool is_full = places_are_full(connection->loop->http, connection->exchange.listener);
@@ -33,6 +39,7 @@ void connection_extend_deadline(struct exchange *ex, uint64_t bytes, uint64_t ti
         connection->deadline_ms = MIN(connection->deadline_ms + earned_ms, latest_ms);
 }
 
+/* A link that is in no list counts as empty, so this does nothing for a connection that is not idle. */
 void connection_end_idle(struct connection *connection)
 {
     if (list_is_empty(&connection->idle_link))
@@ -44,6 +51,8 @@ void connection_end_idle(struct connection *connection)
 void connection_become_idle(struct connection *connection)
 {
     struct loop *loop = connection->loop;
+
+    /* Only a client's place is kept between requests, and so can be freed for a new connection. */
     if (connection->place.kind != PLACE_CLIENT)
         return;
     connection_end_idle(connection); /* still in the list if the headers were never complete */
@@ -60,7 +69,8 @@ static void remove_from_lobby(struct connection *connection)
     connection->loop->lobbies[connection->place.listener].count--;
 }
 
-/* Shuts down the socket. The library notices this in its next run, and frees the connection. */
+/* Frees the connection's place and shuts down its socket. The library notices this in its next run, and frees the
+ * connection. */
 static void disconnect(struct connection *connection)
 {
     connection_end_idle(connection);
@@ -105,7 +115,8 @@ static bool replace_idle(struct connection *connection)
     return false;
 }
 
-static void count_refusal(const struct connection *connection)
+/* Logs, and counts for the metrics, that a connection in the lobby got no place. */
+static void report_refusal(const struct connection *connection)
 {
     log_every(1000, LOG_LEVEL_WARN, "http", "too many connections, refused a new one", "client=%s", connection->remote);
     atomic_fetch_add(&connection->loop->http->shared.refused_connections, 1);
@@ -127,14 +138,14 @@ enum err connection_leave_lobby(struct connection *connection, struct why *why)
         return OK;
     }
 
-    count_refusal(connection);
+    report_refusal(connection);
     if (places_are_full(http, ex->listener))
         return why_set(why, ERR_BUSY, "all connections are in use; retry later");
     return why_set(why, ERR_BUSY, "all connections that one client address can have are in use; retry later");
 }
 
-/* Returns the oldest connection of the address that has the most in the lobby. So a client that floods the lobby closes
- * its own connections, and not those of a health check with a slow network. */
+/* Chooses the connection to close when a lobby is too full: the oldest one of the address that has the most there.
+ * So a client that floods the lobby loses its own connections, and not those of a health check with a slow network. */
 static struct connection *choose_to_close(struct list *lobby)
 {
     struct connection *ret = NULL;
@@ -170,7 +181,7 @@ void connection_trim_lobbies(struct loop *loop)
                     loop->next_trim_ms = due_ms;
                 break;
             }
-            count_refusal(connection);
+            report_refusal(connection);
             disconnect(connection);
         }
     }
@@ -180,10 +191,11 @@ void connection_trim_lobbies(struct loop *loop)
 static void end_abandoned(struct connection *connection)
 {
     disconnect(connection);
-    watch_hurry(&connection->loop->watch, &connection->exchange);
+    watch_mark_due(&connection->loop->watch, &connection->exchange);
 }
 
-/* The library does not poll a suspended connection, so without this a reader whose client is gone would stay open. */
+/* The library does not poll a suspended connection, so without this a reader whose client is gone would stay open.
+ * has_hung_up is set if the client disconnected while the reader was not waiting. */
 void connection_watch_client(struct connection *connection)
 {
     struct epoll_event event = {.events = EPOLLRDHUP | EPOLLONESHOT, .data.ptr = connection};
@@ -225,7 +237,8 @@ void connection_close_late(struct loop *loop)
     }
 }
 
-/* Removes the connection with this socket from loop->opening. Returns NULL if there is none. */
+/* Removes the connection with this socket from loop->opening, the list of those that the library has been given but
+ * has not started yet, and returns it. Returns NULL if there is none. */
 static struct accepted *take_opening(struct loop *loop, int fd)
 {
     for (struct list *item = loop->opening.next; item != &loop->opening; item = item->next) {
@@ -238,7 +251,7 @@ static struct accepted *take_opening(struct loop *loop, int fd)
     return NULL;
 }
 
-void connection_forget(struct loop *loop, struct accepted *accepted)
+void connection_free_unserved(struct loop *loop, struct accepted *accepted)
 {
     if (accepted == NULL)
         return;
@@ -320,7 +333,7 @@ void connection_on_change(void *cls, struct MHD_Connection *handle, void **socke
 }
 
 /* The library calls connection_on_change during MHD_add_connection, or later, or never if it fails and closes the
- * socket. Such a late failure is noticed when the descriptor number is reused: loop->opening then still has it. */
+ * socket. Until then the connection is in loop->opening. */
 void connection_add(struct loop *loop, struct accepted *accepted)
 {
     accepted->daemon = daemon_choose(loop);
@@ -328,12 +341,14 @@ void connection_add(struct loop *loop, struct accepted *accepted)
     daemon_schedule(accepted->daemon);
 
     struct accepted copy = *accepted; /* open_connection frees accepted */
-    connection_forget(loop, take_opening(loop, copy.fd));
+
+    /* An older item with the same descriptor number is from a socket that the library has closed without notice. */
+    connection_free_unserved(loop, take_opening(loop, copy.fd));
     list_append(&loop->opening, &accepted->link);
 
     if (MHD_add_connection(copy.daemon->handle, copy.fd, (struct sockaddr *)&copy.address, copy.address_len) !=
         MHD_YES) {
         log_every(1000, LOG_LEVEL_WARN, "http", "cannot add a new connection", "detail=%s", strerror(errno));
-        connection_forget(loop, take_opening(loop, copy.fd));
+        connection_free_unserved(loop, take_opening(loop, copy.fd));
     }
 }

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Chooses the CORS headers of a reply from the request's Origin and `http.cors_origins` (cors.h). */
+/* Chooses the CORS headers of a reply from the request's Origin and `http.cors_origins` (cors.h).
+ *
+ * Terms: An origin is the scheme, host and port of a web page. CORS headers tell a browser which other origins may
+ * use this server. */
 #include "http/server/cors.h"
 
 #include <stdlib.h>
@@ -9,11 +12,11 @@
 #include "http/request/internal/exchange.h"
 
 /* Reply headers that scripts may read, in addition to those that are always allowed. */
-static const char exposed[] =
+static const char exposed_headers[] =
     "Allow, ETag, Lethe-Applied-Index, Lethe-Leader, Lethe-Message-Id, Lethe-Message-Version, Lethe-Next-Cursor, "
     "Lethe-Node, Lethe-Slot-Count, Lethe-Timestamp, Location, Retry-After, WWW-Authenticate, X-Request-Id";
 /* Request headers that the server uses (on_header in head.c). */
-static const char taken[] =
+static const char allowed_headers[] =
     "Accept, Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, Last-Event-ID, Traceparent, "
     "X-Request-Id";
 
@@ -35,8 +38,8 @@ void cors_done(struct cors *cors)
     *cors = (struct cors){0};
 }
 
-/* Returns the value of Access-Control-Allow-Origin, or NULL. */
-static const char *allowed(const struct cors *cors, const struct request *req)
+/* Returns the value for Access-Control-Allow-Origin, or NULL if the request has no allowed origin. */
+static const char *allowed_origin(const struct cors *cors, const struct request *req)
 {
     const char *origin = req->headers.origin;
     if (origin == NULL || req->headers.has_two_origins)
@@ -52,7 +55,7 @@ static const char *allowed(const struct cors *cors, const struct request *req)
 
 bool cors_allows(const struct cors *cors, const struct request *req)
 {
-    return allowed(cors, req) != NULL;
+    return allowed_origin(cors, req) != NULL;
 }
 
 uint32_t cors_headers(const struct cors *cors, const struct request *req, struct cors_header ret[CORS_HEADERS_MAX])
@@ -63,21 +66,21 @@ uint32_t cors_headers(const struct cors *cors, const struct request *req, struct
     if (!cors->is_any) /* Every reply needs Vary, so that a cache does not serve it to another origin. */
         ret[count++] = (struct cors_header){"Vary", "Origin"};
 
-    const char *origin = allowed(cors, req);
+    const char *origin = allowed_origin(cors, req);
     if (origin == NULL)
         return count;
     ret[count++] = (struct cors_header){"Access-Control-Allow-Origin", origin};
 
     /* Before some cross-origin requests, a browser asks with OPTIONS what it may send (a "preflight"). */
     bool is_options_reply = req->status == 204 && req->route == NULL && exchange_of(req)->allow != NULL;
-    bool is_preflight = is_options_reply && req->headers.asks_method;
+    bool is_preflight = is_options_reply && req->headers.has_preflight_method;
     if (!is_preflight) {
-        ret[count++] = (struct cors_header){"Access-Control-Expose-Headers", exposed};
+        ret[count++] = (struct cors_header){"Access-Control-Expose-Headers", exposed_headers};
         return count;
     }
 
     ret[count++] = (struct cors_header){"Access-Control-Allow-Methods", exchange_of(req)->allow};
-    ret[count++] = (struct cors_header){"Access-Control-Allow-Headers", taken};
-    ret[count++] = (struct cors_header){"Access-Control-Max-Age", "600"};
+    ret[count++] = (struct cors_header){"Access-Control-Allow-Headers", allowed_headers};
+    ret[count++] = (struct cors_header){"Access-Control-Max-Age", "600"}; /* seconds */
     return count;
 }

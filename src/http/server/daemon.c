@@ -6,7 +6,10 @@
  * therefore gets at most HTTP_DAEMON_CONNECTIONS connections, and a loop runs only the daemons that have work.
  *
  * The first daemon is registered directly in the loop's epoll descriptor, which saves a second epoll_wait. While
- * there are no others, it runs in every turn. */
+ * there are no others, it runs in every turn.
+ *
+ * Terms: A turn is one iteration of an event loop. A daemon is scheduled if it is in loop->busy_daemons, so that
+ * daemons_run will run it. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,6 +22,7 @@
 #include "http/server/server.h"
 #include "sys/log.h"
 
+/* Callback of libmicrohttpd for its own messages. Passes their first line to the debug log. */
 static void on_library_log(void *cls, const char *format, va_list args)
 {
     char text[256];
@@ -28,21 +32,30 @@ static void on_library_log(void *cls, const char *format, va_list args)
     log_every(1000, LOG_LEVEL_DEBUG, "http", "message of the HTTP library", "text=%s", LOG_QUOTED(text));
 }
 
+/* Starts an instance of libmicrohttpd without threads or a listening socket: the loop gives it connections and runs
+ * it. Returns NULL if that fails. */
 static struct MHD_Daemon *new_daemon(struct loop *loop)
 {
     bool has_tls = loop->http->tls != NULL;
+    /* clang-format off */
     return MHD_start_daemon(
         MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_ERROR_LOG |
             (has_tls ? MHD_USE_TLS : 0),
-        0, NULL, NULL, exchange_on_request, loop, MHD_OPTION_EXTERNAL_LOGGER, on_library_log, NULL,
-        MHD_OPTION_CONNECTION_LIMIT, (unsigned)HTTP_MAX_CONNECTIONS, /* the real limit is in acceptor.c */
-        MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)HTTP_CONNECTION_MEMORY_BYTES, MHD_OPTION_URI_LOG_CALLBACK,
-        exchange_on_target, loop, MHD_OPTION_UNESCAPE_CALLBACK, exchange_leave_escapes, NULL,
-        MHD_OPTION_NOTIFY_COMPLETED, exchange_on_end, loop, MHD_OPTION_NOTIFY_CONNECTION, connection_on_change, loop,
+        /* port */ 0, /* no filter for clients */ NULL, NULL,
+        exchange_on_request, loop,
+        MHD_OPTION_EXTERNAL_LOGGER, on_library_log, NULL,
+        MHD_OPTION_CONNECTION_LIMIT, (unsigned)HTTP_MAX_CONNECTIONS, /* the real limit is in places.c */
+        MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)HTTP_CONNECTION_MEMORY_BYTES,
+        MHD_OPTION_URI_LOG_CALLBACK, exchange_on_target, loop,
+        MHD_OPTION_UNESCAPE_CALLBACK, exchange_leave_escapes, NULL,
+        MHD_OPTION_NOTIFY_COMPLETED, exchange_on_end, loop,
+        MHD_OPTION_NOTIFY_CONNECTION, connection_on_change, loop,
         MHD_OPTION_STRICT_FOR_CLIENT, head_library_is_strict() ? 1 : 0,
         /* without TLS the list of options ends here */
-        has_tls ? MHD_OPTION_HTTPS_CERT_CALLBACK : MHD_OPTION_END, tls_on_handshake, MHD_OPTION_HTTPS_PRIORITIES,
-        TLS_PRIORITIES, MHD_OPTION_END);
+        has_tls ? MHD_OPTION_HTTPS_CERT_CALLBACK : MHD_OPTION_END, tls_on_handshake,
+        MHD_OPTION_HTTPS_PRIORITIES, TLS_PRIORITIES,
+        MHD_OPTION_END);
+    /* clang-format on */
 }
 
 /* Registers the epoll descriptor of a new daemon with its loop: the first daemon in poll_fd, the others in

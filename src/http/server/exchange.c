@@ -3,7 +3,16 @@
  *
  * The stages are NEW (the headers were read), then BODY, then WAITING each time that a handler waits, then REPLIED.
  * After an error, DISCARD takes the place of BODY: the body is still read, so that the client sees the reply. During
- * long work on another thread (worker.c), the stage is AWAY and the connection is suspended. */
+ * long work on another thread (worker.c), the stage is ON_WORKER and the connection is suspended.
+ *
+ * Terms: An exchange is a request together with the server's state for it. The head of a request is its request line
+ * and headers. A handler is one step of a request: it sets the reply, or names the next handler and what to wait
+ * for. A call (struct node_call) is an asynchronous operation that the node carries out for a request. A reader is a
+ * request that may stay open for long: a long poll or a stream. A place is a connection's unit in the limits on
+ * connections (places.h). A connection above the limit gets a place in the lobby, where it can send the headers of
+ * one request. An operator is a caller with the role `admin` or `metrics`. req.refusal is the error with which the
+ * server itself refuses a request. The leader of a slot (a shard of the channels) is the node that orders its
+ * writes. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -17,12 +26,12 @@
 #include "sys/log.h"
 
 enum {
-    BODY_FIRST_BYTES = 256 * 1024,
-    BODY_STEP_BYTES = 256 * 1024, /* see pause_body */
+    BODY_RESERVE_AFTER_BYTES = 256 * 1024,
+    BODY_PAUSE_EVERY_BYTES = 256 * 1024, /* see pause_body_if_due */
     BODY_PAUSE_MS = 4
 };
 
-static struct connection *connection_of(struct MHD_Connection *handle)
+static struct connection *connection_of_handle(struct MHD_Connection *handle)
 {
     const union MHD_ConnectionInfo *info = MHD_get_connection_info(handle, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
     struct connection *connection;
@@ -33,7 +42,7 @@ static struct connection *connection_of(struct MHD_Connection *handle)
 void *exchange_on_target(void *cls, const char *target, struct MHD_Connection *handle)
 {
     struct loop *loop = cls;
-    struct connection *connection = connection_of(handle);
+    struct connection *connection = connection_of_handle(handle);
     uint64_t header_end_ms = loop->now_ms + loop->http->shared.options.header_timeout_ms;
 
     atomic_fetch_add_explicit(&loop->requests, 1, memory_order_relaxed);
@@ -59,6 +68,8 @@ static void count_request(struct loop *loop, const struct request *req, uint64_t
         return; /* the client disconnected before the reply */
 
     struct http_stats *stats = loop->stats;
+
+    /* Requests without a route use the last entry. by_class counts 1xx, 2xx and so on. */
     uint8_t at = req->route == NULL ? STATS_ROUTES_MAX - 1 : loop->http->stats_of_route[req->route - routes];
     stats_add(&stats->routes[at].by_class[req->status / 100 - 1], 1);
     if (req->status >= 500)
@@ -82,11 +93,12 @@ void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_co
     CAST_OBJ(ex, *request_context, EXCHANGE_MAGIC);
     *request_context = NULL;
 
+    /* If the client has disconnected during a wait or a stream, no handler will free the results of the calls. */
     if (ex->stage == REQUEST_WAITING || ex->stream_more != NULL) /* the client has disconnected */
         for (uint32_t i = 0; i < ex->req.calls_count; i++)
             node_call_free_result(&ex->req.calls[i]);
 
-    const char *remote = connection_with(ex)->remote;
+    const char *remote = connection_of(ex)->remote;
     uint64_t now_us = clock_mono_us();
     access_audit(&ex->req, remote);
     access_log(&ex->req, remote, now_us);
@@ -95,9 +107,9 @@ void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_co
     count_request(loop, &ex->req, now_us);
     exchange_end(ex);
 
-    if (!connection_with(ex)->is_closing) {
+    if (!connection_of(ex)->is_closing) {
         connection_set_deadline(ex, loop->http->shared.options.idle_timeout_ms);
-        connection_become_idle(connection_with(ex));
+        connection_become_idle(connection_of(ex));
     }
     atomic_fetch_sub_explicit(&loop->requests, 1, memory_order_relaxed);
 }
@@ -111,9 +123,9 @@ static void note_leader(struct request *req)
             req->leader = req->calls[i].leader;
 }
 
-/* Runs a handler, on this event loop or on a worker thread. Then queues its reply, or suspends the connection for
- * the wait that the handler has asked for. */
-static enum MHD_Result run(struct exchange *ex, request_handler *handler)
+/* Runs a handler on this event loop, and then queues its reply, or suspends the connection for the wait that the
+ * handler has asked for. A slow handler is passed to a worker thread instead. */
+static enum MHD_Result run_handler(struct exchange *ex, request_handler *handler)
 {
     connection_set_deadline(ex, 0);
     ex->waits = false;
@@ -121,7 +133,7 @@ static enum MHD_Result run(struct exchange *ex, request_handler *handler)
     /* Work that may be long, or may wait for the disk, must not hold up the event loop. */
     if (ex->req.is_long || ex->needs_disk || ex->req.body.len > HTTP_LONG_BODY_BYTES) {
         ex->next = handler;
-        ex->stage = REQUEST_AWAY;
+        ex->stage = REQUEST_ON_WORKER;
         suspend_for_worker(ex);
         return MHD_YES;
     }
@@ -131,7 +143,7 @@ static enum MHD_Result run(struct exchange *ex, request_handler *handler)
     if (!ex->waits)
         return response_queue(ex);
 
-    MHD_suspend_connection(connection_with(ex)->handle);
+    MHD_suspend_connection(connection_of(ex)->handle);
     suspend_wait(ex);
     return MHD_YES;
 }
@@ -147,15 +159,15 @@ static void options_run(struct request *req)
     reply_send(req, 204, MEDIA_NONE);
 }
 
-/* The handler of a request that the server refuses; req->early says why. */
+/* The handler of a request that the server refuses; req->refusal says why. */
 static void refuse_run(struct request *req)
 {
-    reply_problem(req, req->early, &req->early_why);
+    reply_problem(req, req->refusal, &req->refusal_why);
 }
 
-/* Returns who has sent the request, by the roles of its token. A node without tokens cannot tell its callers apart,
- * so there the request decides: it is an operator's if the role `admin` or `metrics` would allow it, and it does not
- * ask to wait. */
+/* Returns who has sent the request, by the roles of its token. That decides which limits on memory and connections
+ * apply. A node without tokens cannot tell its callers apart, so there the request decides: it is an operator's if
+ * the role `admin` or `metrics` would allow it, and it does not ask to wait. */
 static enum caller_kind classify_caller(struct request *req)
 {
     const unsigned operator_roles = ROLE_ADMIN | ROLE_METRICS;
@@ -173,20 +185,21 @@ static enum caller_kind classify_caller(struct request *req)
     return (roles & operator_roles) != 0 ? CALLER_OPERATOR : CALLER_CLIENT;
 }
 
-/* Returns whether the request must be refused at once if its caller has no memory left. Anonymous requests have no
- * body, and most of their replies are static. So of these, only the ones that wait are refused: /readyz?maintenance. */
-static bool needs_memory(const struct exchange *ex)
+/* Returns whether the request must be refused at once if the memory for its kind of caller is used up. Health checks
+ * never are. Requests without a token have no body, and most of their replies are static, so of these only
+ * /readyz?maintenance, which waits, is refused. */
+static bool is_refused_without_memory(const struct exchange *ex)
 {
     if (request_is_health_check(&ex->req))
         return false;
     return ex->caller_kind != CALLER_ANONYMOUS || request_is_always_served(&ex->req);
 }
 
-/* Reads the head, finds the route, and checks the request against it. Errors are described in req.early_why. */
+/* Reads the head, finds the route, and checks the request against it. Errors are described in req.refusal_why. */
 static enum err check_head(struct exchange *ex, const char *method, const char *version)
 {
     struct request *req = &ex->req;
-    enum err err = head_read(ex, method, version, &req->early_why);
+    enum err err = head_read(ex, method, version, &req->refusal_why);
     request_set_id(req);
     if (err != OK) {
         ex->must_close = true;                 /* it is unknown where the next request begins */
@@ -194,29 +207,31 @@ static enum err check_head(struct exchange *ex, const char *method, const char *
         return err;
     }
 
-    err = request_read_head(req, method, &req->early_why);
+    err = request_read_head(req, method, &req->refusal_why);
     if (err != OK)
         return err;
-    return browser_check(loop_of(ex)->http, req, &req->early_why);
+    return browser_check(loop_of(ex)->http, req, &req->refusal_why);
 }
 
 /* Checks that the server can take a valid request now. This comes before the body is read, while a refusal is still
- * cheap. Errors are described in req.early_why. */
+ * cheap. Errors are described in req.refusal_why. */
 static enum err admit(struct exchange *ex)
 {
     struct request *req = &ex->req;
-    if (connection_with(ex)->place.kind == PLACE_LOBBY) {
-        enum err err = connection_leave_lobby(connection_with(ex), &req->early_why);
+    if (connection_of(ex)->place.kind == PLACE_LOBBY) {
+        enum err err = connection_leave_lobby(connection_of(ex), &req->refusal_why);
         if (err != OK)
             return err;
     }
 
     if (http_is_stopping(req->http) && !request_is_always_served(req))
-        return why_set(&req->early_why, ERR_STOPPING, "the server is stopping");
+        return why_set(&req->refusal_why, ERR_STOPPING, "the server is stopping");
     if (req->route != NULL && req->route->needs_queue_space && node_refuses_command(req->http->node))
-        return why_set(&req->early_why, ERR_QUEUE_FULL, "too many writes in progress on this node, retry later");
-    if (needs_memory(ex))
-        return inflight_take(ex, 0, &req->early_why);
+        return why_set(&req->refusal_why, ERR_QUEUE_FULL, "too many writes in progress on this node, retry later");
+
+    /* Taking 0 bytes only checks that some memory is left. */
+    if (is_refused_without_memory(ex))
+        return inflight_take(ex, 0, &req->refusal_why);
     return OK;
 }
 
@@ -239,7 +254,7 @@ static bool must_refuse_at_once(const struct exchange *ex)
 /* Checks a request whose headers have arrived, and decides whether its body is collected or discarded. */
 static enum MHD_Result on_head(struct exchange *ex, const char *method, const char *version)
 {
-    struct connection *connection = connection_with(ex);
+    struct connection *connection = connection_of(ex);
     if (connection->is_closing)
         return MHD_NO; /* the client could not receive the reply */
     connection_end_idle(connection);
@@ -249,16 +264,16 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
     ex->caller_kind = classify_caller(&ex->req);
     if (err == OK)
         err = admit(ex);
-    ex->must_close |= connection->place.kind != PLACE_CLIENT; /* other places are for one request */
+    ex->must_close |= connection->place.kind != PLACE_CLIENT; /* any other place is for one request only */
 
-    ex->req.early = err;
+    ex->req.refusal = err;
     ex->stage = err == OK ? REQUEST_BODY : REQUEST_DISCARD;
     connection_set_deadline(ex, ex->req.http->options.body_timeout_ms);
     ex->max_discarded_bytes = err == ERR_UNAUTHORIZED ? HTTP_MAX_ANONYMOUS_BYTES : HTTP_MAX_DISCARDED_BYTES;
 
     if (err != OK && must_refuse_at_once(ex)) {
         ex->must_close = true;
-        return run(ex, refuse_run);
+        return run_handler(ex, refuse_run);
     }
     return MHD_YES;
 }
@@ -266,13 +281,13 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
 /* Refuses the request with err while its body arrives. Frees what was collected; the rest will be discarded. */
 static void discard_body(struct exchange *ex, enum err err)
 {
-    ex->req.early = err;
+    ex->req.refusal = err;
     ex->stage = REQUEST_DISCARD;
     buf_done(&ex->body_buf);
     inflight_set(ex, 0);
 }
 
-/* Reserves memory for the whole Content-Length once BODY_FIRST_BYTES have arrived. Growing the buffer gradually
+/* Reserves memory for the whole Content-Length once BODY_RESERVE_AFTER_BYTES have arrived. Growing the buffer gradually
  * would copy a large body several times and delay other requests. Reserving at the start would let a client claim
  * memory without sending anything. */
 static void reserve_body(struct exchange *ex, size_t len)
@@ -280,7 +295,7 @@ static void reserve_body(struct exchange *ex, size_t len)
     struct buf *body = &ex->body_buf;
     uint64_t whole = ex->req.headers.content_length;
     bool is_growing = body->len + len > body->capacity;
-    if (!is_growing || body->len < BODY_FIRST_BYTES)
+    if (!is_growing || body->len < BODY_RESERVE_AFTER_BYTES)
         return;
 
     bool has_more_to_come = whole > body->len + len;
@@ -288,16 +303,18 @@ static void reserve_body(struct exchange *ex, size_t len)
         buf_reserve(body, (size_t)whole - body->len);
 }
 
-/* Suspends the connection briefly after each BODY_STEP_BYTES of a body. Otherwise a client that keeps sending large
- * bodies would occupy this event loop and slow down all others. */
-static void pause_body(struct exchange *ex, size_t len)
+/* Call this after len more bytes of a body have arrived. Suspends the connection briefly after each
+ * BODY_PAUSE_EVERY_BYTES. Otherwise a client that keeps sending large bodies would occupy this event loop and slow
+ * down all other clients. */
+static void pause_body_if_due(struct exchange *ex, size_t len)
 {
-    bool has_passed_step = ex->received_bytes / BODY_STEP_BYTES != (ex->received_bytes - len) / BODY_STEP_BYTES;
+    bool has_passed_step =
+        ex->received_bytes / BODY_PAUSE_EVERY_BYTES != (ex->received_bytes - len) / BODY_PAUSE_EVERY_BYTES;
     bool is_complete = ex->received_bytes == ex->req.headers.content_length;
     if (!has_passed_step || is_complete)
         return;
 
-    MHD_suspend_connection(connection_with(ex)->handle);
+    MHD_suspend_connection(connection_of(ex)->handle);
     ex->wake_ms = clock_mono_ms() + BODY_PAUSE_MS; /* loop->now_ms may be so old that the pause would already be over */
     list_append(&loop_of(ex)->sleepers, &ex->wake_link);
 }
@@ -314,10 +331,10 @@ static enum MHD_Result on_body(struct exchange *ex, const char *data, size_t len
     if (ex->stage == REQUEST_BODY) {
         enum err err = OK;
         if (ex->received_bytes > max)
-            err = why_set(&ex->req.early_why, ERR_TOO_LARGE, "the body is too large: 'http.max_body_bytes' is %" PRIu64,
-                          max);
+            err = why_set(&ex->req.refusal_why, ERR_TOO_LARGE,
+                          "the body is too large: 'http.max_body_bytes' is %" PRIu64, max);
         else
-            err = inflight_take(ex, ex->received_bytes, &ex->req.early_why);
+            err = inflight_take(ex, ex->received_bytes, &ex->req.refusal_why);
         if (err == OK) {
             reserve_body(ex, len);
             buf_append(&ex->body_buf, data, len);
@@ -329,7 +346,7 @@ static enum MHD_Result on_body(struct exchange *ex, const char *data, size_t len
 
     if (ex->received_bytes > ex->max_discarded_bytes)
         return MHD_NO;
-    pause_body(ex, len);
+    pause_body_if_due(ex, len);
     return MHD_YES;
 }
 
@@ -338,33 +355,35 @@ static enum MHD_Result on_body_end(struct exchange *ex)
 {
     ex->req.timed_from_ms = loop_of(ex)->now_ms;
     if (ex->stage == REQUEST_DISCARD)
-        return run(ex, refuse_run);
+        return run_handler(ex, refuse_run);
 
     /* Only OPTIONS passes the checks of the head without a route. */
     if (ex->req.route == NULL)
-        return run(ex, options_run);
+        return run_handler(ex, options_run);
 
-    ex->req.early = request_read_body(&ex->req, &ex->req.early_why);
-    return run(ex, ex->req.early == OK ? ex->req.route->run : refuse_run);
+    ex->req.refusal = request_read_body(&ex->req, &ex->req.refusal_why);
+    return run_handler(ex, ex->req.refusal == OK ? ex->req.route->run : refuse_run);
 }
 
-/* Checks the token and the memory limit again after a wait. Returns false if the request must be refused. Memory is
- * checked only after READ calls: after other calls the next handler must run, because it frees their results. */
+/* Checks the token and the memory limit again after a wait. Returns false, with req.refusal set, if the request must
+ * be refused. Memory is checked only after READ calls: after other calls the next handler must run, because it frees
+ * their results. */
 static bool can_continue(struct exchange *ex)
 {
     if (ex->req.is_reader)
-        ex->req.early = access_check_again(&ex->req, &ex->req.early_why);
-    if (ex->req.early != OK)
+        ex->req.refusal = access_check_again(&ex->req, &ex->req.refusal_why);
+    if (ex->req.refusal != OK)
         return false;
 
     bool has_read = ex->req.calls_count > 0 && ex->req.calls[0].kind == NODE_CALL_READ;
-    if (has_read && request_can_be_refused(&ex->req))
-        ex->req.early = inflight_take(ex, 0, &ex->req.early_why);
-    return ex->req.early == OK;
+    if (has_read && request_can_drop_reply(&ex->req))
+        ex->req.refusal = inflight_take(ex, 0, &ex->req.refusal_why);
+    return ex->req.refusal == OK;
 }
 
 /* The library calls this when the head has arrived, for each piece of the body, at the end of the body, and each
- * time that the connection is resumed. */
+ * time that the connection is resumed. Setting *data_len to 0 tells it that the piece was consumed. Returning MHD_NO
+ * closes the connection. */
 enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, const char *url, const char *method,
                                     const char *version, const char *data, size_t *data_len, void **request_context)
 {
@@ -386,15 +405,16 @@ enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, co
         }
         return on_body_end(ex);
     case REQUEST_WAITING:
-        if (ex->req.is_reader && connection_with(ex)->is_closing)
+        /* The wait is over. Take over the results of the calls and run the next handler, unless the client is gone. */
+        if (ex->req.is_reader && connection_of(ex)->is_closing)
             return MHD_NO;
-        exchange_keep_answers(ex);
+        exchange_keep_remote_answers(ex);
         note_leader(&ex->req);
         if (!can_continue(ex))
-            return run(ex, refuse_run);
+            return run_handler(ex, refuse_run);
         exchange_read_ahead(ex);
-        return run(ex, ex->next);
-    case REQUEST_AWAY: /* a worker has run the last handler, so the reply is ready */
+        return run_handler(ex, ex->next);
+    case REQUEST_ON_WORKER: /* a worker has run the last handler, so the reply is ready */
         return response_queue(ex);
     case REQUEST_REPLIED:
         break;

@@ -55,6 +55,7 @@ static void read_authorization(struct request_headers *headers, const char *valu
     headers->authorization = value;
 }
 
+/* Does the work of keep_header for the names that begin with a 'c'. */
 static void keep_content_header(struct request_headers *headers, const char *name, const char *value)
 {
     if (strcasecmp(name, "Content-Type") == 0)
@@ -68,7 +69,8 @@ static void keep_content_header(struct request_headers *headers, const char *nam
 /* Stores a header in `headers`, if the server uses it. */
 static void keep_header(struct request_headers *headers, const char *name, const char *value)
 {
-    /* Switch on the first letter in lower case, so that each name is compared with only a few others. */
+    /* Switch on the first letter, which 0x20 turns into lower case, so that each name is compared with only a few
+     * others. */
     switch (name[0] | 0x20) {
     case 'a':
         if (strcasecmp(name, "Accept") == 0)
@@ -76,7 +78,7 @@ static void keep_header(struct request_headers *headers, const char *name, const
         else if (strcasecmp(name, "Authorization") == 0)
             read_authorization(headers, value);
         else if (strcasecmp(name, "Access-Control-Request-Method") == 0)
-            headers->asks_method = true;
+            headers->has_preflight_method = true;
         break;
     case 'c':
         keep_content_header(headers, name, value);
@@ -133,7 +135,7 @@ static void keep_header(struct request_headers *headers, const char *name, const
 
 /* Returns whether text is a valid header name (RFC 9110, 5.6.2). This refuses a blank before the colon, a common way
  * to smuggle requests. */
-static bool is_token(const char *text)
+static bool is_header_name(const char *text)
 {
     static const char allowed[] = "!#$%&'*+-.^_`|~0123456789abcdefghijklmnopqrstuvwxyz"
                                   "ABCDEFGHIJKLMNOPQRSTUVWXYZ";
@@ -149,21 +151,21 @@ static bool has_control(const char *text, size_t len)
 }
 
 /* Returns whether name begins with `start`, ignoring case, and is longer. */
-static bool extends(const char *name, const char *start)
+static bool has_text_after(const char *name, const char *start)
 {
     return strncasecmp(name, start, strlen(start)) == 0 && name[strlen(start)] != '\0';
 }
 
 /* Returns whether the name is Content-Length or Transfer-Encoding with more text after it. An old library appends a
- * folded line to the name, and then does not find the length of the body. */
+ * folded line (one that continues the previous header) to the name, and then does not find the length of the body. */
 static bool hides_framing(const char *name)
 {
-    return extends(name, "Content-Length") || extends(name, "Transfer-Encoding");
+    return has_text_after(name, "Content-Length") || has_text_after(name, "Transfer-Encoding");
 }
 
 /* Returns value without trailing blanks (RFC 9110, 5.5), which an old library keeps. Transfer-Encoding is not
  * trimmed: that library does not decode "chunked ", so the value must be refused. */
-static const char *trim(struct exchange *ex, const char *name, const char *value, size_t len)
+static const char *trim_value(struct exchange *ex, const char *name, const char *value, size_t len)
 {
     size_t kept = len;
     while (kept > 0 && (value[kept - 1] == ' ' || value[kept - 1] == '\t'))
@@ -178,7 +180,7 @@ static bool is_good_header(const char *name, size_t name_len, const char *value,
 {
     if (value == NULL || has_control(value, value_len))
         return false;
-    return strlen(name) == name_len && is_token(name) && !hides_framing(name);
+    return strlen(name) == name_len && is_header_name(name) && !hides_framing(name);
 }
 
 /* Callback of the library for each header line. Checks the line, and stores the header. */
@@ -192,12 +194,12 @@ static enum MHD_Result on_header(void *cls, enum MHD_ValueKind kind, const char 
         return MHD_NO; /* ends the iteration */
     }
 
-    /* Keep track of the addresses and the size for check_size. */
+    /* Keep track of the addresses and the size for check_layout. */
     head->has_gap |= (uintptr_t)name != head->next;
     head->next = (uintptr_t)value + value_len + LINE_END;
     head->usual_size += name_len + COLON + BLANK + value_len + LINE_END;
 
-    keep_header(&head->ex->req.headers, name, trim(head->ex, name, value, value_len));
+    keep_header(&head->ex->req.headers, name, trim_value(head->ex, name, value, value_len));
     return MHD_YES;
 }
 
@@ -210,14 +212,15 @@ static bool is_good_target(struct bytes target)
     return true;
 }
 
-/* Guards against a malformed head that an old library has accepted (see the top of this file). A head that is
- * smaller than usual, for example without a blank after a colon, is served. A head that is larger, or has a gap
- * between its strings, may only have extra blanks; but a NUL may also have cut off the target or a value. So it is
- * served only for GET and HEAD. In both cases the connection is closed after the reply. */
-static enum err check_size(const struct head_scan *head, const char *method, struct why *why)
+/* Applies the two checks at the top of this file, for a malformed head that an old library has accepted.
+ * - A head that is smaller than usual, for example without a blank after a colon, is served.
+ * - A head that is larger, or has a gap between its strings, may only have extra blanks. But a NUL may also have cut
+ *   off the target or a value, so it is served only for GET and HEAD.
+ * In both cases the connection is closed after the reply. */
+static enum err check_layout(const struct head_scan *head, const char *method, struct why *why)
 {
     const union MHD_ConnectionInfo *info =
-        MHD_get_connection_info(connection_with(head->ex)->handle, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
+        MHD_get_connection_info(connection_of(head->ex)->handle, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
     size_t size = info == NULL ? SIZE_MAX : info->header_size;
     size_t usual_size = head->usual_size + LINE_END;
 
@@ -234,13 +237,13 @@ static enum err check_size(const struct head_scan *head, const char *method, str
     return OK;
 }
 
-/* Checks the headers Host, Content-Length and Transfer-Encoding. is_old: the request is HTTP/1.0. */
-static enum err check_framing(const struct request_headers *headers, bool is_old, struct why *why)
+/* Checks the headers Host, Content-Length and Transfer-Encoding. */
+static enum err check_framing(const struct request_headers *headers, bool is_http_1_0, struct why *why)
 {
-    if (headers->hosts_count > 1 || (headers->hosts_count == 0 && !is_old))
+    if (headers->hosts_count > 1 || (headers->hosts_count == 0 && !is_http_1_0))
         return why_set(why, ERR_BAD_REQUEST, "a request must have exactly one 'Host'");
     /* Never guess which length is right. HTTP/1.0 has no transfer codings. */
-    if (headers->has_bad_length || (headers->is_chunked && (headers->has_content_length || is_old)))
+    if (headers->has_bad_length || (headers->is_chunked && (headers->has_content_length || is_http_1_0)))
         return why_set(why, ERR_BAD_REQUEST, "Content-Length must be a single number, without Transfer-Encoding");
     if (headers->has_other_coding)
         return why_set(why, ERR_NOT_SUPPORTED, "'Transfer-Encoding' must be 'chunked'");
@@ -249,23 +252,25 @@ static enum err check_framing(const struct request_headers *headers, bool is_old
 
 enum err head_read(struct exchange *ex, const char *method, const char *version, struct why *why)
 {
+    /* The library's strings point into the received head, which begins with `method`. The first header should follow
+     * the request line directly. */
     size_t first_line = strlen(method) + BLANK + ex->req.target.len + BLANK + strlen(version);
     struct head_scan head = {
         .ex = ex, .usual_size = first_line + LINE_END, .next = (uintptr_t)method + first_line + LINE_END};
     if (!is_good_target(ex->req.target))
         return why_set(why, ERR_BAD_REQUEST, "the request target must not have blanks or control characters");
 
-    MHD_get_connection_values_n(connection_with(ex)->handle, MHD_HEADER_KIND, on_header, &head);
+    MHD_get_connection_values_n(connection_of(ex)->handle, MHD_HEADER_KIND, on_header, &head);
     if (head.is_malformed)
         return why_set(why, ERR_BAD_REQUEST,
                        "the headers must be lines 'Name: value' that end with CR LF, without "
                        "folded lines, control characters, or a blank before the colon");
 
-    bool is_old = strcmp(version, "HTTP/1.0") == 0;
+    bool is_http_1_0 = strcmp(version, "HTTP/1.0") == 0;
     /* Close after a chunked body: only the library sees the chunk headers, and every version accepts invalid ones. */
     ex->must_close |= ex->req.headers.is_chunked;
-    enum err err = check_framing(&ex->req.headers, is_old, why);
+    enum err err = check_framing(&ex->req.headers, is_http_1_0, why);
     if (err == OK && !head_library_is_strict())
-        err = check_size(&head, method, why);
+        err = check_layout(&head, method, why);
     return err;
 }

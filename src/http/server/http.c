@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts and stops the server, and changes its options. The event loops are in loop.c. */
+/* Starts and stops the server, and changes its options. The event loops are in loop.c.
+ *
+ * Terms: A call (struct node_call) is an asynchronous operation that the node carries out for a request. A reader is
+ * a request that may stay open for long: a long poll or a stream. A mailbox is the queue through which other threads
+ * pass work to an event loop. A listener is a listening socket: the main one, or the one for admins. */
 #include "http/http.h"
 
 #include <stdio.h>
@@ -13,8 +17,9 @@
 #include "http/server/server.h"
 #include "sys/clock.h"
 
-/* Called by the node after it has applied entries. Runs on the node's thread, so it only queues the affected readers
- * and wakes the loops. Also wakes loops that have finished calls in their mailbox. */
+/* Callback of the node, on its thread, after it has applied log entries or ended calls. Marks the waiting readers
+ * that the entries concern, and wakes each event loop that has such readers, or has requests with ended calls in its
+ * mailbox. */
 static void on_notification(void *arg, const struct node_notification *notifications, uint32_t count)
 {
     struct http *http = arg;
@@ -35,6 +40,7 @@ const char *http_address(const struct http *http)
     return http->address;
 }
 
+/* Wakes all event loops, so that they see a changed flag or limit. */
 static void wake_all(struct http *http)
 {
     for (uint32_t i = 0; i < http->loops_count; i++)
@@ -42,8 +48,8 @@ static void wake_all(struct http *http)
             mailbox_wake(&http->loops[i].mailbox);
 }
 
-/* Joins all threads and frees everything. */
-static void end(struct http *http)
+/* Joins all threads and frees the server. It also works for a server that http_start has set up only in part. */
+static void stop_and_free(struct http *http)
 {
     /* Stop the threads first, because they use everything below. */
     node_set_listener(http->shared.node, NULL, NULL);
@@ -74,8 +80,9 @@ static void end(struct http *http)
     free(http);
 }
 
-/* Assigns each route its counters. Routes with the same name share them. */
-static void name_stats(struct http *http)
+/* Assigns each route its counters for the metrics. Routes with the same name share those of the first one. The last
+ * counters are for requests without a route. */
+static void assign_route_counters(struct http *http)
 {
     for (uint32_t i = 0; i < routes_count; i++) {
         uint8_t first = 0;
@@ -103,7 +110,7 @@ static struct http *new_http(const struct http_options *options, struct node *no
     http->shared.access = &http->access;
     http->shared.has_tls = options_has_tls(options);
     http->shared.stats = alloc_zero(options->threads * sizeof(*http->shared.stats));
-    name_stats(http);
+    assign_route_counters(http);
 
     http->listeners[LISTENER_MAIN].fd = http->listeners[LISTENER_ADMIN].fd = -1;
     http->shared.options.admin_listen = http->admin_address;
@@ -112,8 +119,8 @@ static struct http *new_http(const struct http_options *options, struct node *no
     mutex_init(&http->shared.restart_check.lock);
     http_show_config(http, options->config, options->config_count);
 
-    worker_init(&http->worker, suspend_work, options->threads);
-    worker_init(&http->read_threads, suspend_read, options->threads);
+    worker_init(&http->worker, suspend_run_on_worker, options->threads);
+    worker_init(&http->read_threads, suspend_run_on_read_thread, options->threads);
 
     cors_init(&http->cors, (const char *const *)options->cors_origins.items, options->cors_origins.count);
     http->shared.options.cors_origins = (struct config_list){0};
@@ -154,9 +161,10 @@ enum err http_start(const struct http_options *options, struct node *node, struc
     if (err == OK)
         node_set_listener(node, on_notification, http);
     if (err == OK)
-        err = worker_start(&http->worker, "work", (options->threads + 1) / 2);
+        err = worker_start(&http->worker, /* thread name */ "work", (options->threads + 1) / 2);
     if (err == OK)
-        err = worker_start(&http->read_threads, "page", MIN(options->threads * HTTP_READ_THREADS, WORKER_THREADS_MAX));
+        err = worker_start(&http->read_threads, /* thread name */ "page",
+                           MIN(options->threads * HTTP_READ_THREADS, WORKER_THREADS_MAX));
     for (uint32_t i = 0; err == OK && i < options->threads; i++) {
         char name[THREAD_NAME_SIZE];
         snprintf(name, sizeof(name), "http-%u", i);
@@ -164,7 +172,7 @@ enum err http_start(const struct http_options *options, struct node *node, struc
     }
 
     if (err != OK) {
-        end(http);
+        stop_and_free(http);
         return err;
     }
     *ret_http = http;
@@ -209,6 +217,8 @@ bool http_begin_restart_check(struct http *http)
 {
     struct restart_check *check = &http->shared.restart_check;
     mutex_lock(&check->lock);
+
+    /* Requests take increasing numbers (`asked`). The check that begins now serves all that have asked so far. */
     check->begun = check->asked;
     bool is_wanted = check->begun > check->ended;
     mutex_unlock(&check->lock);
@@ -224,7 +234,7 @@ void http_end_restart_check(struct http *http, const struct why *result)
     mutex_unlock(&check->lock);
 }
 
-static uint32_t open_requests(struct http *http)
+static uint32_t count_open_requests(struct http *http)
 {
     uint32_t ret = 0;
     for (uint32_t i = 0; i < http->loops_count; i++)
@@ -238,8 +248,8 @@ static void pause_ms(unsigned ms)
     nanosleep(&time, NULL);
 }
 
-/* Waits until replies are read, at most for timeout_ms. Loops run until all calls have ended,
- * because the node ends each call by its deadline. */
+/* Only the wait for clients is limited by timeout_ms. stop_and_free also waits for all calls, but the node ends each
+ * of them by its deadline. */
 void http_stop(struct http *http, uint32_t timeout_ms)
 {
     if (http == NULL)
@@ -250,8 +260,9 @@ void http_stop(struct http *http, uint32_t timeout_ms)
     wake_all(http);
 
     /* The first loop may still accept clients until it has closed the listeners, so wait for that too. */
-    while ((!atomic_load(&http->has_closed_listeners) || open_requests(http) > 0) && clock_mono_ms() < http->end_ms)
+    while ((!atomic_load(&http->has_closed_listeners) || count_open_requests(http) > 0) &&
+           clock_mono_ms() < http->end_ms)
         pause_ms(5);
 
-    end(http);
+    stop_and_free(http);
 }

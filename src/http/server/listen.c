@@ -71,7 +71,7 @@ static int try_listen(const struct addrinfo *info)
 }
 
 /* Writes "host:port" with the port that fd is bound to. If port 0 was configured, the system has chosen it. */
-static void set_address(char *ret_address, int fd, const char *host)
+static void print_bound_address(char *ret_address, int fd, const char *host)
 {
     struct sockaddr_storage address;
     socklen_t len = sizeof(address);
@@ -117,7 +117,7 @@ enum err listen_open(const char *option, const char *listen_text, int *ret_fd, c
     if (fd < 0)
         return why_set(why, ERR_IO, "cannot listen on '%.80s': %s", listen_text, strerror(listen_errno));
 
-    set_address(ret_address, fd, host);
+    print_bound_address(ret_address, fd, host);
     *ret_fd = fd;
     return OK;
 }
@@ -140,8 +140,9 @@ void listen_print_remote(const struct sockaddr *address, char ret_text[LISTEN_RE
 
 uint32_t listen_raise_limit(uint32_t max_connections)
 {
-    /* PER_DAEMON is the number of descriptors that one daemon's full set of clients needs: one for each client,
-     * three for the daemon itself, and the lobby connections that go with so many clients. */
+    /* PER_DAEMON is the number of descriptors for one full instance of libmicrohttpd (a "daemon"): one for each
+     * client, three for the daemon itself, and those for its part of the connections that wait above the limit (the
+     * lobby of places.h). */
     enum { PER_DAEMON = HTTP_DAEMON_CONNECTIONS + 3 + HTTP_DAEMON_CONNECTIONS / HTTP_LOBBY_DIVISOR };
     uint64_t needed = (uint64_t)max_connections * PER_DAEMON / HTTP_DAEMON_CONNECTIONS + HTTP_OTHER_DESCRIPTORS;
     uint64_t limit = process_raise_file_limit();

@@ -22,7 +22,11 @@
  * - Its timeout only counts inactivity, so a client that sends one byte per minute could stay forever. Every
  *   connection therefore has an absolute deadline for its current stage. The loop shuts down sockets that miss it,
  *   and MHD then cleans up. A deadline is computed from loop->now_ms, the time that the loop read
- *   at the start of its current turn. */
+ *   at the start of its current turn.
+ *
+ * Terms: A turn is one iteration of an event loop. An exchange is a request together with the server's state for it.
+ * A reader is a request that may stay open for long: a long poll or a stream. Sleepers are requests that wait until
+ * a time. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -36,7 +40,7 @@ enum {
     SWEEP_EVERY_MS = 250,
     EVENTS_MAX = 64,
     END_POLL_MS = 2,
-    END_IDLE_MS = 200 /* at shutdown, how long a connection must have been idle; see is_in_use */
+    END_IDLE_MS = 200 /* at shutdown, how long a connection must have been idle; see has_active_client */
 };
 
 /* Handles what other threads have put into the mailbox: new connections, and requests that return from the node or
@@ -52,15 +56,15 @@ static void take_mail(struct loop *loop)
             continue;
         }
 
-        struct exchange *ex = CONTAINER_OF(item, struct exchange, done);
-        /* MAIL_WORKED: a worker thread has run a handler of the request. The connection's deadline runs again. If
-         * the handler has begun a wait, the connection stays suspended. */
+        struct exchange *ex = CONTAINER_OF(item, struct exchange, mail);
+        /* MAIL_WORKED: a worker thread has run a handler of the request. The connection's deadline, which was
+         * paused, runs again. If the handler has asked for a wait, the connection stays suspended. */
         if (item->kind == MAIL_WORKED)
-            connection_set_deadline(ex, connection_with(ex)->left_ms);
-        if (item->kind == MAIL_WORKED && ex->stage == REQUEST_AWAY && ex->waits)
+            connection_set_deadline(ex, connection_of(ex)->left_ms);
+        if (item->kind == MAIL_WORKED && ex->stage == REQUEST_ON_WORKER && ex->waits)
             suspend_wait(ex);
         else
-            suspend_end(ex);
+            suspend_resume(ex);
     }
 }
 
@@ -78,6 +82,8 @@ static void poll_sources(struct loop *loop, bool has_more, uint64_t next_ms)
     mailbox_wake_up(&loop->mailbox);
     loop->now_ms = clock_mono_ms(); /* the wait may have been long, and acceptor_accept sets deadlines */
 
+    /* The sources from SOURCE_LISTENER on are listening sockets. SOURCE_DAEMON is the first daemon, SOURCE_DAEMONS
+     * any other. The mailbox needs nothing here: the next turn empties it. */
     for (int i = 0; i < count; i++)
         if (events[i].data.u64 >= SOURCE_LISTENER)
             acceptor_accept(loop, (enum source)events[i].data.u64);
@@ -96,6 +102,7 @@ static void wait_for_work(struct loop *loop)
         return;
     loop->polled_ms = loop->now_ms;
 
+    /* Find the earliest timer; 0 means none. */
     uint64_t next_ms = watch_next_ms(&loop->watch, suspend_next_ms(loop));
     if (loop->next_trim_ms != 0 && (next_ms == 0 || loop->next_trim_ms < next_ms))
         next_ms = loop->next_trim_ms;
@@ -104,15 +111,16 @@ static void wait_for_work(struct loop *loop)
      * after they have woken the loop, so no wake-up follows. Check the count every END_POLL_MS. */
     if (atomic_load(&loop->http->must_end))
         next_ms = loop->now_ms + END_POLL_MS;
-    if (loop == loop->http->loops)
+    if (loop == &loop->http->loops[0]) /* the loop that accepts connections */
         next_ms = acceptor_next_ms(loop, next_ms);
 
     poll_sources(loop, has_more, next_ms);
 }
 
-/* Returns whether a client waits for a reply, or used its connection recently and may be sending the next request.
- * Closing the connection now would leave the client without a reply. */
-static bool is_in_use(const struct loop *loop)
+/* For a shutdown: returns whether a client waits for a reply, or used its connection recently and may be sending the
+ * next request. Closing the connection now would leave the client without a reply. Returns false once the time for
+ * the shutdown is up. */
+static bool has_active_client(const struct loop *loop)
 {
     if (loop->now_ms >= loop->http->end_ms)
         return false;
@@ -124,28 +132,30 @@ static bool is_in_use(const struct loop *loop)
     return loop->now_ms < latest->idle_since_ms + END_IDLE_MS;
 }
 
-/* Returns whether the loop can end. That requires that no request waits, because a daemon must not be stopped while a
- * connection is suspended. `waiting` is checked before the mailbox. A thread pushes a request into the mailbox before
- * it decrements `waiting`, so the other order could miss the request. */
-static bool is_over(struct loop *loop)
+/* Returns whether the loop can end. That requires that no request waits, because a daemon must not be stopped while
+ * a connection is suspended. */
+static bool can_end(struct loop *loop)
 {
     if (!atomic_load(&loop->http->must_end))
         return false;
+
+    /* `waiting` counts the requests that other threads have yet to return. A thread pushes the request into the
+     * mailbox before it decrements `waiting`, so checking in the other order could miss the request. */
     if (atomic_load(&loop->mailbox.waiting) != 0 || !mailbox_is_empty(&loop->mailbox))
         return false;
     if (!list_is_empty(&loop->sleepers) || !watch_is_empty(&loop->watch))
         return false;
-    return !is_in_use(loop);
+    return !has_active_client(loop);
 }
 
 void loop_run(void *arg)
 {
     struct loop *loop = arg;
-    /* when this thread wakes up, it must not take the CPU from the node loop, on which all requests depend */
+    /* When this thread wakes up, it must not take the CPU from the node's own loop, on which all requests depend. */
     thread_never_preempt();
-    tls_serve(loop->http->tls);
+    tls_use_in_thread(loop->http->tls);
 
-    bool is_acceptor = loop == loop->http->loops;
+    bool is_acceptor = loop == &loop->http->loops[0];
     do {
         loop->now_ms = clock_mono_ms();
         if (is_acceptor)
@@ -153,8 +163,8 @@ void loop_run(void *arg)
 
         /* Resume the requests whose wait is over. */
         take_mail(loop);
-        suspend_wake(loop);
-        watch_walk(&loop->watch, loop->now_ms, suspend_end);
+        suspend_wake_sleepers(loop);
+        watch_end_due_waits(&loop->watch, loop->now_ms, suspend_resume);
 
         /* Check the timeouts a few times per second, and in every turn at shutdown. */
         if (loop->now_ms >= loop->next_sweep_ms || http_is_stopping(&loop->http->shared)) {
@@ -169,12 +179,13 @@ void loop_run(void *arg)
         suspend_start_calls(loop);
         connection_trim_lobbies(loop);
 
-        if (is_over(loop))
+        if (can_end(loop))
             return;
         wait_for_work(loop);
     } while (true);
 }
 
+/* Makes the loop's epoll descriptor watch fd, and report its events as `source`. Returns false if that fails. */
 static bool add_source(struct loop *loop, enum source source, int fd, uint32_t events)
 {
     struct epoll_event event = {.events = events, .data.u64 = source};
@@ -222,7 +233,7 @@ void loop_close(struct loop *loop)
         struct accepted *accepted = CONTAINER_OF(next, struct accepted, item);
         next = next->next;
         close(accepted->fd);
-        connection_forget(loop, accepted);
+        connection_free_unserved(loop, accepted);
     }
 
     daemons_stop(loop);
@@ -232,7 +243,7 @@ void loop_close(struct loop *loop)
         struct accepted *accepted = CONTAINER_OF(loop->opening.next, struct accepted, link);
         list_remove(&accepted->link);
         accepted->daemon = NULL;
-        connection_forget(loop, accepted);
+        connection_free_unserved(loop, accepted);
     }
 
     mailbox_done(&loop->mailbox);

@@ -1,10 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The limits on connections, and the atomic counters of their places (places.h). */
+/* The limits on connections, and the atomic counters of their places (places.h).
+ *
+ * Terms: A listener is a listening socket: the main one, or the one for admins. An operator is a caller with the
+ * role `admin` or `metrics`. Each connection has one place, by which it is counted at its listener and for its
+ * client address. A client's place is the usual kind. The lobby has the connections above the limit, until their
+ * headers show whether they are served. An operator's place is a reserve for one request of an operator. */
 #include "http/server/places.h"
 
 #include "http/request/limits.h"
 #include "http/server/server.h"
 
+/* Returns how many clients' places the listener has. The admin listener has a small fixed number. */
 static uint32_t client_limit(struct http *http, int listener)
 {
     return listener == LISTENER_ADMIN ? HTTP_OPERATOR_CONNECTIONS : atomic_load(&http->shared.connection_limit);
@@ -26,13 +32,15 @@ static uint32_t lobby_limit(struct http *http, int listener)
     return MAX(client_limit(http, listener) / HTTP_LOBBY_DIVISOR, least);
 }
 
-static atomic_uint *listener_count(struct http *http, const struct place *place)
+/* Returns the counter of the places of this kind that are in use at the place's listener. */
+static atomic_uint *listener_counter(struct http *http, const struct place *place)
 {
     return &http->listeners[place->listener].places[place->kind];
 }
 
-/* Returns the counter of the address for this place, or NULL if it has none. */
-static atomic_uint *address_count(const struct place *place)
+/* Returns the counter in which the client's address counts this place. Returns NULL for an operator's place, and for
+ * a client's place at the admin listener, which are not limited by address. */
+static atomic_uint *address_counter(const struct place *place)
 {
     if (place->kind == PLACE_LOBBY)
         return &place->address->in_lobby;
@@ -41,8 +49,7 @@ static atomic_uint *address_count(const struct place *place)
     return NULL;
 }
 
-/* Increments *count and returns true, unless it has reached limit. */
-static bool count_below(atomic_uint *count, uint32_t limit)
+static bool increment_if_below(atomic_uint *count, uint32_t limit)
 {
     unsigned before = atomic_load(count);
     while (before < limit)
@@ -55,12 +62,12 @@ static bool count_below(atomic_uint *count, uint32_t limit)
 static bool try_take(struct http *http, const struct place *place)
 {
     uint32_t limit = place->kind == PLACE_CLIENT ? client_limit(http, place->listener) : HTTP_OPERATOR_CONNECTIONS;
-    atomic_uint *of_address = address_count(place);
+    atomic_uint *of_address = address_counter(place);
 
     /* Count the place for the address first, and undo that if the listener is full. */
-    if (of_address != NULL && !count_below(of_address, address_limit(http)))
+    if (of_address != NULL && !increment_if_below(of_address, address_limit(http)))
         return false;
-    if (count_below(listener_count(http, place), limit))
+    if (increment_if_below(listener_counter(http, place), limit))
         return true;
     if (of_address != NULL)
         atomic_fetch_sub(of_address, 1);
@@ -68,12 +75,12 @@ static bool try_take(struct http *http, const struct place *place)
 }
 
 /* Counts a place regardless of the limits. */
-static void take(struct http *http, const struct place *place)
+static void take_beyond_limits(struct http *http, const struct place *place)
 {
-    atomic_uint *of_address = address_count(place);
+    atomic_uint *of_address = address_counter(place);
     if (of_address != NULL)
         atomic_fetch_add(of_address, 1);
-    atomic_fetch_add(listener_count(http, place), 1);
+    atomic_fetch_add(listener_counter(http, place), 1);
 }
 
 struct place places_enter(struct http *http, int listener, struct address *address)
@@ -82,16 +89,16 @@ struct place places_enter(struct http *http, int listener, struct address *addre
     if (try_take(http, &place))
         return place;
     place.kind = PLACE_LOBBY;
-    take(http, &place);
+    take_beyond_limits(http, &place);
     return place;
 }
 
 void places_leave(struct http *http, const struct place *place)
 {
-    atomic_uint *of_address = address_count(place);
+    atomic_uint *of_address = address_counter(place);
     if (of_address != NULL)
         atomic_fetch_sub(of_address, 1);
-    atomic_fetch_sub(listener_count(http, place), 1);
+    atomic_fetch_sub(listener_counter(http, place), 1);
 
     /* The first loop does not accept while the lobby is full, so tell it that there is room again. */
     if (place->kind == PLACE_LOBBY && atomic_load(&http->listeners[place->listener].is_full))
@@ -126,13 +133,13 @@ void places_force(struct http *http, struct place *place)
     assert(place->kind == PLACE_LOBBY);
     places_leave(http, place);
     place->kind = PLACE_CLIENT;
-    take(http, place);
+    take_beyond_limits(http, place);
 }
 
 bool places_are_exceeded(struct http *http, const struct place *place)
 {
-    const atomic_uint *of_address = address_count(place);
-    return atomic_load(listener_count(http, place)) > client_limit(http, place->listener) ||
+    const atomic_uint *of_address = address_counter(place);
+    return atomic_load(listener_counter(http, place)) > client_limit(http, place->listener) ||
            (of_address != NULL && atomic_load(of_address) > address_limit(http));
 }
 

@@ -45,7 +45,8 @@ bool places_are_exceeded(struct http *http, const struct place *place);
 bool places_are_full(struct http *http, int listener);
 /* Returns whether the lobby is full, so that the listener cannot accept another connection. */
 bool places_lobby_is_full(struct http *http, int listener);
-/* Returns how many connections of the lobby one event loop may keep. All loops together keep less than it holds. */
+/* Returns how many connections of the lobby one event loop may keep. All loops together keep at most half of the
+ * lobby, so that it has room for new ones. */
 uint32_t places_lobby_share(struct http *http, int listener);
 
 #endif

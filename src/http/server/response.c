@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Passes finished replies to libmicrohttpd, with their headers. A small reply is passed as one buffer; large replies
- * and streams are passed through callbacks, as fast as the client reads. */
+ * and streams are passed through callbacks, as fast as the client reads.
+ *
+ * Terms: The library is libmicrohttpd. An exchange is a request together with the server's state for it. A stream is
+ * a reply of unknown length, which is written one part at a time. A call (struct node_call) is an asynchronous
+ * operation that the node carries out for a request. A worker is a thread for slow handlers; the disk-read threads
+ * are the workers that may wait for the disk. */
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -26,10 +31,12 @@ bool request_is_health_check(const struct request *req)
     return request_is_always_served(req) && !query_has(&req->query, "maintenance");
 }
 
-bool request_can_be_refused(const struct request *req)
+bool request_can_drop_reply(const struct request *req)
 {
     if (req->route == NULL || request_is_health_check(req) || exchange_of(req)->has_written)
         return false;
+
+    /* Some routes that only read use POST. They accept the role `read`. */
     return strcmp(req->route->method, "GET") == 0 || (req->route->access & ROLE_READ) != 0;
 }
 
@@ -112,7 +119,7 @@ static void count_sent(struct exchange *ex, size_t len)
 
 /* Copies the next bytes of ex->req.out for the library. A client that reads nothing, or too slowly, is
  * disconnected at its deadline. */
-static ssize_t pass_on(struct exchange *ex, char *to, size_t max)
+static ssize_t copy_to_library(struct exchange *ex, char *to, size_t max)
 {
     size_t len = MIN(ex->req.out.len - ex->streamed, max);
     memcpy(to, ex->req.out.data + ex->streamed, len);
@@ -126,7 +133,7 @@ static ssize_t read_reply(void *cls, uint64_t offset, char *to, size_t max)
     struct exchange *ex;
     CAST_OBJ(ex, cls, EXCHANGE_MAGIC);
     assert(offset == ex->streamed);
-    return pass_on(ex, to, max);
+    return copy_to_library(ex, to, max);
 }
 
 enum stream_next response_write_part(struct exchange *ex)
@@ -140,13 +147,15 @@ enum stream_next response_write_part(struct exchange *ex)
     if (access_check_again(&ex->req, &why) != OK)
         return ex->req.media == MEDIA_RAW ? STREAM_BREAKS : STREAM_ENDS;
 
-    /* While memory is short, pause instead of writing. At shutdown the stream must run anyway, so that it can end. */
+    /* While memory is short, pause instead of writing. At shutdown the stream must run anyway, so that it can end.
+     * Taking 0 bytes only checks that some memory is left. */
     enum stream_next ret = STREAM_WAITS;
     if (http_is_stopping(ex->req.http) || inflight_take(ex, 0, &why) == OK) {
         ret = ex->stream_more(&ex->req);
     } else {
         uint32_t calls_count = ex->req.calls_count;
-        request_wait_changes(&ex->req, NULL, 0, clock_mono_ms() + HTTP_MEMORY_PAUSE_MS, NULL);
+        request_wait_changes(&ex->req, /* no interests */ NULL, 0, clock_mono_ms() + HTTP_MEMORY_PAUSE_MS,
+                             /* next */ NULL);
         /* request_wait_changes has cleared the count, but the stream still needs the results of these calls */
         ex->req.calls_count = calls_count;
     }
@@ -166,21 +175,23 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
     struct exchange *ex;
     (void)offset;
     CAST_OBJ(ex, cls, EXCHANGE_MAGIC);
-    if (connection_with(ex)->is_closing)
+    if (connection_of(ex)->is_closing)
         return MHD_CONTENT_READER_END_WITH_ERROR;
 
     /* When the library has taken all of the current part, get the next one. Each `return 0` leaves the connection
      * suspended; the library calls this function again when it is resumed. */
     while (ex->streamed == ex->req.out.len) {
+        /* A part that may need the disk is written by a worker thread, which then sets has_part. */
         if ((ex->req.is_long || ex->needs_disk) && !ex->has_part) {
             suspend_for_worker(ex);
             return 0;
         }
 
+        /* Let the other requests of this loop run first. */
         if (!ex->has_part && request_should_yield(&ex->req)) {
             ex->wake_ms = 1; /* a time in the past: resume in the next turn */
             connection_set_deadline(ex, 0);
-            MHD_suspend_connection(connection_with(ex)->handle);
+            MHD_suspend_connection(connection_of(ex)->handle);
             list_append(&loop_of(ex)->sleepers, &ex->wake_link);
             return 0;
         }
@@ -196,9 +207,11 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
             /* The rows were not in memory. The next iteration passes the stream to a disk-read thread. */
             if (ex->needs_disk)
                 break;
+
+            /* The stream waits either for calls (wake_ms is 0) or for changes. */
             assert(ex->waits && (ex->wake_ms == 0 || ex->watches));
             connection_set_deadline(ex, 0);
-            MHD_suspend_connection(connection_with(ex)->handle);
+            MHD_suspend_connection(connection_of(ex)->handle);
             if (ex->wake_ms == 0)
                 suspend_for_calls(ex);
             else
@@ -212,7 +225,7 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
         }
     }
 
-    return pass_on(ex, to, max);
+    return copy_to_library(ex, to, max);
 }
 
 /* Creates the library's response: with a callback for a stream or a large reply, and from one buffer otherwise. */
@@ -231,16 +244,16 @@ static struct MHD_Response *new_response(struct exchange *ex)
     return MHD_create_response_from_buffer(body.len, (void *)(uintptr_t)data, MHD_RESPMEM_PERSISTENT);
 }
 
-/* Replaces the reply to a read by a 503 if it would exceed the memory limit. */
-static void limit_reply(struct exchange *ex)
+/* Replaces the reply to a read by a 503 if it would exceed the memory limit. A static body uses no memory. */
+static void refuse_reply_above_memory_limit(struct exchange *ex)
 {
     struct why why;
-    if (ex->static_body.len == 0 && request_can_be_refused(&ex->req) && inflight_take(ex, ex->req.out.len, &why) != OK)
+    if (ex->static_body.len == 0 && request_can_drop_reply(&ex->req) && inflight_take(ex, ex->req.out.len, &why) != OK)
         reply_instead(&ex->req, ERR_BUSY, &why);
 }
 
 /* Ends a JSON reply with a newline, so that a shell prompt after it begins on its own line. */
-static void end_line(struct request *req)
+static void end_json_with_newline(struct request *req)
 {
     bool is_json = req->media == MEDIA_JSON || req->media == MEDIA_PROBLEM;
     if (is_json && req->out.len > 0 && req->out.data[req->out.len - 1] != '\n')
@@ -249,7 +262,7 @@ static void end_line(struct request *req)
 
 /* Turns a 503 or 504 for a browser's EventSource into an empty stream. A browser never reconnects after a status other
  * than 200, but it does after an empty stream. */
-static void keep_event_source(struct exchange *ex)
+static void make_event_source_retry(struct exchange *ex)
 {
     bool is_temporary = ex->req.status == 503 || ex->req.status == 504;
     if (!is_temporary || ex->req.accepts != MEDIA_EVENTS)
@@ -260,6 +273,7 @@ static void keep_event_source(struct exchange *ex)
     if (accept == NULL || strcasecmp(accept, reply_media_type(MEDIA_EVENTS)) != 0)
         return;
 
+    /* The stream has a comment with the error's code, and tells the browser to connect again after 1000 ms. */
     buf_clear(&ex->req.out);
     buf_printf(&ex->req.out, ": %s\nretry: 1000\n\n", err_slug(ex->req.err));
     ex->req.status = 200;
@@ -276,9 +290,9 @@ enum MHD_Result response_queue(struct exchange *ex)
 
     if (ex->stream_more == NULL) {
         response_indent(ex);
-        limit_reply(ex);
-        keep_event_source(ex);
-        end_line(&ex->req);
+        refuse_reply_above_memory_limit(ex);
+        make_event_source_retry(ex);
+        end_json_with_newline(&ex->req);
     }
 
     struct MHD_Response *response = new_response(ex);
@@ -288,7 +302,7 @@ enum MHD_Result response_queue(struct exchange *ex)
     /* The client may read slowly, so keep only the reply in memory. This must follow add_headers, because header
      * values can be in the request's arena. */
     if (ex->stream_more == NULL)
-        exchange_forget(ex);
+        exchange_free_all_but_reply(ex);
     inflight_set(ex, exchange_memory(ex));
 
     ex->stage = REQUEST_REPLIED;
@@ -297,7 +311,7 @@ enum MHD_Result response_queue(struct exchange *ex)
     /* If a header could not be added, close the connection instead of replying. For example, without Lethe-Next-Cursor
      * a list would seem complete. */
     enum MHD_Result ret =
-        is_complete ? MHD_queue_response(connection_with(ex)->handle, (unsigned)ex->req.status, response) : MHD_NO;
+        is_complete ? MHD_queue_response(connection_of(ex)->handle, (unsigned)ex->req.status, response) : MHD_NO;
     MHD_destroy_response(response);
     return ret;
 }

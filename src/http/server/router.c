@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds the route of a request in the table of routes.c, and checks the token, path, query and headers against it,
- * before the handler runs (router.h). */
+ * before the handler runs (router.h).
+ *
+ * Terms: The head of a request is its request line and headers. A channel is a named sequence of messages; its name
+ * is a type and an id. A slot is a shard of the channels, with its own Raft log. A placeholder is a part like
+ * {channel_id} in the path of a route. The read_ functions for placeholders parse the text that the request has
+ * there into req. */
 #include "http/server/router.h"
 
 #include <inttypes.h>
@@ -21,15 +26,15 @@
 /* Returns whether a segment of the path matches `part` (len bytes), the corresponding segment of a route's pattern.
  * A literal must be equal. "{name}" matches anything. "{name}suffix" matches non-empty text followed by suffix. For
  * a placeholder, sets *name to its name and *value to the text that it matched. */
-static bool segment_fits(const char *part, size_t len, struct bytes segment, struct bytes *name, struct bytes *value)
+static bool segment_matches(const char *part, size_t len, struct bytes segment, struct bytes *name, struct bytes *value)
 {
     if (len == 0 || part[0] != '{')
         return segment.len == len && memcmp(segment.data, part, len) == 0;
 
     /* Split the part into "{name}" and its suffix. */
     *name = bytes_of(part + 1, (size_t)((const char *)memchr(part, '}', len) - part) - 1);
-    const char *suffix = part + name->len + 2;
-    size_t suffix_len = len - name->len - 2;
+    const char *suffix = part + name->len + strlen("{}");
+    size_t suffix_len = len - name->len - strlen("{}");
 
     if (segment.len <= suffix_len && suffix_len > 0)
         return false;
@@ -37,20 +42,22 @@ static bool segment_fits(const char *part, size_t len, struct bytes segment, str
     return suffix_len == 0 || memcmp(segment.data + value->len, suffix, suffix_len) == 0;
 }
 
-/* Returns whether path matches pattern. If on_name is not NULL, calls it for each {placeholder}, and stops at its
- * first error, which is stored in *ret_err. */
-static bool path_fits(const char *pattern, const struct path *path,
-                      enum err (*on_name)(struct request *req, struct bytes name, struct bytes value, struct why *why),
-                      struct request *req, enum err *ret_err, struct why *why)
+/* Returns whether path matches pattern, the path of a route. If on_placeholder is not NULL, calls it with req for
+ * each {placeholder}. Its first error is stored in *ret_err and ends the comparison, with the result true. Without
+ * on_placeholder, req, ret_err and why are not used. */
+static bool path_matches(const char *pattern, const struct path *path,
+                         enum err (*on_placeholder)(struct request *req, struct bytes name, struct bytes value,
+                                                    struct why *why),
+                         struct request *req, enum err *ret_err, struct why *why)
 {
     const char *at = pattern + 1;
     for (uint32_t i = 0; i < path->count; i++) {
         size_t len = strcspn(at, "/");
         struct bytes name = BYTES_NONE, value = BYTES_NONE;
-        if (!segment_fits(at, len, path->segments[i], &name, &value))
+        if (!segment_matches(at, len, path->segments[i], &name, &value))
             return false;
-        if (name.len > 0 && on_name != NULL) {
-            *ret_err = on_name(req, name, value, why);
+        if (name.len > 0 && on_placeholder != NULL) {
+            *ret_err = on_placeholder(req, name, value, why);
             if (*ret_err != OK)
                 return true;
         }
@@ -68,7 +75,7 @@ static bool path_fits(const char *pattern, const struct path *path,
 const struct route *routes_find_path(const struct path *path)
 {
     for (uint32_t i = 0; i < routes_count; i++)
-        if (path_fits(routes[i].path, path, NULL, NULL, NULL, NULL))
+        if (path_matches(routes[i].path, path, /* on_placeholder */ NULL, NULL, NULL, NULL))
             return &routes[i];
     return NULL;
 }
@@ -111,6 +118,7 @@ static enum err read_channel_type(struct request *req, struct bytes value, struc
     return OK;
 }
 
+/* Reads {channel_id}, and finds the channel's slot. {channel_type} comes earlier in the path, so it is already set. */
 static enum err read_channel_id(struct request *req, struct bytes value, struct why *why)
 {
     req->channel.id = value;
@@ -152,7 +160,8 @@ static enum err read_node_id(struct request *req, struct bytes value, struct why
     return OK;
 }
 
-/* Reads a name, such as the id of a job. It has no NUL, so it is not empty as a C string either. */
+/* Reads the value of the placeholder `name`, such as the id of a job, into req->name. Control characters are
+ * refused, so a NUL cannot cut the value short where it is used as a C string. */
 static enum err read_name(struct request *req, struct bytes name, struct bytes value, struct why *why)
 {
     if (!utf8_is_valid(value) || utf8_has_control(value))
@@ -194,12 +203,12 @@ static enum err read_placeholder(struct request *req, struct bytes name, struct 
 static enum err read_placeholders(struct request *req, const struct route *route, struct why *why)
 {
     enum err err = OK;
-    bool fits = path_fits(route->path, &req->path, read_placeholder, req, &err, why);
+    bool fits = path_matches(route->path, &req->path, read_placeholder, req, &err, why);
     assert(fits);
     return err;
 }
 
-/* Returns whether id looks like the id of a job that deletes by a selector. */
+/* Returns whether id has the form of the id of a delete job, which deletes messages in many channels. */
 static bool looks_like_job_id(const char *id)
 {
     enum { JOB_ID_DIGITS = 16 };
@@ -218,13 +227,15 @@ void request_set_id(struct request *req)
         (void)origin_read_traceparent(bytes_of_string(parent), req->trace);
 
     const char *id = req->headers.request_id;
-    /* Each delete record stores a request id. A job stores its job id there, and the certificate of erasure counts
-     * the records with that id. So a client's id that looks like a job id is replaced: it could falsify the count. */
+    /* Each record in the delete log stores a request id. A delete job stores its job id there, and the certificate
+     * of erasure (the signed proof of the job) counts the records with that id. So a client's id that looks like a
+     * job id is replaced: it could falsify the count. */
     if (id != NULL && origin_is_id(bytes_of_string(id)) && !looks_like_job_id(id)) {
         memcpy(req->id, id, strlen(id) + 1);
         return;
     }
 
+    /* Make a random id of 16 hex digits. */
     uint8_t random[8];
     random_salt(random, sizeof(random));
     for (size_t i = 0; i < sizeof(random); i++) {
@@ -278,9 +289,9 @@ enum err request_find_route(struct request *req, const char *method, struct why 
     return OK;
 }
 
-/* Improves the error for an invalid query if the client put a member of the JSON body there. Always returns
- * ERR_BAD_PARAMETER. */
-static enum err explain_query(struct request *req, const char *allowed, struct why *why)
+/* Call this when query_parse has failed and has set why. Replaces the message by a better one if the client put a
+ * member of the JSON body into the query. Always returns ERR_BAD_PARAMETER. */
+static enum err explain_query_error(struct request *req, const char *allowed, struct why *why)
 {
     struct buf names = BUF_INIT;
     struct query query = {.count = 0};
@@ -312,7 +323,7 @@ static enum err read_query(struct request *req, struct why *why)
     assert(len > 0 && (size_t)len < sizeof(allowed));
     enum err err = query_parse(req->path.query, allowed, &req->arena, &req->query, why);
     if (err != OK)
-        return explain_query(req, allowed, why);
+        return explain_query_error(req, allowed, why);
     return query_bool(&req->query, "pretty", &exchange_of(req)->is_pretty, why);
 }
 

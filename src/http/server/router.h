@@ -12,7 +12,8 @@ const struct route *routes_find_path(const struct path *path);
 const struct route *routes_find_method(const struct route *path_route, const char *method);
 /* Returns the methods of a path, for example "GET, HEAD, OPTIONS", in arena. */
 const char *routes_allow(const struct route *path_route, struct arena *arena);
-/* Sets req->id from X-Request-Id, or to a random id, and req->trace from traceparent. */
+/* Sets req->id, which names the request in logs and errors, from the header X-Request-Id, or to a random id. Sets
+ * req->trace from the header traceparent (W3C Trace Context). */
 void request_set_id(struct request *req);
 /* Sets req->path and req->route, which decides the format of errors. For OPTIONS, the route stays NULL.
  * Errors: those of path_parse, ERR_NO_ROUTE, ERR_METHOD_NOT_ALLOWED */
@@ -20,7 +21,8 @@ enum err request_find_route(struct request *req, const char *method, struct why 
 /* Reads target, method and headers: finds the route, checks access, and parses the path and the query. Everything that
  * can be checked without the body is checked here. After an error, the fields read so far are set. */
 MUST_USE enum err request_read_head(struct request *req, const char *method, struct why *why);
-/* Checks the form of the body against what the route accepts. */
+/* Call this when the body is complete. Sets req->body. If the body is empty, checks that the route allows that;
+ * request_read_head has checked the type of any other body. */
 MUST_USE enum err request_read_body(struct request *req, struct why *why);
 
 #endif

@@ -1,6 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Internal state of the HTTP server, shared by the files of this directory. Here "the library" is libmicrohttpd, and
- * a "daemon" is one instance of it. Thread: the event loop's, unless stated otherwise. */
+ * a "daemon" is one instance of it. Thread: the event loop's, unless stated otherwise.
+ *
+ * Terms: An exchange is a request together with the server's state for it. A handler is one step of a request: it
+ * sets the reply, or names the next handler and what to wait for. A call (struct node_call) is an asynchronous
+ * operation that the node carries out for a request. A reader is a request that may stay open for long: a long poll
+ * or a stream. A stream is a reply of unknown length, which is written one part at a time. A turn is one iteration
+ * of an event loop. A place is a connection's unit in the limits on connections (places.h). A connection above the
+ * limit gets a place in the lobby, where it can send the headers of one request. */
 #ifndef HTTP_SERVER_H
 #define HTTP_SERVER_H
 
@@ -91,7 +98,7 @@ struct loop {
         uint32_t count;
     } lobbies[LISTENERS]; /* this loop's part of the lobby of each listener */
     struct watch watch;
-    /* Requests that have calls to start, oldest first. The list's items are the `done` fields of their exchanges. */
+    /* Requests that have calls to start, oldest first. The list's items are the `mail` fields of their exchanges. */
     struct mailbox_item *to_start, **to_start_end;
     uint32_t to_start_count;
     struct list opening;           /* connections passed to the library, which has not reported them as started yet */
@@ -121,14 +128,14 @@ struct http {
     uint64_t accept_again_ms; /* do not accept before this time, after the system ran out of a resource */
 };
 
-static inline struct connection *connection_with(struct exchange *ex)
+static inline struct connection *connection_of(struct exchange *ex)
 {
     return CONTAINER_OF(ex, struct connection, exchange);
 }
 
 static inline struct loop *loop_of(struct exchange *ex)
 {
-    return connection_with(ex)->loop;
+    return connection_of(ex)->loop;
 }
 
 /* ---- loop.c ---------------------------------------------------------------------------------- */
@@ -142,19 +149,21 @@ void loop_close(struct loop *loop); /* call after the loop's thread has ended, o
 /* Starts one more daemon for the loop. Errors: ERR_IO */
 MUST_USE enum err daemon_start(struct loop *loop, struct why *why);
 void daemons_stop(struct loop *loop);
-struct daemon *daemon_choose(struct loop *loop); /* returns the daemon for a new connection */
+/* Returns the daemon for a new connection. Starts another one if all are full. */
+struct daemon *daemon_choose(struct loop *loop);
 /* Schedules the daemon to run in this turn or the next. Call it after a connection was added, resumed or closed. */
 void daemon_schedule(struct daemon *daemon);
-void daemons_schedule_ready(struct loop *loop); /* call when daemons_fd is readable */
+/* Schedules the daemons that have events on their sockets. Call it when daemons_fd is readable. */
+void daemons_schedule_ready(struct loop *loop);
 /* Runs the scheduled daemons. Those that have more to do stay in loop->busy_daemons. */
 void daemons_run(struct loop *loop);
 
 /* ---- connection.c ---------------------------------------------------------------------------- */
 /* Starts to serve a new connection that the acceptor has already counted. Takes ownership of accepted. */
 void connection_add(struct loop *loop, struct accepted *accepted);
-/* Frees a connection that was never served, and subtracts it from the connection counts. Does not close its socket.
- * accepted can be NULL. */
-void connection_forget(struct loop *loop, struct accepted *accepted);
+/* Frees a connection that was accepted but never served, and subtracts it from the connection counts. Does not close
+ * its socket. accepted can be NULL. */
+void connection_free_unserved(struct loop *loop, struct accepted *accepted);
 /* Sets the deadline, at which the connection is closed, to timeout_ms from now. 0 removes the deadline. */
 void connection_set_deadline(struct exchange *ex, uint64_t timeout_ms);
 /* Extends the deadline in proportion to the bytes that were received or sent, to at most timeout_ms from now. A
@@ -166,12 +175,12 @@ void connection_become_idle(struct connection *connection);
 void connection_end_idle(struct connection *connection);
 /* Closes idle connections, longest idle first, while their listener or client address is above its limit. */
 void connection_evict_idle(struct loop *loop);
-/* Moves a connection from the lobby (places.h) to a place where its request can be served. The request must have a
- * valid head. A health check may stay in the lobby.
- * Errors: ERR_BUSY  no place is free */
+/* Moves a connection from the lobby (places.h) to a place where its request can be served. Call it when a valid
+ * request line and headers have arrived. A health check may stay in the lobby.
+ * Errors: ERR_BUSY if no place is free */
 MUST_USE enum err connection_leave_lobby(struct connection *connection, struct why *why);
-/* Closes connections in the lobby while this loop has more than its share. Call it in each turn, after the daemons have
- * run. Sets loop->next_trim_ms. */
+/* Closes connections in each lobby while this loop has more of them than places_lobby_share allows. Call it in each
+ * turn, after the daemons have run. Sets loop->next_trim_ms. */
 void connection_trim_lobbies(struct loop *loop);
 /* Watches for a disconnect of the client, which then ends the wait. Call it when a reader begins to wait. */
 void connection_watch_client(struct connection *connection);
@@ -193,33 +202,42 @@ void suspend_for_changes(struct exchange *ex);
 void suspend_for_worker(struct exchange *ex);
 /* Starts all queued calls together, so that the node wakes up only once for them. */
 void suspend_start_calls(struct loop *loop);
-void suspend_end(struct exchange *ex); /* continues a request whose wait is over */
-void suspend_wake(struct loop *loop);  /* resumes the requests whose wake_ms has passed */
+/* Resumes the connection of a request whose wait is over. The request continues when its daemon next runs. */
+void suspend_resume(struct exchange *ex);
+/* Resumes the requests in loop->sleepers whose wake_ms has come, or all of them at shutdown. */
+void suspend_wake_sleepers(struct loop *loop);
 /* Returns when the loop must run again: for the next sleeping request or the next check of deadlines. 0: never */
 uint64_t suspend_next_ms(const struct loop *loop);
 /* Continues a request on a worker thread: runs the handler that the request has set for its next step, or writes the
  * next part of its stream. thread: the worker's index. */
-void suspend_work(struct exchange *ex, uint32_t thread);
-/* Like suspend_work, but on a disk-read thread (http->read_threads). The node monitors these threads for stalls. */
-void suspend_read(struct exchange *ex, uint32_t thread);
+void suspend_run_on_worker(struct exchange *ex, uint32_t thread);
+/* Like suspend_run_on_worker, but on a disk-read thread (http->read_threads). The node monitors these threads for
+ * stalls. */
+void suspend_run_on_read_thread(struct exchange *ex, uint32_t thread);
 /* Replies 503 to every request, of any loop, that has waited `http.request_timeout` for a disk-read thread. */
 void suspend_refuse_late(struct loop *loop);
 
 /* ---- response.c ------------------------------------------------------------------------------ */
 /* Writes the next part of a stream. While memory is short, the stream waits. Thread: the loop's or a worker's */
 enum stream_next response_write_part(struct exchange *ex);
-void response_indent(struct exchange *ex); /* indents JSON for `?pretty`. Thread: as above */
+
+/* For a request with `?pretty`, replaces a JSON reply by an indented copy. Thread: the loop's or a worker's */
+void response_indent(struct exchange *ex);
 /* Returns whether the route is one for health checks, which is served even during shutdown. */
 bool request_is_always_served(const struct request *req);
 /* Returns whether the request is a health check that never waits, and has a small reply. No limit refuses it. */
 bool request_is_health_check(const struct request *req);
 /* Returns whether the reply may be replaced by a 503 to save memory. Only the reply to a read may: a request that may
  * have changed something must report its result, and that reply is small anyway. */
-bool request_can_be_refused(const struct request *req);
+bool request_can_drop_reply(const struct request *req);
 
 /* ---- acceptor.c: called by the first loop ---------------------------------------------------- */
-void acceptor_update(struct loop *loop);                     /* call once per turn */
-void acceptor_accept(struct loop *loop, enum source source); /* call when a listener is readable */
+/* Resumes accepting once the lobby of a listener has room again. When the server stops, closes the listeners instead.
+ * Call it once per turn. */
+void acceptor_update(struct loop *loop);
+
+/* Accepts up to HTTP_ACCEPTS_PER_TURN connections. Call it when epoll reports the listener `source` as readable. */
+void acceptor_accept(struct loop *loop, enum source source);
 /* Returns the earlier of next_ms (0: never) and the time when accepting can resume. */
 uint64_t acceptor_next_ms(const struct loop *loop, uint64_t next_ms);
 /* Subtracts a connection that ended, or could not be opened, from the connection counts. Thread: any loop. */

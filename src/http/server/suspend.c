@@ -1,7 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests that wait: for calls (struct node_call, the node's asynchronous operations), for a change in a channel,
  * for a timer, or for a worker thread. Their libmicrohttpd connection is suspended meanwhile. Other threads return a
- * request to its event loop through the loop's mailbox. */
+ * request to its event loop through the loop's mailbox.
+ *
+ * Terms: An exchange is a request together with the server's state for it. A handler is one step of a request: it
+ * sets the reply, or names the next handler and what to wait for. A stream is a reply of unknown length, which is
+ * written one part at a time. A worker is a thread for slow handlers; the disk-read threads are the workers that may
+ * wait for the disk. Sleepers are requests that wait until a time. mailbox->waiting counts the requests that other
+ * threads have yet to return. */
 #include <string.h>
 
 #include "http/request/reply.h"
@@ -37,6 +43,7 @@ static bool may_write(const struct request *req, const struct node_call *call)
     return strcmp(req->route->method, "GET") != 0;
 }
 
+/* Starts all calls of a request. The request returns to its loop when the last one has ended. */
 static void start_calls(struct exchange *ex)
 {
     /* Count one call too many until the end_call below, so that the request cannot return to its loop before all its
@@ -70,7 +77,7 @@ void suspend_start_calls(struct loop *loop)
     loop->to_start_count = 0;
 
     while (next != NULL) {
-        struct exchange *ex = CONTAINER_OF(next, struct exchange, done);
+        struct exchange *ex = CONTAINER_OF(next, struct exchange, mail);
         next = next->next;
         start_calls(ex);
     }
@@ -79,7 +86,10 @@ void suspend_start_calls(struct loop *loop)
 void suspend_for_calls(struct exchange *ex)
 {
     struct loop *loop = loop_of(ex);
-    struct mailbox_item *item = &ex->done;
+    struct mailbox_item *item = &ex->mail;
+
+    /* The queue is a singly linked list, and to_start_end points to its last link. The request's mailbox item is
+     * free to serve as the link until its calls have started. */
     item->next = NULL;
     *loop->to_start_end = item;
     loop->to_start_end = &item->next;
@@ -90,9 +100,9 @@ void suspend_for_calls(struct exchange *ex)
 void suspend_for_changes(struct exchange *ex)
 {
     /* Take the connection off the list that connection_close_late checks: this wait has its own time limit. */
-    list_remove(&connection_with(ex)->link);
+    list_remove(&connection_of(ex)->link);
     watch_add(&loop_of(ex)->watch, ex);
-    connection_watch_client(connection_with(ex));
+    connection_watch_client(connection_of(ex));
 }
 
 void suspend_wait(struct exchange *ex)
@@ -100,6 +110,8 @@ void suspend_wait(struct exchange *ex)
     assert(ex->req.status == 0);
     inflight_set(ex, exchange_memory(ex));
     ex->stage = REQUEST_WAITING;
+
+    /* Without a wake_ms, the request waits for calls. */
     if (ex->wake_ms != 0 && ex->watches)
         suspend_for_changes(ex);
     else if (ex->wake_ms != 0)
@@ -110,7 +122,7 @@ void suspend_wait(struct exchange *ex)
 
 void suspend_for_worker(struct exchange *ex)
 {
-    struct connection *connection = connection_with(ex);
+    struct connection *connection = connection_of(ex);
 
     /* Pause the deadline. take_mail (loop.c) sets it again from left_ms when the request returns. */
     uint64_t now_ms = connection->loop->now_ms, deadline_ms = connection->deadline_ms;
@@ -118,18 +130,19 @@ void suspend_for_worker(struct exchange *ex)
     connection->left_ms = deadline_ms == 0 ? 0 : left_ms;
     connection->deadline_ms = 0;
 
-    MHD_suspend_connection(connection_with(ex)->handle);
+    MHD_suspend_connection(connection_of(ex)->handle);
     atomic_fetch_add(&ex->mailbox->waiting, 1);
     struct http *http = connection->loop->http;
     bool may_wait_for_disk = ex->req.is_long || ex->needs_disk;
     worker_push(may_wait_for_disk ? &http->read_threads : &http->worker, ex);
 }
 
-/* Runs the request's next handler, or writes the next part of its stream, and returns the request to its loop. */
-static void work(struct exchange *ex)
+/* Runs the request's next handler, or writes the next part of its stream, while its connection is suspended. Then
+ * returns the request to its loop. */
+static void run_next_step(struct exchange *ex)
 {
-    ex->away_ms = clock_mono_ms();
-    ex->is_away = true;
+    ex->worker_since_ms = clock_mono_ms();
+    ex->is_on_worker = true;
     ex->needs_disk = false;
 
     /* A request that has already replied is a stream. */
@@ -143,21 +156,21 @@ static void work(struct exchange *ex)
     }
 
     ex->answers = NULL;
-    ex->is_away = false;
+    ex->is_on_worker = false;
     exchange_give_back(ex, MAIL_WORKED);
 }
 
-void suspend_work(struct exchange *ex, uint32_t thread)
+void suspend_run_on_worker(struct exchange *ex, uint32_t thread)
 {
     (void)thread;
-    work(ex);
+    run_next_step(ex);
 }
 
-void suspend_read(struct exchange *ex, uint32_t thread)
+void suspend_run_on_read_thread(struct exchange *ex, uint32_t thread)
 {
     _Static_assert((int)WORKER_THREADS_MAX <= (int)NODE_READ_THREADS_MAX, "the node watches each read thread");
     node_watch_read_thread(ex->req.http->node, thread);
-    work(ex);
+    run_next_step(ex);
 }
 
 /* Replies with 503. Replaces the next handler of a request that timed out in the queue of the disk-read threads. */
@@ -165,7 +178,7 @@ static void refuse_late(struct request *req)
 {
     struct why why;
     for (uint32_t i = 0; i < req->calls_count; i++)
-        /* answers to reads are freed with the request; see exchange_keep_answers */
+        /* answers to reads are freed with the request; see exchange_keep_remote_answers */
         if (req->calls[i].kind != NODE_CALL_READ)
             node_call_free_result(&req->calls[i]);
     enum err err = why_set(&why, ERR_BUSY, "all threads that read from the disk were busy until the timeout");
@@ -183,23 +196,23 @@ void suspend_refuse_late(struct loop *loop)
         /* refuse_late reads nothing, so it can run on this event loop. The request returns through its own loop's
          * mailbox. */
         ex->next = refuse_late;
-        work(ex);
+        run_next_step(ex);
     }
 }
 
-void suspend_end(struct exchange *ex)
+void suspend_resume(struct exchange *ex)
 {
     /* suspend_for_changes has taken the connection off the loop's list. */
-    if (list_is_empty(&connection_with(ex)->link))
-        list_append(&loop_of(ex)->connections, &connection_with(ex)->link);
+    if (list_is_empty(&connection_of(ex)->link))
+        list_append(&loop_of(ex)->connections, &connection_of(ex)->link);
 
-    MHD_resume_connection(connection_with(ex)->handle);
-    daemon_schedule(connection_with(ex)->daemon);
+    MHD_resume_connection(connection_of(ex)->handle);
+    daemon_schedule(connection_of(ex)->daemon);
 }
 
-/* Resumes the sleeping requests whose wake_ms has come, or all of them at shutdown. */
-void suspend_wake(struct loop *loop)
+void suspend_wake_sleepers(struct loop *loop)
 {
+    /* Visit the sleepers up to the one that is the last now. Step to the next before one is removed. */
     struct list *item = loop->sleepers.next, *last = loop->sleepers.previous;
     bool is_last = item == &loop->sleepers;
     while (!is_last) {
@@ -208,7 +221,7 @@ void suspend_wake(struct loop *loop)
         item = item->next;
         if (ex->wake_ms <= loop->now_ms || http_is_stopping(&loop->http->shared)) {
             list_remove(&ex->wake_link);
-            suspend_end(ex);
+            suspend_resume(ex);
         }
     }
 }

@@ -3,7 +3,9 @@
  *
  * A handshake uses its certificate until it ends, but the library does not report that end. Every connection has an
  * absolute deadline for its first header, which includes the handshake. A certificate replaced more than RETIRED_MS
- * ago is therefore unused and can be freed. */
+ * ago is therefore unused and can be freed.
+ *
+ * Terms: A pair is a certificate chain with its private key. It is retired once a reload has replaced it. */
 #include "http/server/tls.h"
 
 #include <gnutls/x509.h>
@@ -40,7 +42,7 @@ struct tls {
 };
 
 /* The TLS state that the current event loop uses for handshakes; see tls_on_handshake. */
-static _Thread_local struct tls *served;
+static _Thread_local struct tls *thread_tls;
 
 static void pair_free(struct pair *pair)
 {
@@ -55,7 +57,8 @@ static void pair_free(struct pair *pair)
     free(pair);
 }
 
-static enum err refuse(struct why *why, const char *path, const char *what, int code)
+/* Returns ERR_BAD_CONFIG for the file at path. code is an error code of GnuTLS. */
+static enum err refuse_file(struct why *why, const char *path, const char *what, int code)
 {
     return why_set(why, ERR_BAD_CONFIG, "%s: %s: %s", path, what, gnutls_strerror(code));
 }
@@ -79,12 +82,13 @@ static enum err read_expiry(struct pair *pair, const char *path, struct why *why
         gnutls_x509_crt_deinit(first);
 
     if (code != 0)
-        return refuse(why, path, "no certificate found", code);
+        return refuse_file(why, path, "no certificate found", code);
     pair->expiry_s = end > 0 ? (uint64_t)end : 0;
     return OK;
 }
 
-static int key_id(gnutls_pubkey_t key, uint8_t ret_id[KEY_ID_BYTES])
+/* Gets the SHA-256 id of a public key. Returns 0, or an error code of GnuTLS. */
+static int get_key_id(gnutls_pubkey_t key, uint8_t ret_id[KEY_ID_BYTES])
 {
     size_t size = KEY_ID_BYTES;
     return gnutls_pubkey_get_key_id(key, GNUTLS_KEYID_USE_SHA256, ret_id, &size);
@@ -92,24 +96,25 @@ static int key_id(gnutls_pubkey_t key, uint8_t ret_id[KEY_ID_BYTES])
 
 /* Checks that the private key belongs to the first certificate, by comparing the ids of their public keys.
  * certificate and key are the paths, for errors. */
-static enum err check_match(struct pair *pair, const char *certificate, const char *key, struct why *why)
+static enum err check_key_matches(struct pair *pair, const char *certificate, const char *key, struct why *why)
 {
-    uint8_t theirs[KEY_ID_BYTES] = {0}, ours[KEY_ID_BYTES] = {1};
+    /* The two ids begin different, so that they are equal only if GnuTLS has filled them in. */
+    uint8_t id_in_certificate[KEY_ID_BYTES] = {0}, id_of_key[KEY_ID_BYTES] = {1};
     gnutls_pubkey_t public = NULL;
 
     int code = gnutls_pubkey_init(&public);
     if (code == 0)
         code = gnutls_pubkey_import_privkey(public, pair->key, 0, 0);
     if (code == 0)
-        code = key_id(public, ours);
+        code = get_key_id(public, id_of_key);
     if (code == 0)
-        code = key_id(pair->chain[0].pubkey, theirs);
+        code = get_key_id(pair->chain[0].pubkey, id_in_certificate);
     if (public != NULL)
         gnutls_pubkey_deinit(public);
 
     if (code != 0)
-        return refuse(why, key, "the key cannot be used", code);
-    if (memcmp(ours, theirs, sizeof(ours)) != 0)
+        return refuse_file(why, key, "the key cannot be used", code);
+    if (memcmp(id_of_key, id_in_certificate, sizeof(id_of_key)) != 0)
         return why_set(why, ERR_BAD_CONFIG, "%s is not the key of the certificate in %s", key, certificate);
     return OK;
 }
@@ -123,16 +128,16 @@ static enum err parse_pair(struct pair *pair, const char *certificate, const cha
     unsigned count = CHAIN_MAX;
     int code = gnutls_pcert_list_import_x509_raw(pair->chain, &count, &certificate_pem, GNUTLS_X509_FMT_PEM, 0);
     if (code != 0)
-        return refuse(why, certificate, "no PEM certificate found, or more than 8", code);
+        return refuse_file(why, certificate, "no PEM certificate found, or more than 8", code);
     pair->chain_len = count;
 
     code = gnutls_privkey_init(&pair->key);
     if (code == 0)
         code = gnutls_privkey_import_x509_raw(pair->key, &key_pem, GNUTLS_X509_FMT_PEM, NULL, 0);
     if (code != 0)
-        return refuse(why, key, "no PEM key without a password found", code);
+        return refuse_file(why, key, "no PEM key without a password found", code);
 
-    enum err err = check_match(pair, certificate, key, why);
+    enum err err = check_key_matches(pair, certificate, key, why);
     return err == OK ? read_expiry(pair, certificate, why) : err;
 }
 
@@ -182,7 +187,7 @@ enum err tls_open(const char *certificate, const char *key, struct tls **ret_tls
     return OK;
 }
 
-/* Frees certificates that were replaced before before_ms. */
+/* Frees the certificates that a reload replaced before before_ms, a time of the monotonic clock. */
 static void free_retired(struct tls *tls, uint64_t before_ms)
 {
     LIST_EACH (item, &tls->retired) {
@@ -206,7 +211,8 @@ void tls_close(struct tls *tls)
     free(tls);
 }
 
-static bool is_same(const struct pair *a, const struct pair *b)
+/* Returns whether both pairs were read from the same file contents. */
+static bool has_same_files(const struct pair *a, const struct pair *b)
 {
     return bytes_is_equal(buf_bytes(&a->certificate_pem), buf_bytes(&b->certificate_pem)) &&
            bytes_is_equal(buf_bytes(&a->key_pem), buf_bytes(&b->key_pem));
@@ -218,7 +224,7 @@ enum err tls_reload(struct tls *tls, struct why *why)
     enum err err = load_pair(tls->certificate, tls->key, tls->current, &fresh, why);
     if (err != OK)
         return err;
-    if (is_same(tls->current, fresh)) {
+    if (has_same_files(tls->current, fresh)) {
         pair_free(fresh);
         return OK;
     }
@@ -246,13 +252,13 @@ uint64_t tls_expiry_s(struct tls *tls)
     return ret;
 }
 
-void tls_serve(struct tls *tls)
+void tls_use_in_thread(struct tls *tls)
 {
-    served = tls;
+    thread_tls = tls;
 }
 
-/* GnuTLS passes no user argument to this callback, so it finds its struct tls in the thread-local `served`. The
- * connection's loop has set that with tls_serve. */
+/* GnuTLS passes no user argument to this callback, so it finds its struct tls in the thread-local `thread_tls`. The
+ * connection's loop has set that with tls_use_in_thread. */
 int tls_on_handshake(gnutls_session_t session, const gnutls_datum_t *authorities, int authorities_count,
                      const gnutls_pk_algorithm_t *algorithms, int algorithms_count, gnutls_pcert_st **ret_chain,
                      unsigned *ret_chain_len, gnutls_privkey_t *ret_key)
@@ -260,7 +266,7 @@ int tls_on_handshake(gnutls_session_t session, const gnutls_datum_t *authorities
     (void)session, (void)authorities, (void)authorities_count;
     (void)algorithms, (void)algorithms_count;
 
-    struct tls *tls = served;
+    struct tls *tls = thread_tls;
     assert(tls != NULL);
     mutex_lock(&tls->lock);
     *ret_chain = tls->current->chain;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The server's TLS certificate chain and key, from two PEM files. They can be replaced while
  * connections are open. The handshake is done by the library (libmicrohttpd with GnuTLS). Thread:
- * main for open, reload and close; the loop's own for tls_serve. */
+ * main for open, reload and close; the loop's own for tls_use_in_thread. */
 #ifndef HTTP_TLS_H
 #define HTTP_TLS_H
 
@@ -29,7 +29,7 @@ MUST_USE enum err tls_reload(struct tls *tls, struct why *why);
 uint64_t tls_expiry_s(struct tls *tls);
 
 /* Uses tls for the handshakes of the current thread. tls must outlive the thread. */
-void tls_serve(struct tls *tls);
+void tls_use_in_thread(struct tls *tls);
 /* Callback of the library for each handshake. */
 int tls_on_handshake(gnutls_session_t session, const gnutls_datum_t *authorities, int authorities_count,
                      const gnutls_pk_algorithm_t *algorithms, int algorithms_count, gnutls_pcert_st **ret_chain,

@@ -4,7 +4,12 @@
  * A reader waits for topics: a channel, or any entry of a slot. When the node has applied entries, its thread looks
  * up their channels here, and wakes the event loop only if a reader waits for one of them. So idle readers add only
  * this lookup to the cost of a send. If the node does not know which channels changed, all readers of the slot are
- * woken. */
+ * woken.
+ *
+ * Terms: An exchange is a request together with the server's state for it. A reader is a request that may stay open
+ * for long: a long poll or a stream. A slot is a shard of the channels, with its own Raft log. A log index is the
+ * number of an entry in that log. An interest is a reader's wish to hear of one topic, and a waiter links the reader
+ * to that topic. A reader is due (or marked) when its wait is to end. */
 #include "http/server/watch.h"
 
 #include <stdlib.h>
@@ -34,7 +39,7 @@ struct waiter {
     struct exchange *ex; /* ex->waiters[i] belongs to ex->interests[i] */
 };
 
-/* The argument of wake_channel. */
+/* The argument of mark_channel_readers. */
 struct watch_lookup {
     struct watch *watch;
     uint32_t slot;
@@ -77,16 +82,17 @@ bool watch_is_empty(const struct watch *watch)
 
 /* ---- functions that need the lock held ------------------------------------------------------- */
 
-/* Marks a reader, so that the next watch_walk ends its wait. */
-static void make_due(struct watch *watch, struct exchange *ex)
+/* Marks a reader, so that the next watch_end_due_waits ends its wait. */
+static void mark_due(struct watch *watch, struct exchange *ex)
 {
     if (list_is_empty(&ex->due_link))
         list_append(&watch->due, &ex->due_link);
     atomic_store(&watch->has_due, true);
 }
 
-/* Marks the readers of a topic that do not know the slot up to this log index yet. topic may be NULL. */
-static void wake_topic(struct watch *watch, struct topic *topic, uint64_t index)
+/* Marks the readers of a topic that changed at this log index, except those that have already read that far. topic
+ * may be NULL. */
+static void mark_topic_readers(struct watch *watch, struct topic *topic, uint64_t index)
 {
     if (topic == NULL)
         return;
@@ -94,31 +100,34 @@ static void wake_topic(struct watch *watch, struct topic *topic, uint64_t index)
         struct waiter *waiter = CONTAINER_OF(item, struct waiter, link);
         const struct request_interest *interest = &waiter->ex->interests[waiter - waiter->ex->waiters];
         if (interest->index < index)
-            make_due(watch, waiter->ex);
+            mark_due(watch, waiter->ex);
     }
 }
 
-static void wake_channel(void *arg, uint64_t channel, uint64_t index)
+/* Marks the readers of a channel that changed at this log index. Also the callback for node_visit_changed. arg is a
+ * struct watch_lookup, and channel a channel_hash. */
+static void mark_channel_readers(void *arg, uint64_t channel, uint64_t index)
 {
     struct watch_lookup *lookup = arg;
-    wake_topic(lookup->watch, map_find_u64(lookup->watch->topics, key_of(lookup->slot, channel)), index);
+    mark_topic_readers(lookup->watch, map_find_u64(lookup->watch->topics, key_of(lookup->slot, channel)), index);
 }
 
-/* Marks the readers that the newly applied entries of one slot concern. */
-static void wake_slot(struct watch *watch, struct node_notification notification)
+/* Marks the readers that the newly applied entries of one slot concern. notification.through is the log index of the
+ * last of these entries. */
+static void mark_slot_readers(struct watch *watch, struct node_notification notification)
 {
     struct watch_lookup lookup = {watch, notification.slot};
     if (list_is_empty(&watch->slots[notification.slot]))
         return;
 
     /* Channel 0 stands for any entry of the slot. */
-    wake_channel(&lookup, 0, notification.through);
-    if (node_visit_changed(http_node(watch->http), notification, wake_channel, &lookup))
+    mark_channel_readers(&lookup, 0, notification.through);
+    if (node_visit_changed(http_node(watch->http), notification, mark_channel_readers, &lookup))
         return;
 
     /* The node does not remember which channels have changed, so any of them may have. */
     LIST_EACH (item, &watch->slots[notification.slot])
-        wake_topic(watch, CONTAINER_OF(item, struct topic, link), notification.through);
+        mark_topic_readers(watch, CONTAINER_OF(item, struct topic, link), notification.through);
 }
 
 /* Adds waiter to the topic of an interest. The first waiter creates the topic. */
@@ -158,7 +167,7 @@ bool watch_notify(struct watch *watch, const struct node_notification *notificat
     mutex_lock(&watch->lock);
     bool had_due = atomic_load(&watch->has_due);
     for (uint32_t i = 0; i < count; i++)
-        wake_slot(watch, notifications[i]);
+        mark_slot_readers(watch, notifications[i]);
 
     /* If readers were already due, the loop knows that and needs no second wake-up. */
     bool must_wake = !had_due && atomic_load(&watch->has_due);
@@ -166,10 +175,10 @@ bool watch_notify(struct watch *watch, const struct node_notification *notificat
     return must_wake;
 }
 
-void watch_hurry(struct watch *watch, struct exchange *ex)
+void watch_mark_due(struct watch *watch, struct exchange *ex)
 {
     mutex_lock(&watch->lock);
-    make_due(watch, ex);
+    mark_due(watch, ex);
     mutex_unlock(&watch->lock);
 }
 
@@ -196,12 +205,14 @@ void watch_add(struct watch *watch, struct exchange *ex)
     struct node *node = http_node(watch->http);
     for (uint32_t i = 0; i < ex->interests_count && !is_due; i++) {
         const struct request_interest *interest = &ex->interests[i];
+
+        /* If this node cannot read the slot, another node must report its changes. */
         node_subscribe(node, interest->slot, ex->wake_ms);
         /* catch a change between the reader's last read and the start of this wait */
         is_due = node_has_changed(node, interest->slot, interest->channel, interest->index);
     }
     if (is_due)
-        watch_hurry(watch, ex);
+        watch_mark_due(watch, ex);
 }
 
 /* Undoes watch_add, and calls on_due. */
@@ -233,20 +244,21 @@ static struct exchange *first_due(struct watch *watch)
     return first == NULL ? NULL : CONTAINER_OF(first, struct exchange, due_link);
 }
 
-/* Returns when watch_walk next has work to do; 0: never. */
-static uint64_t due_ms(struct watch *watch)
+/* Returns when watch_end_due_waits next has work to do; 0: never. Checks keep a minimum distance, so that each
+ * handles several readers. */
+static uint64_t next_check_ms(struct watch *watch)
 {
     const struct heap_node *first = heap_peek(&watch->deadlines);
     if (first == NULL)
         return 0;
     if (atomic_load(&watch->has_due))
-        return watch->walked_ms + CHANGES_EVERY_MS;
-    return MAX(first->key, watch->walked_ms + DEADLINES_EVERY_MS);
+        return watch->checked_ms + CHANGES_EVERY_MS;
+    return MAX(first->key, watch->checked_ms + DEADLINES_EVERY_MS);
 }
 
 uint64_t watch_next_ms(struct watch *watch, uint64_t next_ms)
 {
-    uint64_t due = due_ms(watch);
+    uint64_t due = next_check_ms(watch);
     if (due == 0)
         return next_ms;
     if (next_ms == 0)
@@ -254,7 +266,7 @@ uint64_t watch_next_ms(struct watch *watch, uint64_t next_ms)
     return MIN(due, next_ms);
 }
 
-void watch_walk(struct watch *watch, uint64_t now_ms, void (*on_due)(struct exchange *ex))
+void watch_end_due_waits(struct watch *watch, uint64_t now_ms, void (*on_due)(struct exchange *ex))
 {
     unsigned tokens_version = atomic_load(&watch->http->access->version);
     bool is_stopping = http_is_stopping(watch->http);
@@ -269,9 +281,9 @@ void watch_walk(struct watch *watch, uint64_t now_ms, void (*on_due)(struct exch
         }
     }
 
-    if (watch_is_empty(watch) || now_ms < due_ms(watch))
+    if (watch_is_empty(watch) || now_ms < next_check_ms(watch))
         return;
-    watch->walked_ms = now_ms;
+    watch->checked_ms = now_ms;
 
     /* End the waits whose time is up, and then those whose data has changed. */
     struct heap_node *first = heap_peek(&watch->deadlines);

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The readers of one event loop that wait for changes, such as tails and long polls. The node reports applied
- * entries with watch_notify, and the loop resumes the affected readers with watch_walk. Thread: the loop's, except
- * for watch_notify. */
+ * entries with watch_notify, and the loop resumes the affected readers with watch_end_due_waits. Thread: the loop's,
+ * except for watch_notify.
+ *
+ * Terms: An exchange is a request together with the server's state for it. A reader is a request that may stay open
+ * for long: a long poll or a stream. A slot is a shard of the channels, with its own Raft log. */
 #ifndef HTTP_WATCH_H
 #define HTTP_WATCH_H
 
@@ -11,22 +14,23 @@ struct watch {
     struct http_shared *http; /* borrowed */
     struct list readers;      /* all waiting exchanges, linked by wake_link */
     struct heap deadlines;    /* the wake_ms of all readers */
-    /* version of the access tokens at the last watch_walk; if it changes, the readers' tokens are checked again */
+    /* version of the access tokens at the last watch_end_due_waits; if it changes, the readers' tokens are checked
+     * again */
     unsigned tokens_version;
-    uint64_t walked_ms;  /* when watch_walk last checked the deadlines and `due` */
+    uint64_t checked_ms; /* when watch_end_due_waits last checked the deadlines and `due` */
     atomic_bool has_due; /* `due` may have readers; can be read without the lock */
     struct mutex lock;   /* protects the following, and due_link of the readers */
     struct map *topics;  /* owned; a topic (watch.c) holds the readers that wait for one channel or one slot */
     struct list *slots;  /* owned; one list per slot, with the topics of that slot and of its channels */
-    struct list due;     /* readers to resume in the next watch_walk */
+    struct list due;     /* readers to resume in the next watch_end_due_waits */
 };
 
 void watch_init(struct watch *watch, struct http_shared *http);
 void watch_done(struct watch *watch); /* no reader may be waiting */
 /* Adds a reader, which waits until a channel or slot in ex->interests changes, or until ex->wake_ms. */
 void watch_add(struct watch *watch, struct exchange *ex);
-/* Makes the next watch_walk end the wait of this reader. */
-void watch_hurry(struct watch *watch, struct exchange *ex);
+/* Marks a reader as due: the next watch_end_due_waits ends its wait. */
+void watch_mark_due(struct watch *watch, struct exchange *ex);
 /* Whether ex is a waiting reader. Every such reader is in the heap of deadlines. */
 static inline bool watch_has(const struct exchange *ex)
 {
@@ -37,8 +41,8 @@ bool watch_is_empty(const struct watch *watch);
 bool watch_notify(struct watch *watch, const struct node_notification *notifications, uint32_t count);
 /* Ends the wait of each reader whose data has changed, whose token must be checked again, or whose time is up, and
  * calls on_due for it. Ends all waits if the server is stopping. */
-void watch_walk(struct watch *watch, uint64_t now_ms, void (*on_due)(struct exchange *ex));
-/* Returns the earlier of next_ms (0: never) and the time when watch_walk must run next. */
+void watch_end_due_waits(struct watch *watch, uint64_t now_ms, void (*on_due)(struct exchange *ex));
+/* Returns the earlier of next_ms (0: never) and the time when watch_end_due_waits must run next. */
 uint64_t watch_next_ms(struct watch *watch, uint64_t next_ms);
 
 #endif

@@ -1,5 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A thread pool for handlers that must not run on an event loop (worker.h). Its queue is sorted by body size. */
+/* A thread pool for handlers that must not run on an event loop (worker.h). Its queue is sorted by body size.
+ *
+ * Terms: An exchange is a request together with the server's state for it. A handler is one step of a request: it
+ * sets the reply, or names the next handler and what to wait for. A stream is a reply of unknown length, which is
+ * written one part at a time. A thread is runnable if it is running or waits for a processor. Its turn is the first
+ * WORKER_TURN_MS of a handler, during which it counts towards the limit on runnable threads. */
 #include "http/server/worker.h"
 
 #include <stdio.h>
@@ -16,15 +21,15 @@ static struct exchange *request_at(struct list *item)
     return CONTAINER_OF(item, struct exchange, wake_link);
 }
 
-/* Returns the size by which the queue is sorted. Parts of streams come last. */
-static uint64_t size_of(const struct exchange *ex)
+/* Returns the value by which the queue is sorted: the size of the body. Parts of streams come last. */
+static uint64_t sort_key(const struct exchange *ex)
 {
     return ex->stream_more != NULL ? UINT64_MAX : ex->req.body.len;
 }
 
 /* Returns whether another handler may begin: fewer than runnable_max recent handlers are running or wait for a
  * processor. The caller holds the lock. */
-static bool has_processor(const struct worker_pool *worker)
+static bool may_begin_handler(const struct worker_pool *worker)
 {
     uint64_t now_ms = clock_mono_ms();
 
@@ -55,7 +60,7 @@ static struct list *wait_for_first(struct worker_pool *worker)
         struct list *first = list_first(&worker->requests);
         if (first == NULL && worker->must_end)
             return NULL;
-        if (first != NULL && has_processor(worker))
+        if (first != NULL && may_begin_handler(worker))
             return first;
 
         /* Only one thread polls for a free processor. The others sleep until they are signalled. */
@@ -69,9 +74,9 @@ static struct list *wait_for_first(struct worker_pool *worker)
     }
 }
 
-/* Ends the thread's turn, waits for the next request and removes it from the queue. Returns NULL when the thread
- * must end. number is the thread's index in the pool, and id its thread id in the kernel. */
-static struct exchange *take(struct worker_pool *worker, uint32_t number, int id)
+/* Marks the thread as idle, waits until the next request may begin, and removes it from the queue. Returns NULL when
+ * the thread must end. number is the thread's index in the pool, and id its thread id in the kernel. */
+static struct exchange *take_next_request(struct worker_pool *worker, uint32_t number, int id)
 {
     mutex_lock(&worker->lock);
     worker->turns[number].ends_ms = 0;
@@ -91,15 +96,14 @@ static struct exchange *take(struct worker_pool *worker, uint32_t number, int id
     return first == NULL ? NULL : request_at(first);
 }
 
-/* The main function of each thread of the pool. */
-static void serve(void *arg)
+static void thread_main(void *arg)
 {
     struct worker_pool *worker = arg;
     struct exchange *ex;
     uint32_t number = atomic_fetch_add(&worker->started, 1);
     int id = thread_id();
     thread_never_preempt(); /* the event loops serve the short requests */
-    while ((ex = take(worker, number, id)) != NULL)
+    while ((ex = take_next_request(worker, number, id)) != NULL)
         worker->run(ex, number);
 }
 
@@ -120,7 +124,7 @@ enum err worker_start(struct worker_pool *worker, const char *kind, uint32_t cou
     for (uint32_t i = 0; err == OK && i < count; i++) {
         char name[THREAD_NAME_SIZE];
         snprintf(name, sizeof(name), "%s-%u", kind, i);
-        err = thread_start(&worker->threads[i], name, serve, worker);
+        err = thread_start(&worker->threads[i], name, thread_main, worker);
     }
     return err;
 }
@@ -142,15 +146,17 @@ void worker_stop(struct worker_pool *worker)
 /* Returns whether ex, which is being queued, may go before a request that is already in the queue. */
 static bool may_overtake(const struct exchange *ex, const struct exchange *queued)
 {
-    uint64_t waited_ms = ex->away_ms - queued->away_ms;
-    return size_of(queued) > size_of(ex) && waited_ms < OVERTAKE_MAX_MS;
+    /* ex is being queued at this moment, so its time stands for now. */
+    uint64_t waited_ms = ex->worker_since_ms - queued->worker_since_ms;
+    return sort_key(queued) > sort_key(ex) && waited_ms < OVERTAKE_MAX_MS;
 }
 
 void worker_push(struct worker_pool *worker, struct exchange *ex)
 {
     mutex_lock(&worker->lock);
-    ex->away_ms = clock_mono_ms();
+    ex->worker_since_ms = clock_mono_ms();
 
+    /* Search from the end of the queue for the last request that ex may not overtake. */
     struct list *before = worker->requests.previous;
     while (before != &worker->requests && may_overtake(ex, request_at(before)))
         before = before->previous;
@@ -169,7 +175,7 @@ void worker_take_late(struct worker_pool *worker, uint64_t ms, struct list *ret)
     uint64_t now_ms = clock_mono_ms();
     LIST_EACH (item, &worker->requests) {
         const struct exchange *ex = request_at(item);
-        if (ex->stage == REQUEST_AWAY && !ex->has_written && now_ms >= ex->away_ms + ms) {
+        if (ex->stage == REQUEST_ON_WORKER && !ex->has_written && now_ms >= ex->worker_since_ms + ms) {
             list_remove(item);
             list_append(ret, item);
         }
