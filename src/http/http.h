@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The HTTP API of a node. It owns the listening sockets, the connections and their threads, and
- * turns requests into calls of the node. Thread: main, for all functions here. */
+ * turns requests into calls of the node. Thread: main, for all functions here.
+ *
+ * Terms: A call (struct node_call) is an asynchronous operation that the node carries out for a request. */
 #ifndef HTTP_H
 #define HTTP_H
 
@@ -48,15 +50,15 @@ void http_stop(struct http *http, uint32_t timeout_ms);
  * Errors: as tokens_load and tls_open */
 MUST_USE enum err http_reload_tokens(struct http *http, struct why *why);
 MUST_USE enum err http_reload_certificate(struct http *http, struct why *why);
-/* Applies the options that are marked RELOAD in config/options.h to new requests. Open connections stay open. The other
- * options are not applied. */
+/* Applies the options that are marked RELOAD in config/options.h, which may change without a restart, to new
+ * requests. Open connections stay open. The other options are not applied. */
 void http_tune(struct http *http, const struct http_options *options);
 /* Sets the reply of GET /v1/admin/config. values is borrowed until http_stop or the next call; the
  * previous values are no longer used. */
 void http_show_config(struct http *http, const struct http_config_value *values, uint32_t count);
-/* A request for /readyz?maintenance=1 waits until the caller has checked that this node could start again. The first
- * function returns whether any request waits for that. If so, make the check, and pass its result to the second
- * function; result->err is OK if the node could start. */
+/* A request for /readyz?maintenance=1 asks whether this node can be stopped. It waits until the main thread has
+ * checked that the node could start again. http_begin_restart_check returns whether any request waits for that. If
+ * so, make the check, and pass its result to http_end_restart_check; result->err is OK if the node could start. */
 bool http_begin_restart_check(struct http *http);
 void http_end_restart_check(struct http *http, const struct why *result);
 /* Returns the address in use, like "127.0.0.1:5001". Valid as long as http. */

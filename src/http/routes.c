@@ -10,6 +10,7 @@
 #include "http/wukong/handlers.h"
 
 /* clang-format off */
+/* Abbreviations for the table. First a path, and lists of parameters or members that several routes share. */
 #define CHANNEL "/v1/channels/{channel_type}/{channel_id}"
 #define DELETE_ORIGIN "reason operator" /* read by delete_origin_given */
 #define DELETE_OPTIONS DELETE_ORIGIN " dry_run clamp erase"
@@ -20,13 +21,17 @@
 #define BATCH_MEMBERS MESSAGE_MEMBERS " message_seq import_position version edited_at expires_at " \
                       "deleted_range skipped_range"
 #define SELECTOR "from_uid from_uids channel_type channel_id channel_prefix before all"
+/* Media types of replies, and a body that is JSON or empty. */
 #define LISTED {MEDIA_JSON, MEDIA_CSV}
 #define JSON {MEDIA_JSON}
 #define MAYBE_JSON (TAKES_JSON | TAKES_OPTIONAL)
+/* The latency histogram that counts the route. */
 #define SENDS .operation = STATS_SEND
 #define READS .operation = STATS_READ
 #define DELETES .operation = STATS_DELETE
+/* A route for clients of WuKongIM, another message server. Its errors have the format of that server. */
 #define WUKONG .write_problem = wukong_write_problem
+/* Who may use a route: roles, of which one is enough, and ACCESS_ flags (request/access.h). */
 #define SEES_STATE (ROLE_READ | ROLE_ADMIN | ACCESS_NO_CHANNEL)
 #define SEES_JOB (ROLE_ADMIN | ROLE_DELETE | ACCESS_IN_BODY) /* limited tokens (access.h) see only their own jobs */
 #define SEES_CONSUMER (ROLE_READ | ROLE_DELETE | ROLE_ADMIN | ACCESS_IN_BODY)
