@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses addresses and resolves host names without blocking the loop.
+/* Parses addresses and resolves host names without blocking the event loop.
  *
  * getaddrinfo(3) cannot be cancelled, and may take half a minute if no name server answers. So each lookup runs in a
- * detached thread. The loop and the thread each hold a reference to the lookup. net_address_cancel sets `loop` to
- * NULL under the lock, and the thread posts its result under the same lock, so it never posts to a loop that was
- * freed. Each peer has at most one lookup per lane. */
+ * detached thread, which posts the result to the loop (net_post). The code that started the lookup and the thread
+ * each hold a reference to it. net_address_cancel sets `loop` to NULL under the lock, and the thread posts its
+ * result under the same lock, so it never posts to a loop that was freed. Each outgoing connection has at most one
+ * lookup at a time. */
 #include "net/address.h"
 
 #include <arpa/inet.h>
@@ -18,6 +19,8 @@
 #include "base/alloc.h"
 #include "net/loop.h"
 #include "sys/thread.h"
+
+enum { MAPPED_IPV4_OFFSET = 12 }; /* where the IPv4 address is in an IPv6 address of the form ::ffff:a.b.c.d */
 
 struct net_lookup {
     struct mutex lock;
@@ -40,7 +43,7 @@ void net_address_format(const struct sockaddr *raw, socklen_t len, char ret_text
     struct sockaddr_in v4 = {.sin_family = AF_INET};
     if (raw->sa_family == AF_INET6 && IN6_IS_ADDR_V4MAPPED(&v6->sin6_addr)) { /* show it as plain IPv4 */
         v4.sin_port = v6->sin6_port;
-        memcpy(&v4.sin_addr, v6->sin6_addr.s6_addr + 12, sizeof(v4.sin_addr));
+        memcpy(&v4.sin_addr, v6->sin6_addr.s6_addr + MAPPED_IPV4_OFFSET, sizeof(v4.sin_addr));
         raw = (const struct sockaddr *)&v4;
         len = sizeof(v4);
     }
@@ -56,9 +59,10 @@ static bool is_port(const char *text)
     return is_number && strtoul(text, NULL, 10) <= UINT16_MAX;
 }
 
-/* Splits "host:port" or "[host]:port". The results are strings in text_copy. */
-static enum err split(const char *text, char text_copy[NET_ADDRESS_MAX_BYTES], char **ret_host, char **ret_port,
-                      struct why *why)
+/* Splits "host:port" or "[host]:port". It copies `text` to text_copy, and *ret_host and *ret_port point into that
+ * copy. */
+static enum err split_host_port(const char *text, char text_copy[NET_ADDRESS_MAX_BYTES], char **ret_host,
+                                char **ret_port, struct why *why)
 {
     size_t len = strlen(text);
     if (len >= NET_ADDRESS_MAX_BYTES) {
@@ -91,9 +95,11 @@ static enum err look_up(const char *text, int flags, struct net_addresses *ret, 
 {
     char copy[NET_ADDRESS_MAX_BYTES];
     char *host, *port;
-    enum err err = split(text, copy, &host, &port, why);
+    enum err err = split_host_port(text, copy, &host, &port, why);
     if (err != OK)
         return err;
+
+    /* An empty host means all interfaces, which makes sense only for an address to listen on (AI_PASSIVE). */
     if (host[0] == '\0' && !(flags & AI_PASSIVE))
         return why_set(why, ERR_BAD_PARAMETER, "address '%s' has no host", text);
 
@@ -132,6 +138,7 @@ bool net_address_of_caller(const char *remote, const char *configured, struct ne
     if (port == NULL || look_up(configured, AI_NUMERICHOST, &found, NULL) == OK)
         return false;
 
+    /* Join the host of `remote` and the configured port. `port` begins with its colon. */
     (void)snprintf(text, sizeof(text), "%.*s%s", (int)(strrchr(remote, ':') - remote), remote, port);
     if (look_up(text, AI_NUMERICHOST, &found, NULL) != OK)
         return false;
@@ -150,8 +157,9 @@ static void lookup_unref(struct net_lookup *lookup)
     }
 }
 
-/* Passes the result of a lookup to on_done, unless the lookup was cancelled meanwhile. Thread: loop */
-static void on_answer(void *arg)
+/* Passes the result of a lookup to on_done, unless the lookup was cancelled meanwhile. lookup_thread posts this
+ * call. Thread: loop */
+static void deliver_result(void *arg)
 {
     struct net_lookup *lookup = arg;
     net_on_addresses *on_done = lookup->loop != NULL ? lookup->on_done : NULL;
@@ -160,13 +168,13 @@ static void on_answer(void *arg)
             on_done(&lookup->found, NULL, lookup->arg);
         else
             on_done(NULL, &lookup->why, lookup->arg);
-        lookup_unref(lookup); /* the reference of the loop */
+        lookup_unref(lookup); /* the starter's reference, which net_address_cancel releases otherwise */
     }
-    lookup_unref(lookup);
+    lookup_unref(lookup); /* the thread's reference */
 }
 
 /* The thread of a lookup: resolves the name, and posts the result to the loop. */
-static void *answer_thread(void *arg)
+static void *lookup_thread(void *arg)
 {
     struct net_lookup *lookup = arg;
     struct net_addresses found;
@@ -183,7 +191,7 @@ static void *answer_thread(void *arg)
         lookup->found = found;
     bool is_wanted = lookup->loop != NULL;
     if (is_wanted)
-        net_post(lookup->loop, on_answer, lookup); /* passes the reference of the thread */
+        net_post(lookup->loop, deliver_result, lookup); /* passes the reference of the thread */
     mutex_unlock(&lookup->lock);
 
     if (!is_wanted)
@@ -194,23 +202,23 @@ static void *answer_thread(void *arg)
 struct net_lookup *net_address_resolve(struct net_loop *loop, const char *text, net_on_addresses *on_done, void *arg,
                                        struct net_addresses *ret, enum err *ret_err, struct why *why)
 {
-    /* A numeric address needs no thread, and neither does a malformed one. */
+    /* A numeric address needs no thread, and neither does one that is malformed or has no host. */
     *ret_err = look_up(text, AI_NUMERICHOST, ret, why);
     char copy[NET_ADDRESS_MAX_BYTES];
     char *host, *port;
-    if (*ret_err == OK || split(text, copy, &host, &port, NULL) != OK || host[0] == '\0')
+    if (*ret_err == OK || split_host_port(text, copy, &host, &port, NULL) != OK || host[0] == '\0')
         return NULL;
 
     struct net_lookup *lookup = alloc_zero(sizeof(*lookup));
     mutex_init(&lookup->lock);
-    lookup->refs = 2;
+    lookup->refs = 2; /* the caller's and the thread's */
     lookup->loop = loop;
     lookup->on_done = on_done;
     lookup->arg = arg;
     memcpy(lookup->text, text, strlen(text) + 1);
 
     pthread_t thread;
-    int failed = pthread_create(&thread, NULL, answer_thread, lookup);
+    int failed = pthread_create(&thread, NULL, lookup_thread, lookup);
     if (failed != 0) {
         mutex_done(&lookup->lock);
         free(lookup);

@@ -32,9 +32,10 @@ void net_address_format(const struct sockaddr *raw, socklen_t len, char ret_text
  * Errors: ERR_BAD_PARAMETER  not host:port, or unknown host */
 MUST_USE enum err net_address_of_listener(const char *text, struct net_address *ret, struct why *why);
 
-/* Builds an address from the host that a peer connected from and the port of its configured address. `remote` is a
- * result of net_address_format. This is a fallback for outdated DNS (peer.c), so it returns false if `configured` has a
- * numeric host instead of a host name. */
+/* Builds an address at which to try a peer whose host name leads nowhere, as happens while DNS is outdated: the host
+ * of `remote`, from which the peer has connected to this node, with the port of `configured`, the peer's configured
+ * address. `remote` is a result of net_address_format. Returns false if `configured` has a numeric host, because DNS
+ * cannot be at fault then. */
 bool net_address_of_caller(const char *remote, const char *configured, struct net_address *ret);
 
 /* A running lookup of a host name. */

@@ -14,14 +14,22 @@
  *   - the same start counter with another nonce
  *   - a higher start counter, if the nonce of the last start that the peer has seen is not among the recent ones
  * For this to work after the peer restarts, on_peer_learn stores these values durably before a connection opens in
- * either direction. */
+ * either direction.
+ *
+ * Terms: A HELLO is the frame in which a node identifies itself. `boot` is the start counter. A blank node belongs
+ * to no cluster yet. cluster_id is the configured name of a cluster, and its identity is a random number. Two
+ * clusters are relatives if restores have made them from one cluster. A newer peer is missing from this node's
+ * member table, and may bring a newer one. `expected` is the peer that this node connected to, or NULL for an
+ * accepted connection. The owner is the user of this module (net->events). */
 #include <inttypes.h>
 #include <string.h>
 
 #include "net/inner.h"
 #include "wire/limits.h"
 
-void net_greet_fill(const struct net *net, const struct net_peer *to, uint8_t lane, struct hello *ret)
+enum { SHOWN_ADDRESS_MAX_BYTES = 80, SHOWN_CLUSTER_ID_MAX_BYTES = 64 }; /* a refusal quotes no more than this */
+
+void net_fill_hello(const struct net *net, const struct net_peer *to, uint8_t lane, struct hello *ret)
 {
     *ret = (struct hello){
         .version_min = WIRE_VERSION_MIN,
@@ -50,15 +58,15 @@ void net_greet_fill(const struct net *net, const struct net_peer *to, uint8_t la
         memcpy(ret->to_name, to->name, NAME_SIZE);
 }
 
-enum err net_greet_refuse(struct net *net, enum net_refusal refusal, enum err err)
+enum err net_count_refusal(struct net *net, enum net_refusal refusal, enum err err)
 {
     COUNT(net->refused_here[refusal], 1);
     return err;
 }
 
-/* Finds the peer with this name, or NULL. If several have it, prefers the one with this incarnation, and then one
- * that is not leaving (as members_find_named does). */
-static struct net_peer *find_named(const struct net *net, const char *name, uint64_t incarnation)
+/* Returns the peer with this name, or NULL. A member and its replacement may have the same name. It then prefers the
+ * one with this incarnation (0: unknown), and next one that is not being removed (as members_find_named does). */
+static struct net_peer *find_peer_by_name(const struct net *net, const char *name, uint64_t incarnation)
 {
     struct net_peer *ret = NULL;
     for (uint32_t i = 0; i < net->peers_count; i++) {
@@ -78,11 +86,12 @@ static const char *address_of(const struct net *net, const char *name)
 {
     if (strcmp(name, net->name) == 0)
         return net->peer_address;
-    const struct net_peer *peer = find_named(net, name, 0);
+    const struct net_peer *peer = find_peer_by_name(net, name, /* incarnation */ 0);
     return peer == NULL ? "" : peer->address;
 }
 
-/* Sets `why` for the case that the node called `found` is at the address of the node called `expected`:
+/* Sets `why` for the case that the node called `found` is at `address`, where the node called `expected` should be.
+ * The advice depends on the probable cause:
  *   - `found` has no cluster yet (is_blank), and no separate address is known for it: it is meant to replace
  *     `expected`.
  *   - The member table gives both the same address: `found` has already replaced `expected`.
@@ -90,14 +99,15 @@ static const char *address_of(const struct net *net, const char *name)
 static void explain_address_conflict(const struct net *net, const char *found, const char *expected,
                                      node_id expected_id, struct bytes address, bool is_blank, struct why *why)
 {
-    const char *of_found = address_of(net, found), *of_expected = address_of(net, expected);
-    bool is_shared = of_found[0] != 0 && strcmp(of_found, of_expected) == 0;
+    const char *found_address = address_of(net, found), *expected_address = address_of(net, expected);
+    bool is_shared = found_address[0] != 0 && strcmp(found_address, expected_address) == 0;
 
-    if (is_blank && (is_shared || of_found[0] == 0 || of_expected[0] == 0)) {
+    if (is_blank && (is_shared || found_address[0] == 0 || expected_address[0] == 0)) {
         (void)why_set(
             why, ERR_WRONG_IDENTITY,
             "node %s is at the address of node %s: to replace node %s, run 'lethectl node replace %u %s@%.*s'", found,
-            expected, expected, (unsigned)expected_id, found, (int)(MIN(address.len, 80)), (const char *)address.data);
+            expected, expected, (unsigned)expected_id, found, (int)(MIN(address.len, SHOWN_ADDRESS_MAX_BYTES)),
+            (const char *)address.data);
     } else if (is_shared) {
         (void)why_set(why, ERR_WRONG_IDENTITY, "node %s now has the address of node %s", found, expected);
     } else {
@@ -107,58 +117,59 @@ static void explain_address_conflict(const struct net *net, const char *found, c
     }
 }
 
-/* Checks cluster, names, slot count and protocol version. */
+/* Refuses a HELLO unless both nodes have a protocol version in common, the same cluster name and the same number of
+ * slots, and each side has reached the node that it wanted to reach. */
 static enum err check_compatible(struct net *net, const struct hello *hello, const struct net_peer *expected,
                                  struct why *why)
 {
-    const char *node = hello->name, *self = net->name;
+    const char *sender = hello->name, *self = net->name;
 
     if (hello_common_version(hello) == 0) {
         (void)why_set(why, ERR_WRONG_FORMAT,
                       "node %s has protocol versions %u to %u, node %s has %d to %d: upgrade one version at a time",
-                      node, hello->version_min, hello->version_max, self, WIRE_VERSION_MIN, WIRE_VERSION_MAX);
-        return net_greet_refuse(net, NET_REFUSAL_VERSION, ERR_WRONG_FORMAT);
+                      sender, hello->version_min, hello->version_max, self, WIRE_VERSION_MIN, WIRE_VERSION_MAX);
+        return net_count_refusal(net, NET_REFUSAL_VERSION, ERR_WRONG_FORMAT);
     }
 
     if (!bytes_is_equal(hello->cluster_id, bytes_of_string(net->cluster_id))) {
         (void)why_set(why, ERR_WRONG_IDENTITY,
                       "node %s belongs to cluster '%.*s', node %s to '%s': check 'cluster.name' "
                       "and the addresses in 'cluster.members'",
-                      node, (int)(MIN(hello->cluster_id.len, 64)), (const char *)hello->cluster_id.data, self,
-                      net->cluster_id);
-        return net_greet_refuse(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
+                      sender, (int)(MIN(hello->cluster_id.len, SHOWN_CLUSTER_ID_MAX_BYTES)),
+                      (const char *)hello->cluster_id.data, self, net->cluster_id);
+        return net_count_refusal(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
     }
 
     /* The nonce is random for each start, so it tells this process from another one with the same name. */
-    if (strcmp(node, self) == 0) {
+    if (strcmp(sender, self) == 0) {
         bool is_own_process = memcmp(hello->nonce, net->nonce, sizeof(net->nonce)) == 0;
         (void)why_set(why, ERR_WRONG_IDENTITY,
                       is_own_process ? "node %s connected to itself: check the addresses in 'cluster.members'"
                                      : "two processes have the name %s: stop one, or give it its own 'node.name'",
                       self);
-        return net_greet_refuse(net, NET_REFUSAL_SELF, ERR_WRONG_IDENTITY);
+        return net_count_refusal(net, NET_REFUSAL_SELF, ERR_WRONG_IDENTITY);
     }
 
-    /* Each side must have reached the node that it wanted to reach. */
+    /* Each side must have reached the node that it wanted to reach: first this node, then the sender. */
     bool is_blank = cluster_identity_is_none(&net->identity);
     bool is_peer_blank = cluster_identity_is_none(&hello->identity);
-    if (expected != NULL && strcmp(node, expected->name) != 0) {
-        explain_address_conflict(net, node, expected->name, expected->id, hello->peer_address,
+    if (expected != NULL && strcmp(sender, expected->name) != 0) {
+        explain_address_conflict(net, sender, expected->name, expected->id, hello->peer_address,
                                  is_peer_blank && !is_blank, why);
-        return net_greet_refuse(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
+        return net_count_refusal(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
     }
     if (hello->to_name[0] != 0 && strcmp(hello->to_name, self) != 0) {
         explain_address_conflict(net, self, hello->to_name, hello->to, bytes_of_string(net->peer_address),
                                  is_blank && !is_peer_blank, why);
-        return net_greet_refuse(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
+        return net_count_refusal(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
     }
 
     if (hello->slot_count != net->slot_count) {
         (void)why_set(why, ERR_WRONG_IDENTITY,
                       "node %s has %u slots, node %s has %u: 'cluster.slot_count' must be the "
                       "same on all nodes, and cannot change",
-                      node, hello->slot_count, self, net->slot_count);
-        return net_greet_refuse(net, NET_REFUSAL_SLOT_COUNT, ERR_WRONG_IDENTITY);
+                      sender, hello->slot_count, self, net->slot_count);
+        return net_count_refusal(net, NET_REFUSAL_SLOT_COUNT, ERR_WRONG_IDENTITY);
     }
     return OK;
 }
@@ -172,7 +183,7 @@ bool net_greet_is_relative(const struct net_link *link, const struct hello *hell
 }
 
 /* Refuses a peer that has data of another cluster. An empty data directory belongs to no cluster, so it passes. */
-static enum err check_cluster(struct net *net, const struct hello *hello, struct why *why)
+static enum err check_cluster_identity(struct net *net, const struct hello *hello, struct why *why)
 {
     const struct cluster_identity *own = &net->identity, *theirs = &hello->identity;
     if (cluster_identity_is_none(own) || cluster_identity_is_none(theirs) || cluster_identity_is_same(own, theirs))
@@ -182,25 +193,26 @@ static enum err check_cluster(struct net *net, const struct hello *hello, struct
         bool is_later = cluster_identity_is_later(theirs, own);
         (void)why_set(why, ERR_WRONG_IDENTITY, "a restore has put node %s into another cluster than node %s",
                       is_later ? hello->name : net->name, is_later ? net->name : hello->name);
-        return net_greet_refuse(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
+        return net_count_refusal(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
     }
 
     (void)why_set(why, ERR_WRONG_IDENTITY,
                   "node %s has data of the cluster %s, node %s of the cluster %s: stop the wrong one, move its data "
                   "directory aside, and start it",
                   hello->name, cluster_identity_text(theirs).text, net->name, cluster_identity_text(own).text);
-    return net_greet_refuse(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
+    return net_count_refusal(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
 }
 
-/* Returns false if the peer runs on an old copy of its data directory that has been started often enough to pass the
- * check of the start counter. `met` is the last start counter that this node saw; the HELLO's list of recent starts
- * must have the same nonce for that start. Returns true if the list is too short to decide. */
-static bool remembers_start(const struct net_peer *peer, uint64_t met, const struct hello *hello)
+/* Returns whether the HELLO's list of recent starts has the last start of the peer that this node saw, whose counter
+ * is seen_boot, with the same nonce. If not, the peer runs on an old copy of its data directory that has been
+ * started often enough to pass the check of the start counter. Also returns true if there is nothing to compare: no
+ * nonce is known, the peer has not restarted, or the list does not reach back that far. */
+static bool has_last_seen_start(const struct net_peer *peer, uint64_t seen_boot, const struct hello *hello)
 {
-    if (!peer->has_nonce || hello->boot <= met)
+    if (!peer->has_nonce || hello->boot <= seen_boot)
         return true;
 
-    uint64_t starts_since = hello->boot - met;
+    uint64_t starts_since = hello->boot - seen_boot;
     if (starts_since > hello->starts.len / HELLO_START_BYTES)
         return true;
 
@@ -209,52 +221,55 @@ static bool remembers_start(const struct net_peer *peer, uint64_t met, const str
     return memcmp(start, peer->nonce, HELLO_START_BYTES) == 0;
 }
 
-#define START_EMPTY "start it with the newest one, or move this one aside so that the node is replaced"
+#define DIRECTORY_ADVICE "start it with the newest one, or move this one aside so that the node is replaced"
 
 /* Checks that the peer has the data directory that this node knows, and not an old copy of it. */
-static enum err check_identity(struct net *net, const struct net_peer *peer, const struct hello *hello, struct why *why)
+static enum err check_data_directory(struct net *net, const struct net_peer *peer, const struct hello *hello,
+                                     struct why *why)
 {
-    const char *node = hello->name;
+    const char *sender = hello->name;
     uint64_t incarnation = COUNT_OF(peer->incarnation), boot = COUNT_OF(peer->boot);
 
     /* The top of this file explains the four checks. */
     if (incarnation != 0 && hello->incarnation != incarnation) {
         (void)why_set(why, ERR_NEW_DIRECTORY,
-                      "node %s has a new data directory (%016" PRIx64 ", was %016" PRIx64 "): " START_EMPTY, node,
-                      hello->incarnation, incarnation);
+                      "node %s has a new data directory (%016" PRIx64 ", was %016" PRIx64 "): " DIRECTORY_ADVICE,
+                      sender, hello->incarnation, incarnation);
+
+        /* For a blank node, the owner may replace the advice in `why`. */
         if (cluster_identity_is_none(&hello->identity) && !peer->is_newer && net->events.on_blank != NULL)
             net->events.on_blank(peer->id, why, net->events.arg);
-        return net_greet_refuse(net, NET_REFUSAL_INCARNATION, ERR_NEW_DIRECTORY);
+        return net_count_refusal(net, NET_REFUSAL_INCARNATION, ERR_NEW_DIRECTORY);
     }
 
     if (hello->boot < boot) {
         (void)why_set(why, ERR_OLD_DIRECTORY,
                       "node %s is at start %" PRIu64 ", but was at %" PRIu64
-                      ": its data directory is an old copy; " START_EMPTY,
-                      node, hello->boot, boot);
-        return net_greet_refuse(net, NET_REFUSAL_ROLLED_BACK, ERR_OLD_DIRECTORY);
+                      ": its data directory is an old copy; " DIRECTORY_ADVICE,
+                      sender, hello->boot, boot);
+        return net_count_refusal(net, NET_REFUSAL_ROLLED_BACK, ERR_OLD_DIRECTORY);
     }
 
     if (hello->boot == boot && peer->has_nonce && memcmp(hello->nonce, peer->nonce, sizeof(peer->nonce)) != 0) {
         (void)why_set(why, ERR_OLD_DIRECTORY,
                       "two processes have the name %s and are at start %" PRIu64
                       ": one data directory is a copy; stop that node",
-                      node, boot);
-        return net_greet_refuse(net, NET_REFUSAL_COPIED, ERR_OLD_DIRECTORY);
+                      sender, boot);
+        return net_count_refusal(net, NET_REFUSAL_COPIED, ERR_OLD_DIRECTORY);
     }
 
-    if (!remembers_start(peer, boot, hello)) {
+    if (!has_last_seen_start(peer, boot, hello)) {
         (void)why_set(why, ERR_OLD_DIRECTORY,
                       "node %s does not know its own start %" PRIu64
-                      ": its data directory is an old copy; " START_EMPTY,
-                      node, boot);
-        return net_greet_refuse(net, NET_REFUSAL_ROLLED_BACK, ERR_OLD_DIRECTORY);
+                      ": its data directory is an old copy; " DIRECTORY_ADVICE,
+                      sender, boot);
+        return net_count_refusal(net, NET_REFUSAL_ROLLED_BACK, ERR_OLD_DIRECTORY);
     }
     return OK;
 }
 
 /* Returns whether the HELLO has the incarnation, start counter and nonce that this node knows already. */
-static bool is_known(const struct net_peer *peer, const struct hello *hello)
+static bool is_known_start(const struct net_peer *peer, const struct hello *hello)
 {
     return COUNT_OF(peer->incarnation) == hello->incarnation && COUNT_OF(peer->boot) == hello->boot &&
            peer->has_nonce && memcmp(peer->nonce, hello->nonce, sizeof(peer->nonce)) == 0;
@@ -262,9 +277,10 @@ static bool is_known(const struct net_peer *peer, const struct hello *hello)
 
 /* Has the owner store the peer's incarnation, start counter and nonce (on_peer_learn), if they are new. Nothing is
  * stored about a peer that is not in the member table. */
-static enum err remember(struct net *net, const struct net_peer *peer, const struct hello *hello, struct why *why)
+static enum err store_peer_identity(struct net *net, const struct net_peer *peer, const struct hello *hello,
+                                    struct why *why)
 {
-    if (net->events.on_peer_learn == NULL || peer->is_newer || is_known(peer, hello))
+    if (net->events.on_peer_learn == NULL || peer->is_newer || is_known_start(peer, hello))
         return OK;
 
     struct net_identity identity = {
@@ -272,13 +288,13 @@ static enum err remember(struct net *net, const struct net_peer *peer, const str
     _Static_assert(sizeof(identity.nonce) == sizeof(hello->nonce), "the handshake's nonce");
     memcpy(identity.nonce, hello->nonce, sizeof(identity.nonce));
 
-    struct why own = {0};
-    enum err err = net->events.on_peer_learn(&identity, &own, net->events.arg);
+    struct why store_why = {0};
+    enum err err = net->events.on_peer_learn(&identity, &store_why, net->events.arg);
     if (err == OK)
         return OK;
     (void)why_set(why, err, "node %" PRIu64 " cannot store the identity of node %" PRIu64 ": %s", net->self, peer->id,
-                  own.text);
-    return net_greet_refuse(net, NET_REFUSAL_UNSAVED, err);
+                  store_why.text);
+    return net_count_refusal(net, NET_REFUSAL_UNSAVED, err);
 }
 
 /* With TLS, checks that the certificate belongs to the node named in the HELLO. Otherwise a node could send a false
@@ -288,10 +304,10 @@ static enum err check_certificate(struct net_link *link, const struct hello *hel
     struct net *net = link->net;
     if (net->tls == NULL || net_tls_check(net->tls, link->session, hello->name, why) == OK)
         return OK;
-    return net_greet_refuse(net, NET_REFUSAL_CERTIFICATE, ERR_WRONG_IDENTITY);
+    return net_count_refusal(net, NET_REFUSAL_CERTIFICATE, ERR_WRONG_IDENTITY);
 }
 
-static const struct net_peer *find_address(const struct net *net, struct bytes address)
+static const struct net_peer *find_peer_by_address(const struct net *net, struct bytes address)
 {
     for (uint32_t i = 0; i < net->peers_count; i++)
         if (bytes_is_equal(bytes_of_string(net->peers[i]->address), address))
@@ -299,17 +315,18 @@ static const struct net_peer *find_address(const struct net *net, struct bytes a
     return NULL;
 }
 
-/* Refuses a handshake because the node called `name` has the id `id`, while one side expected the id `other`. */
-static enum err refuse_id(struct net *net, const char *name, node_id id, node_id other, struct why *why)
+/* Refuses a handshake because the node called `name` has the id `id`, while one side expected the id `expected_id`. */
+static enum err refuse_id(struct net *net, const char *name, node_id id, node_id expected_id, struct why *why)
 {
     (void)why_set(why, ERR_WRONG_IDENTITY,
                   "node %s has the id %u, not %u: one of its data directories has replaced the other", name,
-                  (unsigned)id, (unsigned)other);
-    return net_greet_refuse(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
+                  (unsigned)id, (unsigned)expected_id);
+    return net_count_refusal(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
 }
 
-/* Checks the node ids in a HELLO, which are meaningful only if both nodes belong to the cluster. `peer` is the
- * member with the sender's id, or NULL. */
+/* Checks the node ids in a HELLO: the sender must not be a removed member, its id must fit its name, and it must
+ * know this node's id. Ids are meaningful only if neither node is blank. `peer` is the peer with the sender's id, or
+ * NULL. */
 static enum err check_ids(struct net *net, const struct hello *hello, const struct net_peer *peer, struct why *why)
 {
     if (peer == NULL && net_is_removed(net, hello->node)) {
@@ -317,18 +334,18 @@ static enum err check_ids(struct net *net, const struct hello *hello, const stru
                       "node %u was removed from the cluster: to use this machine again, move its data directory aside, "
                       "start it, and add it unless a member has its name",
                       (unsigned)hello->node);
-        return net_greet_refuse(net, NET_REFUSAL_REMOVED, ERR_REMOVED);
+        return net_count_refusal(net, NET_REFUSAL_REMOVED, ERR_REMOVED);
     }
 
     /* The sender's id must belong to the sender's name. */
-    const char *owner = hello->name;
+    const char *name_of_id = hello->name;
     if (hello->node == net->self)
-        owner = net->name;
+        name_of_id = net->name;
     else if (peer != NULL)
-        owner = peer->name;
-    if (strcmp(owner, hello->name) != 0) {
-        (void)why_set(why, ERR_WRONG_IDENTITY, "node %s has the data directory of node %s", hello->name, owner);
-        return net_greet_refuse(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
+        name_of_id = peer->name;
+    if (strcmp(name_of_id, hello->name) != 0) {
+        (void)why_set(why, ERR_WRONG_IDENTITY, "node %s has the data directory of node %s", hello->name, name_of_id);
+        return net_count_refusal(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
     }
 
     /* The sender must also know this node by the right id, unless it names no receiver. */
@@ -348,24 +365,25 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
     bool is_peer_blank = cluster_identity_is_none(&hello->identity);
     bool has_ids = !is_blank && !is_peer_blank;
     struct net_peer *peer =
-        has_ids ? net_find_peer(net, hello->node) : find_named(net, hello->name, hello->incarnation);
+        has_ids ? net_find_peer(net, hello->node) : find_peer_by_name(net, hello->name, hello->incarnation);
     *ret_peer = peer;
 
     enum err err = check_certificate(link, hello, why);
-    /* A relative is reported even if it expects another name here: a restore may rename the nodes. */
+    /* Two relatives must learn of each other even if check_compatible fails, because a restore may rename the nodes. */
     bool is_relative = err == OK && cluster_identity_is_relative(&net->identity, &hello->identity);
     if (err == OK)
         err = check_compatible(net, hello, expected, why);
 
-    /* Report the caller before the remaining checks: a blank node must learn that a cluster exists even if it
-     * refuses. */
-    bool is_call = expected == NULL && hello->to != 0; /* a HELLO without a receiver is only a probe (probe.c) */
-    bool is_reported = is_call && !is_peer_blank && (err == OK || is_relative);
+    /* Tell the owner that a node of some cluster has connected and regards this node as a member (on_called). Do it
+     * before the remaining checks: a blank node must learn that a cluster exists even if it refuses. */
+    bool is_incoming_link = expected == NULL && hello->to != 0; /* without a receiver, it is only a probe (probe.c) */
+    bool is_reported = is_incoming_link && !is_peer_blank && (err == OK || is_relative);
     if (is_reported && net->events.on_called != NULL)
         net->events.on_called(hello->node, hello->name, &hello->identity, net->events.arg);
 
+    /* The sender must be of this cluster, have the right ids, and be the very peer that this node connected to. */
     if (err == OK)
-        err = check_cluster(net, hello, why);
+        err = check_cluster_identity(net, hello, why);
     if (err == OK && has_ids)
         err = check_ids(net, hello, peer, why);
     if (err == OK && expected != NULL && peer != expected)
@@ -375,23 +393,25 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
 
     /* The sender may be no member. A blank one at the address of a member is meant to replace it. One that belongs
      * to this cluster may know a newer member table. */
-    const struct net_peer *replaced = is_peer_blank && !is_blank ? find_address(net, hello->peer_address) : NULL;
+    const struct net_peer *replaced =
+        is_peer_blank && !is_blank ? find_peer_by_address(net, hello->peer_address) : NULL;
     if (peer == NULL && replaced != NULL) {
-        explain_address_conflict(net, hello->name, replaced->name, replaced->id, hello->peer_address, true, why);
-        return net_greet_refuse(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
+        explain_address_conflict(net, hello->name, replaced->name, replaced->id, hello->peer_address,
+                                 /* is_blank */ true, why);
+        return net_count_refusal(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
     }
     if (peer == NULL && has_ids)
-        *ret_peer = peer = net_meet_newer(net, hello);
+        *ret_peer = peer = net_add_newer_peer(net, hello);
     if (peer == NULL) {
         (void)why_set(why, ERR_WRONG_IDENTITY,
                       "node %s is not a member of the cluster of node %s: add it with 'lethectl node add'", hello->name,
                       net->name);
-        return net_greet_refuse(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
+        return net_count_refusal(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
     }
 
     /* A node without a cluster does not vote or store entries yet, so it need not check the peer's data directory. */
     if (is_blank)
         return OK;
-    err = check_identity(net, peer, hello, why);
-    return err == OK ? remember(net, peer, hello, why) : err;
+    err = check_data_directory(net, peer, hello, why);
+    return err == OK ? store_peer_identity(net, peer, hello, why) : err;
 }

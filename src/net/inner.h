@@ -1,7 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Private declarations of the net module: struct net, its peers and their outgoing connections, and the functions that
  * the module's files call in each other. A HELLO is the handshake frame in which a node identifies itself (greet.c).
- * Thread: loop, except for atomic members and those guarded by a lock. */
+ * Thread: loop, except for atomic members and those guarded by a lock.
+ *
+ * Terms: A peer is another node, and a link is one TCP connection with it. A lane (enum hello_lane) is the purpose
+ * of a link: MAIN for normal traffic, or INSTALL for copying a slot's data to a replica that is far behind. The
+ * incarnation is the random id of a node's data directory, `boot` counts its starts, and the nonce is a random value
+ * that it chooses at each start. */
 #ifndef NET_INNER_H
 #define NET_INNER_H
 
@@ -50,13 +55,21 @@ struct net_outlet {
     struct net_addresses addresses;
     unsigned address_at; /* index of the address being tried */
     struct net_timer timer;
-    uint64_t backoff_ms, opened_ms, used_ms, next_warning_ms;
+    uint64_t backoff_ms;         /* upper limit of the delay before the next attempt to connect */
+    uint64_t opened_ms, used_ms; /* when the link was opened, and when it last had something to send */
+    uint64_t next_warning_ms;    /* no failure to connect is logged before this time */
     bool is_refused; /* either side refused the last handshake, so a HELLO from the peer does not end the back-off */
     uint64_t boot;   /* start counter of the peer on this connection */
     struct net_sendq sendq;
 };
 
 enum { NET_OUTLETS = HELLO_LANES - 1 };
+
+/* Returns the index of a lane in the arrays `outlets` and `in` of a peer. The numbers of the lanes begin at 1. */
+static inline unsigned index_of_lane(enum hello_lane lane)
+{
+    return lane - HELLO_LANE_MAIN;
+}
 
 struct net_peer {
     struct net *net;
@@ -66,18 +79,19 @@ struct net_peer {
     struct net_addresses known;          /* the result of the last successful lookup of `address` */
     char address[NET_ADDRESS_MAX_BYTES]; /* changed under net->lock */
     struct net_outlet outlets[NET_OUTLETS];
-    struct net_link *in[NET_OUTLETS]; /* owned; accepted connections, at the index lane - 1 */
+    struct net_link *in[NET_OUTLETS]; /* owned; accepted connections, at index_of_lane */
     struct net_peer_info info;        /* from the last HELLO; strings under net->lock */
     bool has_nonce;
     uint8_t nonce[HELLO_NONCE_BYTES];
     bool is_up;
-    bool is_newer; /* not yet in this node's member table (net_meet_newer), so not reported as up */
-    struct log_gate lost_gate;
+    bool is_newer;             /* not yet in this node's member table (net_add_newer_peer), so not reported as up */
+    struct log_gate lost_gate; /* limits the warnings about lost links from this peer */
     atomic_bool status_up, status_can_send, status_can_receive;
     net_count heard_ms, round_trip_us, incarnation, boot, sent_bytes, received_bytes, sent_packets, received_packets,
         dropped, waiting_bytes, connects, garbage;
 };
 
+/* Creates a peer that is not connected yet (see net_peer_start). is_newer: see struct net_peer. */
 struct net_peer *net_peer_new(struct net *net, const struct net_member *member, bool is_newer);
 /* Closes the peer's links without callbacks, and frees the peer. */
 void net_peer_free(struct net_peer *peer);
@@ -89,36 +103,41 @@ void net_peer_start(struct net_peer *peer);
 void net_peer_reset(struct net_peer *peer);
 /* Attaches an accepted link with a valid HELLO to the peer, and sends the reply. Replaces the previous link of that
  * lane. */
-void net_peer_take_in(struct net_peer *peer, struct net_link *link, const struct hello *hello, uint16_t version);
+void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, const struct hello *hello,
+                              uint16_t version);
 /* Detaches an accepted link that has closed from the peer. */
-void net_peer_lose_in(struct net_peer *peer, struct net_link *link, enum net_close cause, const struct why *why);
-/* Handles a frame from an accepted, open link. */
+void net_peer_detach_incoming(struct net_peer *peer, struct net_link *link, enum net_close cause,
+                              const struct why *why);
+/* Passes a frame from an accepted, open link to on_packet or on_frame (struct net_events). After an error the link
+ * is closed. */
 enum err net_peer_receive(struct net_peer *peer, struct net_link *link, const struct frame *frame, struct why *why);
 struct net_outlet *net_peer_outlet(struct net_peer *peer, uint8_t lane);
-/* Connects now instead of waiting for the timer. */
+/* Makes an outlet that is OFF or waits for its back-off connect now. After a refused handshake the back-off is not
+ * cut short. */
 void net_outlet_hurry(struct net_outlet *outlet);
 
 /* ---- greet.c: checks of handshakes --------------------------------------------------------------- */
 
-/* Fills in this node's HELLO. Its strings point into `net`. `to` is NULL if the receiver is unknown. */
-void net_greet_fill(const struct net *net, const struct net_peer *to, uint8_t lane, struct hello *ret);
+/* Fills in this node's HELLO. Its strings point into `net`. `to` is NULL if the HELLO is to name no receiver. */
+void net_fill_hello(const struct net *net, const struct net_peer *to, uint8_t lane, struct hello *ret);
 /* Checks a HELLO received on `link`, and sets *ret_peer to its sender if that is known, even on failure. A refusal
  * is counted and returned as an error. `expected` is the peer that this node connected to, or NULL for an accepted
  * connection. */
 MUST_USE enum err net_greet_check(struct net_link *link, const struct hello *hello, const struct net_peer *expected,
                                   struct net_peer **ret_peer, struct why *why);
-/* Counts a refusal and returns err. */
-enum err net_greet_refuse(struct net *net, enum net_refusal refusal, enum err err);
+/* Counts a refused handshake for net_get_status. Returns err, so that the caller can return the result. */
+enum err net_count_refusal(struct net *net, enum net_refusal refusal, enum err err);
 /* Returns whether the HELLO is from a relative of this node's cluster: a restore has made one of the two clusters from
  * the other. With TLS, the node must have a TLS certificate for its name. */
 bool net_greet_is_relative(const struct net_link *link, const struct hello *hello);
 
 /* ---- probe.c --------------------------------------------------------------------------------------- */
 
-void net_probes_end(struct net *net); /* cancels all probes without calling on_done */
+void net_probes_cancel(struct net *net); /* cancels all probes without calling on_done */
 
 /* ---- listen.c -------------------------------------------------------------------------------------- */
 
+/* Begins to accept connections from other nodes at the address `listen` (host:port), and sets net->port. */
 MUST_USE enum err net_listen_start(struct net *net, const char *listen, struct why *why);
 void net_listen_stop(struct net *net);
 
@@ -162,14 +181,15 @@ struct net {
 };
 
 struct net_peer *net_find_peer(const struct net *net, node_id id);
-/* Adds a peer that belongs to this cluster but is missing from this node's member table. The table may be outdated, and
- * the new peer can then deliver the current one. The peer is dropped when its connection has closed, or the members
- * change. Returns NULL if there are too many such peers, or if the peer's name belongs to a removed member and to no
- * current one. */
-struct net_peer *net_meet_newer(struct net *net, const struct hello *hello);
+/* Adds the sender of the HELLO as a newer peer: it belongs to this cluster but is missing from this node's member
+ * table. The table may be outdated, and the new peer can then deliver the current one. The peer is dropped when its
+ * connection has closed, or the members change. Returns NULL if there are too many such peers, if its address is too
+ * long, or if its name belongs to a removed member and to no current one. */
+struct net_peer *net_add_newer_peer(struct net *net, const struct hello *hello);
 /* Whether the node was removed from the cluster. */
 bool net_is_removed(const struct net *net, node_id id);
-/* Calls on_peer_refused, if there is one. */
+/* Tells the user of the module (on_peer_refused, which is optional) that a handshake with the peer was refused: by
+ * the peer if is_by_peer, else by this node. */
 void net_report_refused(struct net *net, node_id peer, bool is_by_peer, enum err err, const char *text);
 
 #endif

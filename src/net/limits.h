@@ -32,7 +32,7 @@ enum {
     NET_PENDING_MAX = 64, /* connections that await their HELLO; a new one replaces the oldest */
     NET_BACKLOG = 128,
 
-    /* ---- nodes that are not members here (net_meet_newer) ---- */
+    /* ---- nodes that are not members here (net_add_newer_peer) ---- */
     NET_NEWER_MAX = 8, /* connected at the same time; one is enough to bring the member table */
     /* Their largest frame, and the size of the send queue for them. It is enough for the largest member table. */
     NET_NEWER_MAX_BYTES = 576 * 1024,
@@ -48,7 +48,8 @@ enum {
     NET_BACKOFF_MAX_MS = 2000,
     NET_STEADY_MS = 5000,      /* a link open for this long resets the back-off */
     NET_ACCEPT_PAUSE_MS = 100, /* pause after accept(2) has failed */
-    NET_WARN_MS = 30000        /* between log lines about the same unreachable peer */
+    NET_WARN_MS = 30000,       /* between log lines about the same unreachable peer */
+    NET_LOG_EVERY_MS = 1000    /* least time between other log lines that may repeat */
 };
 
 #endif

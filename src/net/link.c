@@ -16,7 +16,12 @@
  * urgent frames can overtake the rest of the queue. With TLS everything goes through the bufferevent.
  *
  * The owner may close a link in its own callbacks. The link is then freed after the callback has returned (is_busy,
- * is_closed). */
+ * is_closed).
+ *
+ * Terms: A link is one such connection. A frame is the unit of data on it, and the HELLO is the first frame, in
+ * which a node identifies itself. The owner is the code that created the link and gets its callbacks (struct
+ * net_link_owner). The output buffer is that of libevent's bufferevent. An accepted link is pending until its HELLO
+ * is accepted. COUNT and COUNT_SET update the statistics that net_get_status reports. */
 #include "net/link.h"
 
 #include <errno.h>
@@ -40,15 +45,16 @@ enum { LINK_MAGIC = 0x4c494e4b, WRITE_ROUNDS_MAX = 16 };
 enum { LIBRARY_READ_BYTES = 4096 }; /* libevent 2.1 reads at most this much for one event */
 enum { DIRECT_READ_BYTES = 64 * 1024 };
 
+/* Frees the link now. No callback of the link may be running; net_link_free takes care of that case. */
 static void link_destroy(struct net_link *link)
 {
     /* An accepted link counts as pending until its handshake has succeeded. */
-    if (!link->is_ours && !link->peer_was_known)
+    if (!link->is_outgoing && !link->was_opened)
         link->net->pending_count--;
 
     list_remove(&link->item);
     frame_reader_done(&link->reader);
-    evbuffer_free(link->ready);
+    evbuffer_free(link->direct_output);
     if (link->bev != NULL)
         bufferevent_free(link->bev);
 
@@ -56,15 +62,15 @@ static void link_destroy(struct net_link *link)
     free(link);
 }
 
-/* Begins a callback. Until link_leave, closing the link does not free it. */
-static void link_enter(struct net_link *link)
+/* Begins a callback. Until end_callback, closing the link does not free it. */
+static void begin_callback(struct net_link *link)
 {
     assert(!link->is_busy && !link->is_closed);
     link->is_busy = true;
 }
 
 /* Ends a callback, and frees the link if the callback closed it. Returns true if the link was freed. */
-static bool link_leave(struct net_link *link)
+static bool end_callback(struct net_link *link)
 {
     link->is_busy = false;
     if (!link->is_closed)
@@ -87,7 +93,7 @@ void net_link_close(struct net_link *link, enum net_close cause, const struct wh
     if (link->is_closed)
         return;
 
-    /* The link must outlive on_closed. If a callback is running already, its link_leave frees the link. */
+    /* The link must outlive on_closed. If a callback is running already, its end_callback frees the link. */
     link->is_closed = true;
     bool was_busy = link->is_busy;
     link->is_busy = true;
@@ -97,7 +103,7 @@ void net_link_close(struct net_link *link, enum net_close cause, const struct wh
         link_destroy(link);
 }
 
-static void link_close_text(struct net_link *link, enum net_close cause, enum err err, const char *text)
+static void close_with_reason(struct net_link *link, enum net_close cause, enum err err, const char *text)
 {
     struct why why;
     (void)why_set(&why, err, "%s", text);
@@ -106,21 +112,23 @@ static void link_close_text(struct net_link *link, enum net_close cause, enum er
 
 /* ---- reading -------------------------------------------------------------------------------------- */
 
-/* Handles a PING or PONG. A ping has the sender's clock and the pong returns it, which gives the round trip time. */
-static enum err take_ping(struct net_link *link, const struct frame *frame, struct why *why)
+/* Answers a PING with a PONG, or takes the round trip time from a PONG. A PING has the time at which it was sent, by
+ * the sender's clock, and the PONG returns that time. */
+static enum err handle_ping_or_pong(struct net_link *link, const struct frame *frame, struct why *why)
 {
-    if ((frame->kind == FRAME_PONG) != link->is_ours)
+    if ((frame->kind == FRAME_PONG) != link->is_outgoing)
         return why_set(why, ERR_BAD_FORMAT, "a ping from the accepting side, or a pong from the connecting side");
 
-    uint64_t number = 0;
-    enum err err = frame_decode_ping(frame->body, &number, why);
+    uint64_t sent_us = 0;
+    enum err err = frame_decode_ping(frame->body, &sent_us, why);
     if (err != OK)
         return err;
 
-    if (link->is_ours) {
+    /* If this node made the connection, the frame is the PONG for one of its pings. */
+    if (link->is_outgoing) {
         uint64_t now_us = clock_mono_us();
-        if (link->peer != NULL && number <= now_us)
-            COUNT_SET(link->peer->round_trip_us, now_us - number);
+        if (link->peer != NULL && sent_us <= now_us)
+            COUNT_SET(link->peer->round_trip_us, now_us - sent_us);
         return OK;
     }
 
@@ -128,14 +136,15 @@ static enum err take_ping(struct net_link *link, const struct frame *frame, stru
     if (net_link_waiting_bytes(link) > NET_ANSWER_MAX_BYTES)
         return why_set(why, ERR_TOO_LARGE, "the peer sends pings but does not read the replies");
     struct buf buf = BUF_INIT;
-    frame_encode_ping(&buf, true, number);
+    frame_encode_ping(&buf, /* is_pong */ true, sent_us);
     net_link_write(link, buf_bytes(&buf));
     buf_done(&buf);
     return OK;
 }
 
-/* Handles the complete frames that have arrived. Closes the link if one is invalid. */
-static void take_frames(struct net_link *link)
+/* Handles the complete frames that have arrived: pings and pongs here, all others in the owner's on_frame. Closes
+ * the link if one is invalid. */
+static void handle_frames(struct net_link *link)
 {
     while (!link->is_closed && link->state != NET_LINK_ENDING) {
         struct frame frame;
@@ -147,7 +156,7 @@ static void take_frames(struct net_link *link)
 
         if (err == OK) {
             bool is_ping = frame.kind == FRAME_PING || frame.kind == FRAME_PONG;
-            err = is_ping ? take_ping(link, &frame, &why) : link->owner->on_frame(link, &frame, &why);
+            err = is_ping ? handle_ping_or_pong(link, &frame, &why) : link->owner->on_frame(link, &frame, &why);
         }
         if (err != OK) {
             COUNT(link->net->garbage, 1);
@@ -156,7 +165,8 @@ static void take_frames(struct net_link *link)
     }
 }
 
-static void count_received(struct net_link *link, size_t bytes)
+/* Records that data has arrived: restarts the timeout for silence, and updates the peer's statistics. */
+static void note_received(struct net_link *link, size_t bytes)
 {
     link->heard_ms = clock_mono_ms();
     if (link->peer != NULL) {
@@ -166,11 +176,11 @@ static void count_received(struct net_link *link, size_t bytes)
 }
 
 /* Closes the link after an error of its socket. A reset of an open link means that the other side has closed it. */
-static void close_failed(struct net_link *link, int error)
+static void close_after_socket_error(struct net_link *link, int error)
 {
     bool is_gone = link->state == NET_LINK_OPEN && (error == ECONNRESET || error == EPIPE);
-    link_close_text(link, is_gone ? NET_CLOSE_GONE : NET_CLOSE_FAILED, ERR_IO,
-                    error != 0 ? strerror(error) : "the connection failed");
+    close_with_reason(link, is_gone ? NET_CLOSE_GONE : NET_CLOSE_FAILED, ERR_IO,
+                      error != 0 ? strerror(error) : "the connection failed");
 }
 
 /* Reads the data that remains after libevent's first 4 KiB. Without TLS it reads the socket directly, because
@@ -187,11 +197,11 @@ static void read_more(struct net_link *link)
     for (size_t total = 0; !link->is_closed && total < NET_READ_BYTES; total += sizeof(part)) {
         ssize_t len = read(bufferevent_getfd(link->bev), part, sizeof(part));
         if (len < 0 && errno != EAGAIN && errno != EINTR) {
-            close_failed(link, errno);
+            close_after_socket_error(link, errno);
         } else if (len > 0) { /* 0 is the end of the stream, which libevent will report */
-            count_received(link, (size_t)len);
+            note_received(link, (size_t)len);
             frame_reader_feed(&link->reader, bytes_of(part, (size_t)len));
-            take_frames(link);
+            handle_frames(link);
         }
 
         if (len != sizeof(part)) /* the socket is empty, or has failed */
@@ -199,85 +209,91 @@ static void read_more(struct net_link *link)
     }
 }
 
+/* Called by libevent when data has arrived. Passes the data to the frame reader, and handles the frames that it
+ * completes. */
 static void on_read(struct bufferevent *bev, void *arg)
 {
     struct net_link *link;
     CAST_OBJ(link, arg, LINK_MAGIC);
     struct evbuffer *input = bufferevent_get_input(bev);
-    link_enter(link);
+    begin_callback(link);
 
-    count_received(link, evbuffer_get_length(input));
+    note_received(link, evbuffer_get_length(input));
 
     /* If libevent has read as much as it ever does, the socket probably has more. */
     bool has_more = link->state == NET_LINK_OPEN && evbuffer_get_length(input) >= LIBRARY_READ_BYTES;
     if (link->state == NET_LINK_ENDING) /* ignore data after a refusal */
         (void)evbuffer_drain(input, evbuffer_get_length(input));
 
+    /* libevent keeps the data in several pieces of memory. Take one piece at a time. */
     while (!link->is_closed && evbuffer_get_length(input) > 0) {
         struct evbuffer_iovec part;
         (void)evbuffer_peek(input, -1, NULL, &part, 1);
         assert(part.iov_len > 0);
         frame_reader_feed(&link->reader, bytes_of(part.iov_base, part.iov_len));
         (void)evbuffer_drain(input, part.iov_len);
-        take_frames(link);
+        handle_frames(link);
     }
 
     if (has_more)
         read_more(link);
-    (void)link_leave(link);
+    (void)end_callback(link);
 }
 
 /* ---- events --------------------------------------------------------------------------------------- */
 
-/* Called by libevent when the output buffer has drained to its low watermark. */
+/* Called by libevent when the output buffer has drained to its low watermark. The owner of an open link can then
+ * supply more frames. */
 static void on_write(struct bufferevent *bev, void *arg)
 {
     (void)bev;
     struct net_link *link;
     CAST_OBJ(link, arg, LINK_MAGIC);
-    link_enter(link);
+    begin_callback(link);
     if (link->state == NET_LINK_OPEN) {
         link->owner->on_writable(link);
     } else if (link->state == NET_LINK_ENDING) {
-        /* The other side reads the refusal and the end of the stream, then closes. */
+        /* The last frame is written (net_link_write_last). The other side reads it and the end of the stream, then
+         * closes. */
         (void)shutdown(bufferevent_getfd(link->bev), SHUT_WR);
     }
-    (void)link_leave(link);
+    (void)end_callback(link);
 }
 
-/* Checks the TLS certificate of the other side after the TLS handshake. Returns false if the link was closed. */
-static bool take_certificate(struct net_link *link)
+/* Checks, after the TLS handshake, that the other side's certificate is for a node of this cluster and is not
+ * revoked. Otherwise closes the link and returns false. Returns true without TLS. */
+static bool accept_certificate_or_close(struct net_link *link)
 {
     struct why why = {0};
     if (link->session == NULL)
         return true;
 
     /* The name of the node is not known before its HELLO, so any node of this cluster passes here. */
-    enum err err = net_tls_check(link->net->tls, link->session, NULL, &why);
+    enum err err = net_tls_check(link->net->tls, link->session, /* name */ NULL, &why);
     if (err == OK && net_tls_is_revoked(link->net->tls, link->session, &why))
         err = ERR_WRONG_IDENTITY; /* revoked during the handshake */
     if (err == OK)
         return true;
 
-    (void)net_greet_refuse(link->net, NET_REFUSAL_CERTIFICATE, err);
+    (void)net_count_refusal(link->net, NET_REFUSAL_CERTIFICATE, err);
     net_link_close(link, NET_CLOSE_REFUSED, &why);
     return false;
 }
 
-/* Closes a link after a failed TLS handshake, and counts the refusal. It counts as this node's refusal if this node
- * rejected the certificate or was the accepting side. */
+/* Closes a link after a failed TLS handshake, and counts the failure in the statistics: as refused by this node if
+ * this node rejected the certificate or was the accepting side, and otherwise as refused by the peer. */
 static void close_after_tls_error(struct net_link *link, unsigned long error)
 {
     struct why why = {0};
-    if (net_tls_explain(link->session, error, &why) || !link->is_ours)
-        (void)net_greet_refuse(link->net, NET_REFUSAL_CERTIFICATE, ERR_WRONG_IDENTITY);
+    if (net_tls_explain(link->session, error, &why) || !link->is_outgoing)
+        (void)net_count_refusal(link->net, NET_REFUSAL_CERTIFICATE, ERR_WRONG_IDENTITY);
     else
         COUNT(link->net->refused_there, 1);
     net_link_close(link, NET_CLOSE_REFUSED, &why);
 }
 
-/* Returns the link's TLS error, or 0 if the failure was not in TLS. It skips the non-TLS codes in libevent's error
- * list. */
+/* Empties libevent's list of OpenSSL errors for the link, and returns a TLS error from it. Returns 0 if the failure
+ * was not in TLS: the list also has codes of the system and of libevent. */
 static unsigned long take_tls_error(struct net_link *link)
 {
     unsigned long ret = 0, error;
@@ -302,9 +318,9 @@ static void on_event(struct bufferevent *bev, short what, void *arg)
     int error = EVUTIL_SOCKET_ERROR();
     unsigned long tls_error = take_tls_error(link);
 
-    link_enter(link);
+    begin_callback(link);
     if (what & BEV_EVENT_CONNECTED) {
-        if (take_certificate(link)) {
+        if (accept_certificate_or_close(link)) {
             link->state = NET_LINK_GREETING;
             (void)bufferevent_enable(bev, EV_READ);
             link->owner->on_connected(link);
@@ -312,18 +328,20 @@ static void on_event(struct bufferevent *bev, short what, void *arg)
     } else if (tls_error != 0 && link->state != NET_LINK_OPEN) {
         close_after_tls_error(link, tls_error);
     } else if (what & BEV_EVENT_EOF) {
-        link_close_text(link, NET_CLOSE_GONE, ERR_CLOSED, err_sentence(ERR_CLOSED));
+        close_with_reason(link, NET_CLOSE_GONE, ERR_CLOSED, err_sentence(ERR_CLOSED));
     } else {
-        close_failed(link, error);
+        close_after_socket_error(link, error);
     }
-    (void)link_leave(link);
+    (void)end_callback(link);
 }
 
 /* ---- creating a link ------------------------------------------------------------------------------ */
 
+/* Sets the TCP options of a link: small frames are sent without delay; the kernel holds little unsent data, which
+ * urgent frames could not overtake; and the kernel gives up on a peer that does not answer. */
 static void set_socket_options(const struct net *net, int fd)
 {
-    const int on = 1, idle_s = 5, interval_s = 2, count = 3, unsent = NET_UNSENT_BYTES;
+    const int on = 1, idle_s = 5, interval_s = 2, probes = 3, unsent = NET_UNSENT_BYTES;
     const unsigned timeout_ms = (unsigned)net->silent_ms;
     /* Failures are ignored: a link works without these options, and its pings detect a dead peer anyway. */
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
@@ -331,7 +349,7 @@ static void set_socket_options(const struct net *net, int fd)
     (void)setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on));
     (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &idle_s, sizeof(idle_s));
     (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &interval_s, sizeof(interval_s));
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &count, sizeof(count));
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof(probes));
     (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms, sizeof(timeout_ms));
 }
 
@@ -344,31 +362,34 @@ static struct bufferevent *new_bufferevent(struct net_link *link, int fd)
 
     link->session = net_tls_session(link->net->tls);
     struct bufferevent *ret = bufferevent_openssl_socket_new(
-        base, fd, link->session, link->is_ours ? BUFFEREVENT_SSL_CONNECTING : BUFFEREVENT_SSL_ACCEPTING,
+        base, fd, link->session, link->is_outgoing ? BUFFEREVENT_SSL_CONNECTING : BUFFEREVENT_SSL_ACCEPTING,
         BEV_OPT_CLOSE_ON_FREE);
     assert(ret != NULL);
     return ret;
 }
 
-/* Creates a link for the socket, and takes ownership of fd. is_ours: this node connects, rather than accepts. */
-static struct net_link *link_new_take(struct net *net, const struct net_link_owner *owner, int fd, bool is_ours)
+/* Creates a link for the socket, and takes ownership of fd. is_outgoing: this node connects, rather than accepts. */
+static struct net_link *link_new_take(struct net *net, const struct net_link_owner *owner, int fd, bool is_outgoing)
 {
     struct net_link *link = alloc_zero(sizeof(*link));
     link->magic = LINK_MAGIC;
     link->net = net;
     link->owner = owner;
-    link->is_ours = is_ours;
+    link->is_outgoing = is_outgoing;
     link->opened_ms = link->heard_ms = link->pinged_ms = clock_mono_ms();
-    link->ready = evbuffer_new();
+    link->direct_output = evbuffer_new();
     frame_reader_init(&link->reader);
 
     list_append(&net->links, &link->item);
-    if (!is_ours)
+    if (!is_outgoing)
         net->pending_count++;
 
     set_socket_options(net, fd);
     link->bev = new_bufferevent(link, fd);
     bufferevent_setcb(link->bev, on_read, on_write, on_event, link);
+
+    /* on_write asks for more frames when the output buffer is half empty. Reads stay small until the handshake has
+     * succeeded (net_link_open). */
     bufferevent_setwatermark(link->bev, EV_WRITE, NET_AHEAD_BYTES / 2, 0);
     (void)bufferevent_set_max_single_read(link->bev, NET_PENDING_READ_BYTES);
     (void)bufferevent_set_max_single_write(link->bev, NET_AHEAD_BYTES);
@@ -382,7 +403,7 @@ enum err net_link_connect(struct net *net, const struct net_link_owner *owner, c
     if (fd < 0)
         return why_set(why, ERR_IO, "no socket: %s", strerror(errno));
 
-    struct net_link *link = link_new_take(net, owner, fd, true);
+    struct net_link *link = link_new_take(net, owner, fd, /* is_outgoing */ true);
     const struct sockaddr *raw = (const struct sockaddr *)&address->raw;
     net_address_format(raw, address->len, link->remote);
     link->state = NET_LINK_CONNECTING;
@@ -406,7 +427,7 @@ enum err net_link_connect(struct net *net, const struct net_link_owner *owner, c
 struct net_link *net_link_accept_take(struct net *net, const struct net_link_owner *owner, int fd,
                                       const struct sockaddr *remote, socklen_t remote_len)
 {
-    struct net_link *link = link_new_take(net, owner, fd, false);
+    struct net_link *link = link_new_take(net, owner, fd, /* is_outgoing */ false);
     net_address_format(remote, remote_len, link->remote);
     link->state = link->session == NULL ? NET_LINK_GREETING : NET_LINK_CONNECTING;
     (void)bufferevent_enable(link->bev, EV_READ | EV_WRITE);
@@ -418,39 +439,43 @@ void net_link_open(struct net_link *link)
     assert(link->state == NET_LINK_GREETING);
     link->state = NET_LINK_OPEN;
 
-    if (!link->is_ours && !link->peer_was_known)
+    /* An accepted link is no longer pending. */
+    if (!link->is_outgoing && !link->was_opened)
         link->net->pending_count--;
-    link->peer_was_known = true;
+    link->was_opened = true;
 
     /* The other side is known, so it may send all kinds of frames, and more bytes at a time. */
     frame_reader_trust(&link->reader);
-    /* A new member may send large packets before it sends the member table, so they must not close the link. */
+    /* A newer peer is a node that this node's member table lacks, and from which it needs only a new table. Such a
+     * peer may send large frames before that table, so they are skipped instead of closing the link. */
     link->reader.skip_above = link->peer->is_newer ? NET_NEWER_MAX_BYTES : 0;
     (void)bufferevent_set_max_single_read(link->bev, NET_READ_BYTES);
 }
 
 /* ---- writing -------------------------------------------------------------------------------------- */
 
-/* Writes link->ready to the socket, and the rest to the bufferevent. Returns whether the socket took everything. */
-static bool write_ready(struct net_link *link)
+/* Empties link->direct_output: writes to the socket what it takes now, and moves the rest to the output buffer. With
+ * TLS, everything goes to the output buffer. Returns whether the socket took everything. */
+static bool write_direct_output(struct net_link *link)
 {
     int fd = bufferevent_getfd(link->bev);
     if (link->session != NULL) {
-        (void)bufferevent_write_buffer(link->bev, link->ready);
+        (void)bufferevent_write_buffer(link->bev, link->direct_output);
         return false;
     }
 
-    while (evbuffer_get_length(link->ready) > 0) {
-        if (evbuffer_write(link->ready, fd) <= 0) {
+    while (evbuffer_get_length(link->direct_output) > 0) {
+        if (evbuffer_write(link->direct_output, fd) <= 0) {
             /* The socket is full or has an error: the bufferevent handles both. */
-            (void)bufferevent_write_buffer(link->bev, link->ready);
+            (void)bufferevent_write_buffer(link->bev, link->direct_output);
             return false;
         }
     }
     return true;
 }
 
-/* Moves complete frames from the send queue to `out`, up to NET_AHEAD_BYTES in `out`. Returns the bytes moved. */
+/* Moves complete frames from the send queue to `out`, until `out` holds NET_AHEAD_BYTES or more, and counts them as
+ * sent. Returns the bytes moved. */
 static size_t pump_into(struct net_link *link, struct net_sendq *sendq, struct evbuffer *out)
 {
     size_t given = net_sendq_move(sendq, out, NET_AHEAD_BYTES);
@@ -469,8 +494,8 @@ void net_link_pump(struct net_link *link, struct net_sendq *sendq)
     struct evbuffer *output = bufferevent_get_output(link->bev);
     for (unsigned round = 0; round < WRITE_ROUNDS_MAX; round++) {
         bool is_direct = evbuffer_get_length(output) == 0;
-        size_t given = pump_into(link, sendq, is_direct ? link->ready : output);
-        if (given == 0 || !is_direct || !write_ready(link))
+        size_t given = pump_into(link, sendq, is_direct ? link->direct_output : output);
+        if (given == 0 || !is_direct || !write_direct_output(link))
             return;
     }
 
@@ -490,9 +515,9 @@ void net_link_write(struct net_link *link, struct bytes bytes)
         return;
     }
 
-    int failed = evbuffer_add(link->ready, bytes.data, bytes.len);
+    int failed = evbuffer_add(link->direct_output, bytes.data, bytes.len);
     assert(failed == 0);
-    (void)write_ready(link);
+    (void)write_direct_output(link);
 }
 
 void net_link_write_last(struct net_link *link, struct bytes bytes)
@@ -501,9 +526,11 @@ void net_link_write_last(struct net_link *link, struct bytes bytes)
     bufferevent_setwatermark(link->bev, EV_WRITE, 0, 0);
     net_link_write(link, bytes);
 
-    /* From here on, opened_ms is the start of the NET_GOODBYE_MS. */
+    /* net_link_check closes an ENDING link NET_GOODBYE_MS after opened_ms, so restart that clock. */
     link->state = NET_LINK_ENDING;
     link->opened_ms = clock_mono_ms();
+
+    /* If the socket took the whole frame, on_write will not run, so end the stream here. */
     if (net_link_waiting_bytes(link) == 0)
         (void)shutdown(bufferevent_getfd(link->bev), SHUT_WR);
 }
@@ -516,14 +543,14 @@ size_t net_link_waiting_bytes(const struct net_link *link)
 bool net_link_is_drained(const struct net_link *link)
 {
     int unacknowledged = 0;
-    (void)ioctl(bufferevent_getfd(link->bev), TIOCOUTQ, &unacknowledged);
+    (void)ioctl(bufferevent_getfd(link->bev), TIOCOUTQ, &unacknowledged); /* bytes in the kernel's send queue */
     return net_link_waiting_bytes(link) == 0 && unacknowledged == 0;
 }
 
 /* ---- time ----------------------------------------------------------------------------------------- */
 
 /* Closes an open link that has been silent for too long, and otherwise sends a ping if one is due. */
-static void check_open(struct net_link *link, uint64_t now_ms)
+static void check_open_link(struct net_link *link, uint64_t now_ms)
 {
     /* A long transfer delays the pings and so their replies. Progress in writing a full buffer therefore counts as a
      * sign of life. */
@@ -535,14 +562,14 @@ static void check_open(struct net_link *link, uint64_t now_ms)
 
     if (now_ms >= link->heard_ms + link->net->silent_ms) {
         COUNT(link->net->timeouts, 1);
-        link_close_text(link, NET_CLOSE_SILENT, ERR_TIMEOUT, "no data from the peer for too long");
+        close_with_reason(link, NET_CLOSE_SILENT, ERR_TIMEOUT, "no data from the peer for too long");
         return;
     }
 
-    if (link->is_ours && now_ms >= link->pinged_ms + link->net->ping_ms) {
+    if (link->is_outgoing && now_ms >= link->pinged_ms + link->net->ping_ms) {
         link->pinged_ms = now_ms;
         struct buf buf = BUF_INIT;
-        frame_encode_ping(&buf, false, clock_mono_us());
+        frame_encode_ping(&buf, /* is_pong */ false, clock_mono_us());
         net_link_write(link, buf_bytes(&buf));
         buf_done(&buf);
     }
@@ -554,13 +581,14 @@ bool net_link_close_revoked(struct net_link *link)
     if (link->session == NULL || !net_tls_is_revoked(link->net->tls, link->session, &why))
         return false;
 
-    (void)net_greet_refuse(link->net, NET_REFUSAL_CERTIFICATE, ERR_WRONG_IDENTITY);
+    (void)net_count_refusal(link->net, NET_REFUSAL_CERTIFICATE, ERR_WRONG_IDENTITY);
     net_link_close(link, NET_CLOSE_REFUSED, &why);
     return true;
 }
 
 void net_link_check(struct net_link *link, uint64_t now_ms, uint64_t pause_ms)
 {
+    /* Move the start of each timeout forward, so that the time of the suspension does not count. */
     link->heard_ms += pause_ms;
     link->opened_ms += pause_ms;
 
@@ -569,15 +597,15 @@ void net_link_check(struct net_link *link, uint64_t now_ms, uint64_t pause_ms)
     case NET_LINK_GREETING:
         if (now_ms >= link->opened_ms + link->net->handshake_ms) {
             COUNT(link->net->timeouts, 1);
-            link_close_text(link, NET_CLOSE_SILENT, ERR_TIMEOUT, "the handshake took too long");
+            close_with_reason(link, NET_CLOSE_SILENT, ERR_TIMEOUT, "the handshake took too long");
         }
         return;
     case NET_LINK_OPEN:
-        check_open(link, now_ms);
+        check_open_link(link, now_ms);
         return;
     case NET_LINK_ENDING:
         if (now_ms >= link->opened_ms + NET_GOODBYE_MS)
-            link_close_text(link, NET_CLOSE_REFUSED, ERR_CLOSED, "the handshake was refused");
+            close_with_reason(link, NET_CLOSE_REFUSED, ERR_CLOSED, "the handshake was refused");
         return;
     }
 }

@@ -37,19 +37,20 @@ struct net_link {
     struct list item; /* in net->links */
     struct net *net;
     const struct net_link_owner *owner;
-    struct bufferevent *bev; /* owned */
-    struct ssl_st *session;  /* borrowed from bev; NULL: plain */
-    struct evbuffer *ready;  /* owned; data to write directly to the socket */
+    struct bufferevent *bev;        /* owned */
+    struct ssl_st *session;         /* borrowed from bev; NULL: plain */
+    struct evbuffer *direct_output; /* owned; data on its way to the socket, bypassing bev */
     struct frame_reader reader;
     enum net_link_state state;
-    bool is_ours;              /* this node made the connection, so it sends the frames and pings */
+    bool is_outgoing;          /* this node made the connection, so it sends the frames and pings */
     bool is_busy, is_closed;   /* is_busy: a callback is running. is_closed: free the link when it returns */
-    bool peer_was_known;       /* the handshake has succeeded: the link is or was NET_LINK_OPEN */
+    bool was_opened;           /* the handshake has succeeded: the link is or was NET_LINK_OPEN */
     bool is_connecting_now;    /* bufferevent_socket_connect is running */
     uint8_t lane;              /* enum hello_lane; on an accepted link, set after the HELLO */
     struct net_peer *peer;     /* borrowed; NULL: unknown */
-    struct net_outlet *outlet; /* borrowed; if is_ours */
+    struct net_outlet *outlet; /* borrowed; if is_outgoing */
     void *arg;                 /* for the owner */
+    /* When the link was created, last showed activity, and last sent a ping. */
     uint64_t opened_ms, heard_ms, pinged_ms;
     /* Bytes passed to the socket or its buffer, and how many of them had been written at the last net_link_check. */
     uint64_t given_bytes, written_bytes;
@@ -60,7 +61,7 @@ struct net_link_owner {
     void (*on_connected)(struct net_link *link); /* the connection and any TLS handshake are complete */
     /* Receives all frames except PING and PONG. After an error the link is closed (NET_CLOSE_GARBAGE). */
     enum err (*on_frame)(struct net_link *link, const struct frame *frame, struct why *why);
-    void (*on_writable)(struct net_link *link); /* the buffer of the socket is nearly empty */
+    void (*on_writable)(struct net_link *link); /* the output buffer has room for more frames */
     /* The last callback; the link is freed after it. net_link_free does not call it. */
     void (*on_closed)(struct net_link *link, enum net_close cause, const struct why *why);
 };
@@ -78,15 +79,17 @@ void net_link_close(struct net_link *link, enum net_close cause, const struct wh
 /* Closes the link if the certificate of the other side is revoked. Returns true if it closed the link. */
 bool net_link_close_revoked(struct net_link *link);
 
-/* Call it after the handshake, when link->peer is set: allows frames of all kinds. */
+/* Makes the link OPEN, so that it accepts frames of all kinds. Call it after the handshake, when link->peer is set. */
 void net_link_open(struct net_link *link);
-/* Writes a whole frame, after the data in the buffer of the socket. */
+/* Writes a whole encoded frame, behind the data that already waits in the link's output buffer. */
 void net_link_write(struct net_link *link, struct bytes bytes);
-/* Writes a final frame, and closes the link after at most NET_GOODBYE_MS. */
+/* Writes a last frame, such as a refusal, and makes the link ENDING. The link is closed when the other side closes
+ * it, or after NET_GOODBYE_MS. */
 void net_link_write_last(struct net_link *link, struct bytes bytes);
-/* Writes the complete ("sealed", see sendq.h) frames of the send queue to the socket. */
+/* Moves complete ("sealed", see sendq.h) frames from the send queue to the socket, as far as the socket and the
+ * output buffer have room. The owner calls it again from on_writable for the rest. */
 void net_link_pump(struct net_link *link, struct net_sendq *sendq);
-size_t net_link_waiting_bytes(const struct net_link *link); /* in the buffer of the socket */
+size_t net_link_waiting_bytes(const struct net_link *link); /* in the output buffer, not yet in the kernel */
 /* Whether the kernel of the other side has acknowledged everything that was written. */
 bool net_link_is_drained(const struct net_link *link);
 /* Sends a ping if one is due, and closes the link after a timeout. Call it every NET_CHECK_MS. pause_ms is how long

@@ -2,7 +2,11 @@
 /* Listens for connections from other nodes, and handles their HELLOs. Until its HELLO is accepted, a connection gets
  * few resources: NET_HANDSHAKE_MS of time, and memory for one HELLO. At most NET_PENDING_MAX such connections are
  * open. At this limit the oldest is closed, preferably one that is not from a peer's address, so that idle
- * connections cannot keep a peer out. */
+ * connections cannot keep a peer out.
+ *
+ * Terms: A link is one TCP connection, and a peer is another node. The HELLO is the first frame on a link, in which
+ * the connecting node identifies itself. An accepted link is pending until its HELLO is accepted. A probe is a
+ * connection that only asks which node listens here (probe.c). */
 #include <errno.h>
 #include <event2/listener.h>
 #include <inttypes.h>
@@ -17,23 +21,24 @@
 /* Completes the reply with this node's HELLO, sends it, and ends the link. */
 static void reply_and_close(struct net_link *link, struct hello_reply reply)
 {
-    net_greet_fill(link->net, NULL, HELLO_LANE_MAIN, &reply.hello);
+    net_fill_hello(link->net, /* to */ NULL, HELLO_LANE_MAIN, &reply.hello);
     struct buf buf = BUF_INIT;
     hello_encode_reply(&buf, &reply);
     net_link_write_last(link, buf_bytes(&buf));
     buf_done(&buf);
 }
 
-static void refuse(struct net_link *link, enum err err, const struct why *why)
+/* Logs why a handshake is refused, sends that reason to the other side, and ends the link. */
+static void refuse_link(struct net_link *link, enum err err, const struct why *why)
 {
-    log_every(1000, LOG_LEVEL_ERROR, "net", "refusing a connection", "address=%s error=%s detail=%s", link->remote,
-              err_slug(err), LOG_QUOTED(why->text));
+    log_every(NET_LOG_EVERY_MS, LOG_LEVEL_ERROR, "net", "refusing a connection", "address=%s error=%s detail=%s",
+              link->remote, err_slug(err), LOG_QUOTED(why->text));
     reply_and_close(link, (struct hello_reply){.err = err, .text = bytes_of_string(why->text)});
 }
 
-/* Handles the first frame of an accepted link. Returns an error only for invalid data: a refused link stays open
- * until its refusal is sent. */
-static enum err take_hello(struct net_link *link, const struct frame *frame, struct why *why)
+/* Handles the first frame of an accepted link, which must be a HELLO. Attaches the link to its peer, answers a
+ * probe, or refuses. Returns an error only for invalid data: a refused link stays open until its refusal is sent. */
+static enum err handle_hello(struct net_link *link, const struct frame *frame, struct why *why)
 {
     if (frame->kind != FRAME_HELLO)
         return why_set(why, ERR_BAD_FORMAT, "a frame of kind %u before the handshake", frame->kind);
@@ -43,23 +48,23 @@ static enum err take_hello(struct net_link *link, const struct frame *frame, str
         return err;
 
     struct net_peer *peer = NULL;
-    struct why own = {0};
-    err = net_greet_check(link, &hello, NULL, &peer, &own);
+    struct why refusal = {0};
+    err = net_greet_check(link, &hello, /* expected */ NULL, &peer, &refusal);
     if (err != OK) {
         if (peer != NULL)
-            net_report_refused(link->net, peer->id, false, err, own.text);
-        refuse(link, err, &own);
+            net_report_refused(link->net, peer->id, /* is_by_peer */ false, err, refusal.text);
+        refuse_link(link, err, &refusal);
     } else if (hello.to == 0) { /* a probe (probe.c): answer it, but keep the sender's existing link */
         reply_and_close(link, (struct hello_reply){.err = OK, .version = hello_common_version(&hello)});
     } else {
-        net_peer_take_in(peer, link, &hello, hello_common_version(&hello));
+        net_peer_attach_incoming(peer, link, &hello, hello_common_version(&hello));
     }
     return OK;
 }
 
 /* Handles a refusal from a peer that connected and then rejected this node's HELLO. Logs the reason and closes the
  * link. */
-static enum err take_refusal(struct net_link *link, const struct frame *frame, struct why *why)
+static enum err handle_refusal(struct net_link *link, const struct frame *frame, struct why *why)
 {
     struct hello_reply reply;
     enum err err = hello_decode_reply(frame->body, &reply, why);
@@ -71,69 +76,78 @@ static enum err take_refusal(struct net_link *link, const struct frame *frame, s
     struct why theirs;
     (void)why_set(&theirs, reply.err, "%.*s", (int)reply.text.len, (const char *)reply.text.data);
     COUNT(link->net->refused_there, 1);
-    log_every(1000, LOG_LEVEL_ERROR, "net", "a peer that connected refuses this node",
+    log_every(NET_LOG_EVERY_MS, LOG_LEVEL_ERROR, "net", "a peer that connected refuses this node",
               "peer=%" PRIu64 " address=%s error=%s detail=%s", reply.hello.node, link->remote, err_slug(reply.err),
               LOG_QUOTED(theirs.text));
     net_link_close(link, NET_CLOSE_REFUSED, &theirs);
     return OK;
 }
 
-static enum err on_in_frame(struct net_link *link, const struct frame *frame, struct why *why)
+/* Receives the frames of an accepted link. The first is the peer's HELLO. A HELLO_REPLY after it means that the peer
+ * refuses this node's answer. Everything else is normal traffic. */
+static enum err on_incoming_frame(struct net_link *link, const struct frame *frame, struct why *why)
 {
     if (link->state == NET_LINK_GREETING)
-        return take_hello(link, frame, why);
+        return handle_hello(link, frame, why);
     if (frame->kind == FRAME_HELLO_REPLY)
-        return take_refusal(link, frame, why);
+        return handle_refusal(link, frame, why);
     return net_peer_receive(link->peer, link, frame, why);
 }
 
-static void on_in_connected(struct net_link *link)
+/* Called after the TLS handshake of an accepted link. There is nothing to do, because the connecting side sends the
+ * first frame. */
+static void on_incoming_connected(struct net_link *link)
 {
-    (void)link; /* after the TLS handshake; the peer sends the HELLO */
+    (void)link;
 }
 
-static void on_in_writable(struct net_link *link)
+/* Called when an accepted link has room for more data. There is nothing to do, because such a link has no send
+ * queue: this node sends on the links that it has made itself. */
+static void on_incoming_writable(struct net_link *link)
 {
-    (void)link; /* accepted links have no send queue */
+    (void)link;
 }
 
-static void on_in_closed(struct net_link *link, enum net_close cause, const struct why *why)
+/* Called when an accepted link has closed. Detaches it from its peer. For a link that had no peer yet, logs only
+ * invalid data and a failed TLS handshake; refuse_link has logged a refused HELLO. */
+static void on_incoming_closed(struct net_link *link, enum net_close cause, const struct why *why)
 {
     if (link->peer != NULL) {
-        net_peer_lose_in(link->peer, link, cause, why);
+        net_peer_detach_incoming(link->peer, link, cause, why);
     } else if (cause == NET_CLOSE_GARBAGE) {
-        log_every(1000, LOG_LEVEL_WARN, "net", "closing a connection that sent invalid data", "address=%s detail=%s",
-                  link->remote, LOG_QUOTED(why->text));
+        log_every(NET_LOG_EVERY_MS, LOG_LEVEL_WARN, "net", "closing a connection that sent invalid data",
+                  "address=%s detail=%s", link->remote, LOG_QUOTED(why->text));
     } else if (cause == NET_CLOSE_REFUSED && why->err == ERR_WRONG_IDENTITY && link->state == NET_LINK_CONNECTING) {
-        log_every(1000, LOG_LEVEL_ERROR, "net", "refusing a connection without a valid certificate",
+        log_every(NET_LOG_EVERY_MS, LOG_LEVEL_ERROR, "net", "refusing a connection without a valid certificate",
                   "address=%s detail=%s", link->remote, LOG_QUOTED(why->text));
     }
 }
 
-static const struct net_link_owner in_owner = {
-    .on_connected = on_in_connected,
-    .on_frame = on_in_frame,
-    .on_writable = on_in_writable,
-    .on_closed = on_in_closed,
+static const struct net_link_owner incoming_owner = {
+    .on_connected = on_incoming_connected,
+    .on_frame = on_incoming_frame,
+    .on_writable = on_incoming_writable,
+    .on_closed = on_incoming_closed,
 };
 
 /* Returns whether the link comes from the host of this address. The ports may differ. */
-static bool has_host(const struct net_link *link, const struct net_address *address)
+static bool is_from_host(const struct net_link *link, const struct net_address *address)
 {
     char text[NET_ADDRESS_TEXT_SIZE];
     net_address_format((const struct sockaddr *)&address->raw, address->len, text);
-    size_t host_len = (size_t)(strrchr(text, ':') - text) + 1;
+    size_t host_len = (size_t)(strrchr(text, ':') - text) + 1; /* with the colon before the port */
     return strncmp(text, link->remote, host_len) == 0;
 }
 
-/* Returns whether the link comes from a host at which this node tries to reach a member. */
+/* Returns whether the link comes from a host at which this node tries to reach a member. Peers that are not in the
+ * member table (is_newer) do not count. */
 static bool is_from_peer(const struct net_link *link)
 {
     const struct net *net = link->net;
     for (uint32_t i = 0; i < net->peers_count; i++) {
         const struct net_addresses *known = &net_peer_outlet(net->peers[i], HELLO_LANE_MAIN)->addresses;
         for (unsigned k = 0; k < known->count && !net->peers[i]->is_newer; k++)
-            if (has_host(link, &known->items[k]))
+            if (is_from_host(link, &known->items[k]))
                 return true;
     }
     return false;
@@ -146,7 +160,7 @@ static void close_oldest_pending(struct net *net)
     struct net_link *oldest = NULL;
     for (struct list *item = net->links.next; item != &net->links; item = item->next) {
         struct net_link *link = CONTAINER_OF(item, struct net_link, item);
-        if (link->is_ours || link->peer_was_known)
+        if (link->is_outgoing || link->was_opened)
             continue;
 
         bool is_unknown_host = !is_from_peer(link);
@@ -159,11 +173,12 @@ static void close_oldest_pending(struct net *net)
     }
 
     assert(oldest != NULL);
-    log_every(1000, LOG_LEVEL_WARN, "net", "too many connections without a handshake, closing one",
+    log_every(NET_LOG_EVERY_MS, LOG_LEVEL_WARN, "net", "too many connections without a handshake, closing one",
               "address=%s connections=%u", oldest->remote, net->pending_count);
     net_link_free(oldest);
 }
 
+/* Called by libevent for each new connection. Makes it a pending link, which the list net->links owns. */
 static void on_accept(struct evconnlistener *listener, evutil_socket_t fd, struct sockaddr *remote, int remote_len,
                       void *arg)
 {
@@ -174,21 +189,22 @@ static void on_accept(struct evconnlistener *listener, evutil_socket_t fd, struc
         COUNT(net->accept_refused, 1);
         close_oldest_pending(net);
     }
-    (void)net_link_accept_take(net, &in_owner, fd, remote, (socklen_t)remote_len);
+    (void)net_link_accept_take(net, &incoming_owner, fd, remote, (socklen_t)remote_len);
 }
 
-/* Stops accepting for a moment. The usual cause is a lack of file descriptors, so accept(2) would fail again at
- * once. */
+/* Called by libevent when accept(2) has failed. Stops accepting for a moment: the usual cause is a lack of file
+ * descriptors, so the call would fail again at once. */
 static void on_accept_error(struct evconnlistener *listener, void *arg)
 {
     struct net *net = arg;
     int error = EVUTIL_SOCKET_ERROR();
-    log_every(1000, LOG_LEVEL_ERROR, "net", "cannot accept connections, pausing", "detail=%s",
+    log_every(NET_LOG_EVERY_MS, LOG_LEVEL_ERROR, "net", "cannot accept connections, pausing", "detail=%s",
               LOG_QUOTED(strerror(error)));
     (void)evconnlistener_disable(listener);
     net_timer_set(&net->accept_timer, NET_ACCEPT_PAUSE_MS);
 }
 
+/* Resumes accepting connections, NET_ACCEPT_PAUSE_MS after on_accept_error. */
 static void on_accept_pause_over(void *arg)
 {
     struct net *net = arg;
@@ -206,16 +222,17 @@ static in_port_t port_of(const struct sockaddr_storage *address)
 /* Sets net->port to the port that the socket is bound to. With port 0 in the address, the system has chosen it. */
 static enum err read_port(struct net *net, int fd, struct why *why)
 {
-    struct sockaddr_storage own = {0};
-    socklen_t len = sizeof(own);
-    if (getsockname(fd, (struct sockaddr *)&own, &len) != 0)
+    struct sockaddr_storage bound = {0};
+    socklen_t len = sizeof(bound);
+    if (getsockname(fd, (struct sockaddr *)&bound, &len) != 0)
         return why_set(why, ERR_IO, "getsockname: %s", strerror(errno));
-    net->port = ntohs(port_of(&own));
+    net->port = ntohs(port_of(&bound));
     return OK;
 }
 
-/* Returns a socket that is bound to all interfaces of IPv6 and IPv4, or -1, for example if there is no IPv6. */
-static int bind_both(const struct net_address *any)
+/* Returns a socket that is bound to the port of `any` on all interfaces, for both IPv6 and IPv4. Returns -1 on
+ * failure, for example if there is no IPv6. */
+static int bind_dual_stack(const struct net_address *any)
 {
     struct sockaddr_in6 address = {.sin6_family = AF_INET6};
     int off = 0, on = 1;
@@ -239,7 +256,7 @@ enum err net_listen_start(struct net *net, const char *listen, struct why *why)
 {
     struct net_address address;
     /* Treat "[::]" as an empty host, which means all interfaces and also works on a machine without IPv6. */
-    const char *text = strncmp(listen, "[::]:", 5) == 0 ? listen + 4 : listen;
+    const char *text = strncmp(listen, "[::]:", strlen("[::]:")) == 0 ? listen + strlen("[::]") : listen;
     enum err err = net_address_of_listener(text, &address, why);
     if (err != OK)
         return err;
@@ -247,7 +264,7 @@ enum err net_listen_start(struct net *net, const char *listen, struct why *why)
     /* For an empty host, try one socket for both IPv6 and IPv4. Otherwise libevent binds the address. */
     unsigned flags = LEV_OPT_CLOSE_ON_FREE | LEV_OPT_CLOSE_ON_EXEC | LEV_OPT_REUSEABLE;
     struct event_base *base = net_loop_base(net->loop);
-    int fd = text[0] == ':' ? bind_both(&address) : -1;
+    int fd = text[0] == ':' ? bind_dual_stack(&address) : -1;
     errno = 0;
     if (fd >= 0) {
         net->listener = evconnlistener_new(base, on_accept, net, flags, NET_BACKLOG, fd);

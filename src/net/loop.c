@@ -1,10 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The event loop of a node, on libevent (loop.h).
  *
- * net_loop_wake avoids system calls: `is_wanted` means that a turn was requested, `is_asleep` that the loop is in
- * epoll_wait or about to enter it. A thread that wakes the loop sets is_wanted, then reads is_asleep; the loop sets
- * is_asleep, then reads is_wanted. With sequential consistency at least one of them sees the write of the other.
- * Only the first thread that finds the loop asleep writes to the eventfd.
+ * Terms: A turn is one call of on_turn, in which the user of the loop does its work after a batch of events. A job
+ * is a function call that any thread has queued with net_post; it runs in the loop's thread before the next turn.
+ * loop->owner records which thread runs the loop, for net_loop_is_here.
+ *
+ * net_loop_wake avoids system calls: `is_turn_wanted` means that a turn was requested, `is_asleep` that the loop is
+ * in epoll_wait or about to enter it. A thread that wakes the loop sets is_turn_wanted, then reads is_asleep; the
+ * loop sets is_asleep, then reads is_turn_wanted. With sequential consistency at least one of them sees the write of
+ * the other. Only the first thread that finds the loop asleep writes to the eventfd.
  *
  * The eventfd is edge-triggered and never read. All libevent calls come from the loop's thread, so the event base
  * needs no locks. */
@@ -43,7 +47,7 @@ struct net_loop {
     net_on_turn *on_turn;
     void *arg; /* borrowed */
     bool polls_again;
-    atomic_bool is_wanted, is_asleep, is_stopping;
+    atomic_bool is_turn_wanted, is_asleep, is_stopping;
     atomic_bool has_jobs; /* avoids taking the lock if there are none */
     struct mutex lock;
     struct net_job *first_job, **last_job; /* under lock; owned */
@@ -51,30 +55,33 @@ struct net_loop {
     struct thread thread;
 };
 
-/* The realloc function for libevent. It always asks for at least one byte. */
-static void *event_resize(void *ptr, size_t size)
+/* The realloc function for libevent. It asks for at least one byte, so that a size of 0 does not free the memory. */
+static void *libevent_realloc(void *ptr, size_t size)
 {
     return alloc_resize(ptr, size == 0 ? 1 : size, 1);
 }
 
-static void event_log(int severity, const char *text)
+/* Passes libevent's own messages on to the node's log. */
+static void on_libevent_log(int severity, const char *text)
 {
     if (severity == EVENT_LOG_DEBUG)
         return;
-    log_every(1000, severity == EVENT_LOG_ERR ? LOG_LEVEL_ERROR : LOG_LEVEL_WARN, "net", "libevent reported an error",
-              "detail=%s", LOG_QUOTED(text));
+    log_every(NET_LOG_EVERY_MS, severity == EVENT_LOG_ERR ? LOG_LEVEL_ERROR : LOG_LEVEL_WARN, "net",
+              "libevent reported an error", "detail=%s", LOG_QUOTED(text));
 }
 
-/* Called once per process. */
-static void event_setup(void)
+/* Makes libevent use this program's allocator and log. Called once per process. */
+static void set_up_libevent(void)
 {
-    event_set_mem_functions(alloc, event_resize, free);
-    event_set_log_callback(event_log);
+    event_set_mem_functions(alloc, libevent_realloc, free);
+    event_set_log_callback(on_libevent_log);
 }
 
+/* The callback of the eventfd and of the deadline timer. It has nothing to do: both events exist only to end the
+ * wait in loop_poll. */
 static void on_wake_event(evutil_socket_t fd, short what, void *arg)
 {
-    (void)fd, (void)what, (void)arg; /* only needed to wake up the loop */
+    (void)fd, (void)what, (void)arg;
 }
 
 /* Creates the eventfd and the event base. After an error, net_loop_free frees what was created. */
@@ -93,7 +100,7 @@ static enum err loop_open(struct net_loop *loop, struct why *why)
         return why_set(why, ERR_IO, "cannot create an event loop: %s", strerror(errno));
 
     loop->wake_event = event_new(loop->base, loop->event_fd, EV_READ | EV_ET | EV_PERSIST, on_wake_event, NULL);
-    loop->deadline_event = event_new(loop->base, -1, 0, on_wake_event, NULL);
+    loop->deadline_event = event_new(loop->base, /* fd */ -1, /* events */ 0, on_wake_event, NULL);
     if (event_add(loop->wake_event, NULL) != 0)
         return why_set(why, ERR_IO, "cannot watch an eventfd: %s", strerror(errno));
     return OK;
@@ -102,7 +109,7 @@ static enum err loop_open(struct net_loop *loop, struct why *why)
 enum err net_loop_new(net_on_turn *on_turn, void *arg, struct net_loop **ret_loop, struct why *why)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
-    (void)pthread_once(&once, event_setup);
+    (void)pthread_once(&once, set_up_libevent);
 
     struct net_loop *loop = alloc_zero(sizeof(*loop));
     loop->magic = LOOP_MAGIC;
@@ -147,10 +154,11 @@ void net_loop_free(struct net_loop *loop)
         return;
     assert(!loop->thread.is_started);
 
-    /* A job may post another one. */
+    /* Repeat until no job is left, because a job may post another one. */
     while (atomic_load(&loop->has_jobs))
         run_jobs(loop);
 
+    /* After a failed loop_open, some of these do not exist. The two events are created together. */
     if (loop->wake_event != NULL) {
         event_free(loop->wake_event);
         event_free(loop->deadline_event);
@@ -165,10 +173,10 @@ void net_loop_free(struct net_loop *loop)
 
 /* Handles one batch of events. Without EVLOOP_ONCE, libevent would continue while any socket has data, and no turn
  * would run. */
-static void loop_poll(struct net_loop *loop, bool waits)
+static void loop_poll(struct net_loop *loop, bool may_wait)
 {
     loop->polls_again = false;
-    int result = event_base_loop(loop->base, EVLOOP_ONCE | (waits ? 0 : EVLOOP_NONBLOCK));
+    int result = event_base_loop(loop->base, EVLOOP_ONCE | (may_wait ? 0 : EVLOOP_NONBLOCK));
     assert(result >= 0);
 }
 
@@ -183,17 +191,17 @@ static void loop_wait(struct net_loop *loop, uint64_t deadline_ms)
         (void)event_add(loop->deadline_event, &left);
     }
 
-    /* Set is_asleep before is_wanted is read, so that no wake-up is lost (see the top of this file). */
+    /* Set is_asleep before is_turn_wanted is read, so that no wake-up is lost (see the top of this file). */
     atomic_store(&loop->is_asleep, true);
-    loop_poll(loop, deadline_ms > now_ms && !atomic_load(&loop->is_wanted));
+    loop_poll(loop, /* may_wait */ deadline_ms > now_ms && !atomic_load(&loop->is_turn_wanted));
     atomic_store(&loop->is_asleep, false);
 
     /* With TLS, each poll reads only a little from a socket (net_loop_poll_again). Collect more before the turn. */
     for (unsigned i = 1; i < POLLS_MAX && loop->polls_again; i++)
-        loop_poll(loop, false);
+        loop_poll(loop, /* may_wait */ false);
 
     /* The turn that follows serves all wake-ups so far. */
-    (void)atomic_exchange(&loop->is_wanted, false);
+    (void)atomic_exchange(&loop->is_turn_wanted, false);
 }
 
 /* Blocks SIGPIPE in this thread, so that a write to a closed connection returns an error instead of killing the
@@ -259,8 +267,8 @@ void net_loop_join(struct net_loop *loop)
 
 void net_loop_wake(struct net_loop *loop)
 {
-    bool was_wanted = atomic_exchange(&loop->is_wanted, true);
-    if (was_wanted)
+    bool was_wanted = atomic_exchange(&loop->is_turn_wanted, true);
+    if (was_wanted) /* an earlier call has requested a turn that has not begun yet */
         return;
 
     /* Only the first thread that finds the loop asleep needs the system call. */
@@ -268,6 +276,7 @@ void net_loop_wake(struct net_loop *loop)
     if (!was_asleep)
         return;
 
+    /* Any write to the eventfd ends the loop's epoll_wait. */
     uint64_t one = 1;
     ssize_t put;
     do {
@@ -314,6 +323,7 @@ struct event_base *net_loop_base(struct net_loop *loop)
 
 /* ---- timers ------------------------------------------------------------------------------------- */
 
+/* Called by libevent when a net_timer expires. */
 static void on_timer_event(evutil_socket_t fd, short what, void *arg)
 {
     (void)fd, (void)what;
@@ -323,7 +333,7 @@ static void on_timer_event(evutil_socket_t fd, short what, void *arg)
 
 void net_timer_init(struct net_timer *timer, struct net_loop *loop, void (*on_time)(void *arg), void *arg)
 {
-    timer->event = event_new(loop->base, -1, 0, on_timer_event, timer);
+    timer->event = event_new(loop->base, /* fd */ -1, /* events */ 0, on_timer_event, timer);
     timer->on_time = on_time;
     timer->arg = arg;
 }

@@ -31,10 +31,12 @@ void net_loop_run(struct net_loop *loop);
 MUST_USE enum err net_loop_start(struct net_loop *loop, const char *thread_name, struct why *why);
 void net_loop_join(struct net_loop *loop); /* does nothing if it was not started */
 
-/* Runs the loop in the calling thread, in place of the loop's own thread. That thread must be blocked in on_turn and
- * must not use the loop meanwhile. Returns after *is_back is set and net_loop_wake is called. The loop's own thread
- * must then call net_loop_resume. */
+/* Runs the loop in the calling thread, in place of the loop's own thread, so that the network is still served while
+ * that thread hangs in a slow disk write. That thread must be blocked in on_turn and must not use the loop
+ * meanwhile. Returns after *is_back is set and net_loop_wake is called. */
 void net_loop_stand_in(struct net_loop *loop, const atomic_bool *is_back);
+/* Makes the calling thread the loop's thread again. The loop's own thread must call it after net_loop_stand_in has
+ * returned in the other thread. */
 void net_loop_resume(struct net_loop *loop);
 
 /* Causes a call of on_turn soon. Cheap if the loop is awake. Thread: any */
@@ -58,6 +60,6 @@ struct net_timer {
 void net_timer_init(struct net_timer *timer, struct net_loop *loop, void (*on_time)(void *arg), void *arg);
 void net_timer_set(struct net_timer *timer, uint64_t after_ms); /* replaces an earlier time */
 void net_timer_clear(struct net_timer *timer);
-void net_timer_done(struct net_timer *timer); /* timer may be zeroed */
+void net_timer_done(struct net_timer *timer); /* frees its event; allowed for a timer that is all zero */
 
 #endif

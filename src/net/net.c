@@ -1,6 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Implements net.h: starts and stops the module, keeps the list of peers in line with the members, queues outgoing
- * packets and frames, and reports the status. peer.c manages the connections of each peer. */
+ * packets and frames, and reports the status. peer.c manages the connections of each peer.
+ *
+ * Terms: A member is a node in the cluster's member table, and a peer is this module's record of another node. A
+ * newer peer has connected although the table lacks it; it may bring a newer table. A link is one TCP connection,
+ * and an outlet is an outgoing link with its send queue. Each peer has two outlets (enum hello_lane): MAIN, and
+ * INSTALL, which copies a slot's data to a replica that is far behind. Each send queue has an urgent and a bulk lane
+ * (enum net_lane). A packet is a Raft message, and a frame is the unit on the wire. A HELLO is the frame in which a
+ * node identifies itself when it connects. */
 #include "net/net.h"
 
 #include <stdio.h>
@@ -44,9 +51,10 @@ struct net_peer *net_find_peer(const struct net *net, node_id id)
 static void check_links(struct net *net)
 {
     uint64_t now_ms = clock_mono_ms();
-    uint64_t late_ms = now_ms - net->checked_ms;
-    /* If this process was suspended, its peers only seem silent: their data is still unread. Discount that time. */
-    uint64_t pause_ms = late_ms > 3 * NET_CHECK_MS ? late_ms - NET_CHECK_MS : 0;
+    uint64_t elapsed_ms = now_ms - net->checked_ms;
+    /* If this check is far overdue, this process was suspended, and its peers only seem silent: their data is still
+     * unread. The links discount that time. */
+    uint64_t pause_ms = elapsed_ms > 3 * NET_CHECK_MS ? elapsed_ms - NET_CHECK_MS : 0;
     net->checked_ms = now_ms;
 
     bool has_reloaded = atomic_exchange(&net->has_reloaded, false);
@@ -58,8 +66,9 @@ static void check_links(struct net *net)
     }
 }
 
-/* Closes an idle install link. Returns the number of bytes waiting to be sent. */
-static size_t check_outlet(struct net_outlet *outlet, uint64_t now_ms)
+/* Closes the outlet's link if it is an INSTALL link that has been idle for NET_INSTALL_IDLE_MS. For any outlet with
+ * a link, returns the number of bytes that wait to be sent. */
+static size_t close_if_idle_install(struct net_outlet *outlet, uint64_t now_ms)
 {
     if (outlet->link == NULL)
         return 0;
@@ -78,9 +87,10 @@ static size_t check_outlet(struct net_outlet *outlet, uint64_t now_ms)
 
 static void drop_peer(struct net *net, uint32_t at);
 
-/* Reports the peers that are not members (is_newer) and are still connected, and drops the others. A peer stays
- * while its host name is being looked up, because a lookup cannot be stopped. This limits the number of threads that
- * strangers can cause. */
+/* Looks after the newer peers. For one that is still connected, repeats on_called, which tells the user of this
+ * module that the peer regards this node as a member. Drops one that is not connected, but only after the lookup of
+ * its host name has ended: the thread of a lookup cannot be stopped, and this limits how many threads unknown nodes
+ * can cause. */
 static void check_newer_peers(struct net *net)
 {
     for (uint32_t at = net->peers_count; at-- > 0;) {
@@ -88,7 +98,7 @@ static void check_newer_peers(struct net *net)
         if (!peer->is_newer)
             continue;
 
-        bool is_connected = peer->in[HELLO_LANE_MAIN - 1] != NULL;
+        bool is_connected = peer->in[index_of_lane(HELLO_LANE_MAIN)] != NULL;
         if (is_connected && net->events.on_called != NULL)
             net->events.on_called(peer->id, peer->name, &net->identity, net->events.arg);
         if (!is_connected && net_peer_outlet(peer, HELLO_LANE_MAIN)->lookup == NULL)
@@ -96,8 +106,9 @@ static void check_newer_peers(struct net *net)
     }
 }
 
-/* Runs every NET_CHECK_MS. */
-static void on_check(void *arg)
+/* Runs every NET_CHECK_MS: handles timeouts and pings, closes what is no longer needed, and updates each peer's
+ * count of waiting bytes. */
+static void on_check_timer(void *arg)
 {
     struct net *net = arg;
     check_links(net);
@@ -106,7 +117,7 @@ static void on_check(void *arg)
     for (uint32_t i = 0; i < net->peers_count; i++) {
         size_t waiting = 0;
         for (unsigned k = 0; k < NET_OUTLETS; k++)
-            waiting += check_outlet(&net->peers[i]->outlets[k], net->checked_ms);
+            waiting += close_if_idle_install(&net->peers[i]->outlets[k], net->checked_ms);
         COUNT_SET(net->peers[i]->waiting_bytes, waiting);
     }
 
@@ -118,6 +129,8 @@ static bool is_printable(struct bytes text)
     return utf8_is_valid(text) && !utf8_has_control(text);
 }
 
+/* Checks the texts that go into this node's HELLO. They come from the configuration, so a fault in them is an error.
+ * The other options are asserted. */
 static enum err check_options(const struct net_options *options, struct why *why)
 {
     assert(options->self > 0 && options->self <= WIRE_NODE_ID_MAX);
@@ -143,8 +156,10 @@ static enum err check_options(const struct net_options *options, struct why *why
     return OK;
 }
 
-/* Takes the nonce of this start, and the beginnings of the nonces of earlier starts, for this node's HELLOs. */
-static void take_starts(struct net *net, const struct net_options *options)
+/* Copies the nonces for this node's HELLOs. A nonce is a random value that a node chooses at each start; peers use
+ * them to recognize an old copy of its data directory. net->nonce gets the nonce of this start, and net->starts the
+ * first bytes of each earlier one, newest first. */
+static void copy_start_nonces(struct net *net, const struct net_options *options)
 {
     if (options->starts_count == 0) {
         random_fill(net->nonce, sizeof(net->nonce));
@@ -166,7 +181,7 @@ static struct net *net_new(const struct net_options *options)
     (void)snprintf(net->name, sizeof(net->name), "%s", options->name);
     net->incarnation = options->incarnation;
     net->boot = options->boot;
-    take_starts(net, options);
+    copy_start_nonces(net, options);
 
     net->feature_level = options->feature_level;
     net->slot_count = options->slot_count;
@@ -199,7 +214,7 @@ enum err net_start(const struct net_options *options, struct net **ret_net, stru
         return err;
 
     struct net *net = net_new(options);
-    net_timer_init(&net->check_timer, net->loop, on_check, net);
+    net_timer_init(&net->check_timer, net->loop, on_check_timer, net);
     if (options->tls != NULL)
         err = net_tls_open(options->tls, net->cluster_id, net->name, &net->tls, why);
     if (err == OK)
@@ -223,7 +238,7 @@ void net_stop(struct net *net)
 
     net_listen_stop(net);
     net_timer_done(&net->check_timer);
-    net_probes_end(net);
+    net_probes_cancel(net);
     for (uint32_t i = 0; i < net->peers_count; i++)
         net_peer_free(net->peers[i]);
     while (!list_is_empty(&net->links)) /* the remaining links have no peer */
@@ -244,7 +259,7 @@ enum err net_reload(struct net *net, struct why *why)
 {
     enum err err = net->tls == NULL ? OK : net_tls_reload(net->tls, why);
     if (err == OK)
-        atomic_store(&net->has_reloaded, true); /* on_check then closes links with revoked certificates */
+        atomic_store(&net->has_reloaded, true); /* on_check_timer then closes links with revoked certificates */
     return err;
 }
 
@@ -264,7 +279,7 @@ static const struct net_member *find_member(const struct net_member *members, ui
 }
 
 /* Removes the peer at this index from net->peers, and returns it. */
-static struct net_peer *take_out(struct net *net, uint32_t at)
+static struct net_peer *remove_peer_at(struct net *net, uint32_t at)
 {
     struct net_peer *peer = net->peers[at];
     mutex_lock(&net->lock);
@@ -275,7 +290,7 @@ static struct net_peer *take_out(struct net *net, uint32_t at)
 }
 
 /* Inserts the peer into net->peers, which is sorted by id. */
-static void put_in(struct net *net, struct net_peer *peer)
+static void insert_peer(struct net *net, struct net_peer *peer)
 {
     assert(net->peers_count < NET_MEMBERS_MAX);
     uint32_t at = net->peers_count;
@@ -292,12 +307,12 @@ static void put_in(struct net *net, struct net_peer *peer)
 /* Frees the peer at this index of net->peers. If it was up, reports it as down. */
 static void drop_peer(struct net *net, uint32_t at)
 {
-    struct net_peer *peer = take_out(net, at);
+    struct net_peer *peer = remove_peer_at(net, at);
     node_id id = peer->id;
     bool was_up = peer->is_up;
     net_peer_free(peer);
     if (was_up)
-        net->events.on_peer_down(id, false, net->events.arg);
+        net->events.on_peer_down(id, /* is_gone */ false, net->events.arg);
 }
 
 bool net_is_removed(const struct net *net, node_id id)
@@ -314,7 +329,8 @@ void net_report_refused(struct net *net, node_id peer, bool is_by_peer, enum err
         net->events.on_peer_refused(peer, is_by_peer, err, text, net->events.arg);
 }
 
-/* Replaces net->removed with those of the members that are removed. */
+/* Rebuilds net->removed, the ids and names of the members that were removed from the cluster. Handshakes are checked
+ * against that list. */
 static void set_removed(struct net *net, const struct net_member *members, uint32_t count)
 {
     net->removed = alloc_resize(net->removed, count + 1, sizeof(net->removed[0]));
@@ -328,41 +344,46 @@ static void set_removed(struct net *net, const struct net_member *members, uint3
     }
 }
 
+/* Creates a peer for the member, and begins to connect to it. */
 static struct net_peer *add_peer(struct net *net, const struct net_member *member, bool is_newer)
 {
     struct net_peer *peer = net_peer_new(net, member, is_newer);
-    put_in(net, peer);
+    insert_peer(net, peer);
     net_peer_start(peer);
     return peer;
 }
 
 /* Returns whether a removed member has this name, and no current peer has it. A TLS certificate proves a name, not
  * an id, so without this check a removed node could rejoin under an invented id. */
-static bool has_left(const struct net *net, const char *name)
+static bool is_name_of_removed(const struct net *net, const char *name)
 {
     bool ret = false;
     for (uint32_t i = 0; i < net->removed_count; i++)
-        ret |= strcmp(net->removed[i].name, name) == 0;
+        if (strcmp(net->removed[i].name, name) == 0)
+            ret = true;
+
+    /* A new member may have taken over the name. */
     for (uint32_t i = 0; i < net->peers_count; i++)
-        ret &= strcmp(net->peers[i]->name, name) != 0;
+        if (strcmp(net->peers[i]->name, name) == 0)
+            ret = false;
     return ret;
 }
 
-struct net_peer *net_meet_newer(struct net *net, const struct hello *hello)
+struct net_peer *net_add_newer_peer(struct net *net, const struct hello *hello)
 {
     struct net_member member = {.id = hello->node};
 
-    uint32_t count = 0;
+    uint32_t newer_count = 0;
     for (uint32_t i = 0; i < net->peers_count; i++)
-        count += net->peers[i]->is_newer;
-    if (count == NET_NEWER_MAX || net->peers_count == NET_MEMBERS_MAX)
+        newer_count += net->peers[i]->is_newer;
+    if (newer_count == NET_NEWER_MAX || net->peers_count == NET_MEMBERS_MAX)
         return NULL;
-    if (hello->peer_address.len >= sizeof(member.address) || has_left(net, hello->name))
+    if (hello->peer_address.len >= sizeof(member.address) || is_name_of_removed(net, hello->name))
         return NULL;
 
     memcpy(member.name, hello->name, NAME_SIZE);
     memcpy(member.address, hello->peer_address.data, hello->peer_address.len);
-    return add_peer(net, &member, true);
+    return add_peer(net, &member, /* is_newer */ true);
 }
 
 void net_set_members(struct net *net, const struct net_member *members, uint32_t count)
@@ -384,6 +405,7 @@ void net_set_members(struct net *net, const struct net_member *members, uint32_t
             net_peer_update(peer, member);
     }
 
+    /* Add a peer for each member that has none. */
     for (uint32_t i = 0; i < count; i++) {
         assert(members[i].id > 0 && members[i].id <= WIRE_NODE_ID_MAX);
         /* Compare names too: if this node replaces a member, that member has another id but this node's name and
@@ -391,7 +413,7 @@ void net_set_members(struct net *net, const struct net_member *members, uint32_t
         bool is_self = members[i].id == net->self || strcmp(members[i].name, net->name) == 0;
         if (members[i].is_removed || is_self || net_find_peer(net, members[i].id) != NULL)
             continue;
-        add_peer(net, &members[i], false);
+        add_peer(net, &members[i], /* is_newer */ false);
     }
 }
 
@@ -406,10 +428,10 @@ void net_set_identity(struct net *net, const struct cluster_identity *identity, 
 
 /* ---- sending -------------------------------------------------------------------------------------- */
 
-/* Returns the outlet on which to send to a peer. The main link must be open. The install link is connected on
- * demand, and queues frames meanwhile, unless it is waiting to retry after a failure. In all other cases, returns
- * NULL. */
-static struct net_outlet *find_outlet(struct net *net, node_id to, enum hello_lane lane)
+/* Returns the outlet that can queue data for the peer now, or NULL. If the peer exists, NULL counts as dropped data.
+ * The MAIN outlet must be open. The INSTALL outlet is connected on demand by this call, and queues frames meanwhile,
+ * unless it is waiting to retry after a failure. */
+static struct net_outlet *outlet_for_sending(struct net *net, node_id to, enum hello_lane lane)
 {
     assert(net_loop_is_here(net->loop));
     struct net_peer *peer = net_find_peer(net, to);
@@ -420,23 +442,25 @@ static struct net_outlet *find_outlet(struct net *net, node_id to, enum hello_la
     if (lane == HELLO_LANE_INSTALL && outlet->state == NET_OUTLET_OFF)
         net_outlet_hurry(outlet);
 
-    bool may_wait = lane == HELLO_LANE_INSTALL && outlet->state != NET_OUTLET_BACKOFF;
-    if (outlet->state == NET_OUTLET_OPEN || may_wait)
+    bool may_queue = lane == HELLO_LANE_INSTALL && outlet->state != NET_OUTLET_BACKOFF;
+    if (outlet->state == NET_OUTLET_OPEN || may_queue)
         return outlet;
 
     COUNT(peer->dropped, 1);
     return NULL;
 }
 
-/* Returns the bytes that wait in the link's own buffer and count towards the limit of the lane. They do not count
- * for the urgent lane, so that bulk data cannot cause heartbeats to be dropped. */
-static size_t already_bytes(const struct net_outlet *outlet, enum net_lane lane)
+/* Returns the bytes that have left the send queue but still wait in the link's output buffer. They count towards the
+ * limit of the bulk lane. For the urgent lane the result is 0, so that bulk data cannot cause heartbeats to be
+ * dropped. */
+static size_t bytes_beyond_queue(const struct net_outlet *outlet, enum net_lane lane)
 {
     bool counts = lane == NET_BULK && outlet->state == NET_OUTLET_OPEN;
     return counts ? net_link_waiting_bytes(outlet->link) : 0;
 }
 
-/* Counts a packet or frame as sent or as dropped. Returns is_added. */
+/* Counts a packet or frame in the peer's statistics: as sent if the send queue took it (is_added), else as dropped.
+ * Returns is_added. */
 static bool count_added(struct net_outlet *outlet, bool is_added)
 {
     if (is_added)
@@ -448,10 +472,10 @@ static bool count_added(struct net_outlet *outlet, bool is_added)
 
 bool net_send_packet(struct net *net, node_id to, enum net_lane lane, const struct raft_packet *packet)
 {
-    struct net_outlet *outlet = find_outlet(net, to, HELLO_LANE_MAIN);
+    struct net_outlet *outlet = outlet_for_sending(net, to, HELLO_LANE_MAIN);
     if (outlet == NULL)
         return false;
-    return count_added(outlet, net_sendq_add_packet(&outlet->sendq, lane, packet, already_bytes(outlet, lane)));
+    return count_added(outlet, net_sendq_add_packet(&outlet->sendq, lane, packet, bytes_beyond_queue(outlet, lane)));
 }
 
 bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body)
@@ -461,12 +485,13 @@ bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body
     assert(body.len <= frame_max_bytes(kind));
 
     enum hello_lane lane = kind == FRAME_INSTALL ? HELLO_LANE_INSTALL : HELLO_LANE_MAIN;
-    struct net_outlet *outlet = find_outlet(net, to, lane);
+    struct net_outlet *outlet = outlet_for_sending(net, to, lane);
     if (outlet == NULL)
         return false;
 
     enum net_lane queue = kind == FRAME_CLOCK ? NET_URGENT : NET_BULK;
-    return count_added(outlet, net_sendq_add_frame(&outlet->sendq, queue, kind, body, already_bytes(outlet, queue)));
+    return count_added(outlet,
+                       net_sendq_add_frame(&outlet->sendq, queue, kind, body, bytes_beyond_queue(outlet, queue)));
 }
 
 bool net_is_sending(const struct net *net, node_id to)
@@ -479,6 +504,7 @@ bool net_is_sending(const struct net *net, node_id to)
            (outlet->state == NET_OUTLET_OPEN && !net_link_is_drained(outlet->link));
 }
 
+/* If the outlet is open, completes ("seals") the frames in its send queue and passes them to its link. */
 static void flush_outlet(struct net_outlet *outlet)
 {
     if (outlet->state != NET_OUTLET_OPEN)
@@ -488,7 +514,7 @@ static void flush_outlet(struct net_outlet *outlet)
     if (!net_sendq_has_sealed(&outlet->sendq))
         return;
 
-    outlet->used_ms = outlet->peer->net->checked_ms;
+    outlet->used_ms = outlet->peer->net->checked_ms; /* the time of the last check is exact enough */
     net_link_pump(outlet->link, &outlet->sendq);
 }
 
@@ -514,6 +540,7 @@ bool net_can_send(const struct net *net, node_id to)
 
 /* ---- status --------------------------------------------------------------------------------------- */
 
+/* Copies the state and statistics of one peer. Call it under net->lock, which guards the two addresses. */
 static void get_peer_status(struct net_peer *peer, struct net_peer_status *ret)
 {
     ret->id = peer->id;

@@ -167,7 +167,8 @@ MUST_USE bool net_send_packet(struct net *net, node_id to, enum net_lane lane, c
  * NOTIFICATION frame (lane BULK), a CLOCK frame (lane URGENT), or an INSTALL frame. Installs use a separate connection,
  * which is made on demand. */
 MUST_USE bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body);
-/* Whether INSTALL frames are still queued, or not yet acknowledged by the peer's kernel. */
+/* Returns whether INSTALL frames for the peer are still queued, or not yet acknowledged by its kernel. These frames
+ * copy a slot's data to a replica that is far behind. Other frames do not count. */
 bool net_is_sending(const struct net *net, node_id to);
 /* Sends everything added since the last call, in as few frames and writes as possible. */
 void net_flush(struct net *net);

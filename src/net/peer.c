@@ -1,18 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Manages the connections with one other node. A peer has two outlets, which are outgoing connections that reconnect
- * when they break: MAIN is always connected, and INSTALL only while there are install frames to send. It also has
- * the connections that the peer made to this node. States of an outlet:
+/* Manages the connections with one other node, a peer.
+ *
+ * Terms: A link is one TCP connection. It begins with a handshake, in which each side identifies itself in a HELLO
+ * frame. Its lane is its purpose: MAIN for normal traffic, INSTALL for copying a slot's data to a replica that is
+ * far behind. An outlet is an outgoing link with its send queue; it reconnects when the link breaks. The incarnation
+ * is the random id of a node's data directory, `boot` counts its starts, and the nonce is a random value that it
+ * chooses at each start. A blank node belongs to no cluster yet. A newer peer is missing from this node's member
+ * table, and may bring a newer one. The owner is the user of this module (net->events).
+ *
+ * A peer has an outlet for each lane: MAIN is always connected, and INSTALL only while there are frames to send.
+ * peer->in has the links that the peer made to this node. States of an outlet:
  *
  *     BACKOFF -> RESOLVING (the host name) -> CONNECTING (tries each address) -> OPEN -> BACKOFF
  *
- * The back-off delay is random and doubles up to NET_BACKOFF_MAX_MS. The delay is reset when a connection has been open
- * for NET_STEADY_MS. A HELLO from the peer cuts a running delay short. An INSTALL outlet with nothing to send is OFF.
- * The host name is resolved each time, because a restarted container may have another address. If the lookup fails, the
- * previous addresses are tried. If no address answers, the source IP of the peer's incoming connection is tried. When a
- * connection breaks, its send queue is cleared.
+ * The back-off delay is random and doubles up to NET_BACKOFF_MAX_MS. The delay is reset when a connection has been
+ * open for NET_STEADY_MS. A HELLO from the peer cuts a running delay short. An INSTALL outlet with nothing to send
+ * is OFF. The host name is resolved each time, because a restarted container may have another address. If the lookup
+ * fails, the previous addresses are tried. If no address answers, the source IP of the peer's incoming connection is
+ * tried. When a connection breaks, its send queue is cleared.
  *
- * A peer is up while the MAIN connections in both directions are open, provided that this node's member table has the
- * peer (see is_newer). peer_refresh may call the owner's callbacks, which may remove the peer, so call it last. */
+ * A peer is up while the MAIN links in both directions are open, unless it is a newer peer. update_up_state may call
+ * the owner's callbacks, which may remove the peer, so call it last. */
 #include <event2/buffer.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -29,13 +37,11 @@
 enum { WARN_FROM_MS = 400 };
 
 static void outlet_start(struct net_outlet *outlet);
-static void outlet_try(struct net_outlet *outlet);
-/* Calls on_peer_up or on_peer_down if the state of the peer has changed. */
-static void peer_refresh(struct net_peer *peer, bool is_gone);
-/* Stores what the peer reported in its HELLO. */
-static void peer_learn(struct net_peer *peer, const struct hello *hello, uint16_t version);
+static void outlet_try_addresses(struct net_outlet *outlet);
+static void update_up_state(struct net_peer *peer, bool is_gone);
+static void note_hello(struct net_peer *peer, const struct hello *hello, uint16_t version);
 
-static node_id id_of(const struct net_outlet *outlet)
+static node_id peer_id_of(const struct net_outlet *outlet)
 {
     return outlet->peer->id;
 }
@@ -47,7 +53,8 @@ static const char *lane_name(enum hello_lane lane)
 
 /* ---- outlets: back-off ---------------------------------------------------------------------------- */
 
-/* Returns whether the outlet should be connected. The main one always should, the other only with frames to send. */
+/* Returns whether the outlet should be connected: the MAIN outlet always, the INSTALL outlet only while it has
+ * frames to send. */
 static bool outlet_is_needed(const struct net_outlet *outlet)
 {
     return outlet->lane == HELLO_LANE_MAIN ||
@@ -63,7 +70,7 @@ static void outlet_back_off(struct net_outlet *outlet, const char *detail)
     net_sendq_clear(&outlet->sendq);
     outlet->state = NET_OUTLET_BACKOFF;
 
-    bool is_lasting = outlet->backoff_ms >= WARN_FROM_MS;
+    bool has_failed_repeatedly = outlet->backoff_ms >= WARN_FROM_MS;
 
     /* The delay is random, so that nodes do not retry in step. */
     struct rng rng = rng_of(net->random);
@@ -74,13 +81,14 @@ static void outlet_back_off(struct net_outlet *outlet, const char *detail)
         outlet->backoff_ms = NET_BACKOFF_MAX_MS;
     net_timer_set(&outlet->timer, after_ms);
 
-    if (detail != NULL && is_lasting && now_ms >= outlet->next_warning_ms) {
+    if (detail != NULL && has_failed_repeatedly && now_ms >= outlet->next_warning_ms) {
         outlet->next_warning_ms = now_ms + NET_WARN_MS;
-        log_warn("net", "cannot reach a peer, retrying", "peer=%" PRIu64 " address=%s lane=%s detail=%s", id_of(outlet),
-                 LOG_QUOTED(outlet->peer->address), lane_name(outlet->lane), LOG_QUOTED(detail));
+        log_warn("net", "cannot reach a peer, retrying", "peer=%" PRIu64 " address=%s lane=%s detail=%s",
+                 peer_id_of(outlet), LOG_QUOTED(outlet->peer->address), lane_name(outlet->lane), LOG_QUOTED(detail));
     }
 }
 
+/* Called by the outlet's timer when the back-off delay has passed. Connects again, unless the outlet is not needed. */
 static void on_backoff_over(void *arg)
 {
     struct net_outlet *outlet = arg;
@@ -106,29 +114,31 @@ void net_outlet_hurry(struct net_outlet *outlet)
  * container restarts, DNS may return its old address for a while. The peer can still reach the other nodes, so without
  * this fallback it could become a leader that this node cannot reach. A blank peer is excluded: it is trusted only if
  * it answers at its configured address. */
-static bool outlet_add_caller(struct net_outlet *outlet)
+static bool outlet_add_source_address(struct net_outlet *outlet)
 {
     const struct net_peer *peer = outlet->peer;
-    const struct net_link *in = peer->in[HELLO_LANE_MAIN - 1];
+    const struct net_link *in = peer->in[index_of_lane(HELLO_LANE_MAIN)];
     struct net_addresses *list = &outlet->addresses;
-    struct net_address caller;
+    struct net_address source;
 
     if (in == NULL || peer->info.is_blank || list->count == NET_ADDRESSES_MAX)
         return false;
-    if (!net_address_of_caller(in->remote, peer->address, &caller))
+    if (!net_address_of_caller(in->remote, peer->address, &source))
         return false;
 
+    /* Do not try an address twice. */
     for (unsigned i = 0; i < list->count; i++)
-        if (list->items[i].len == caller.len && memcmp(&list->items[i].raw, &caller.raw, caller.len) == 0)
+        if (list->items[i].len == source.len && memcmp(&list->items[i].raw, &source.raw, source.len) == 0)
             return false;
-    list->items[list->count++] = caller;
+    list->items[list->count++] = source;
     return true;
 }
 
-/* Returns whether there is an address to try after the current one. May add one (outlet_add_caller). */
-static bool outlet_has_next(struct net_outlet *outlet)
+/* Returns whether there is an address to try after the current one. At the end of the list, it first tries to add
+ * the address that the peer connects from. It does not advance address_at. */
+static bool outlet_find_next_address(struct net_outlet *outlet)
 {
-    return outlet->address_at + 1 < outlet->addresses.count || outlet_add_caller(outlet);
+    return outlet->address_at + 1 < outlet->addresses.count || outlet_add_source_address(outlet);
 }
 
 /* Continues outlet_start after the lookup of the host name. found is NULL if the lookup has failed. */
@@ -140,20 +150,22 @@ static void on_addresses(const struct net_addresses *found, const struct why *wh
     if (found != NULL) {
         outlet->peer->known = *found;
     } else if (outlet->peer->known.count == 0) {
+        /* The lookup has failed, and no earlier one has succeeded. Only the address that the peer connects from is
+         * left. */
         outlet->addresses.count = 0;
-        if (outlet_add_caller(outlet))
-            outlet_try(outlet);
+        if (outlet_add_source_address(outlet))
+            outlet_try_addresses(outlet);
         else
             outlet_back_off(outlet, why->text);
         return;
     } else {
         log_every(NET_WARN_MS, LOG_LEVEL_WARN, "net", "cannot resolve the name of a peer, trying its last addresses",
-                  "peer=%" PRIu64 " detail=%s", id_of(outlet), LOG_QUOTED(why->text));
+                  "peer=%" PRIu64 " detail=%s", peer_id_of(outlet), LOG_QUOTED(why->text));
     }
 
     outlet->addresses = outlet->peer->known;
     outlet->address_at = 0;
-    outlet_try(outlet);
+    outlet_try_addresses(outlet);
 }
 
 /* Begins an attempt to connect: resolves the peer's address, and then tries the results. */
@@ -175,34 +187,36 @@ static void outlet_start(struct net_outlet *outlet)
         outlet_back_off(outlet, why.text);
         return;
     }
-    outlet_try(outlet);
+    outlet_try_addresses(outlet);
 }
 
-static void on_connected(struct net_link *link)
+/* Begins the handshake when the outlet's link is connected: sends this node's HELLO. */
+static void on_outlet_connected(struct net_link *link)
 {
     struct net_outlet *outlet = link->outlet;
     struct hello hello;
-    net_greet_fill(link->net, outlet->peer, outlet->lane, &hello);
+    net_fill_hello(link->net, outlet->peer, outlet->lane, &hello);
     struct buf buf = BUF_INIT;
     hello_encode(&buf, &hello);
     net_link_write(link, buf_bytes(&buf));
     buf_done(&buf);
 }
 
-/* Refuses the reply to this node's HELLO, and sends the reason to the peer. */
-static void outlet_refuse(struct net_outlet *outlet, enum err err, const struct why *why)
+/* Refuses a peer whose reply to this node's HELLO has failed the checks. Logs and reports the reason, sends it to
+ * the peer, and ends the link. The next attempt waits for the longest back-off. */
+static void outlet_send_refusal(struct net_outlet *outlet, enum err err, const struct why *why)
 {
     struct net_link *link = outlet->link;
-    log_every(1000, LOG_LEVEL_ERROR, "net", "refusing a peer that this node connected to",
-              "peer=%" PRIu64 " address=%s error=%s detail=%s", id_of(outlet), link->remote, err_slug(err),
+    log_every(NET_LOG_EVERY_MS, LOG_LEVEL_ERROR, "net", "refusing a peer that this node connected to",
+              "peer=%" PRIu64 " address=%s error=%s detail=%s", peer_id_of(outlet), link->remote, err_slug(err),
               LOG_QUOTED(why->text));
 
     outlet->is_refused = true;
     outlet->backoff_ms = NET_BACKOFF_MAX_MS;
-    net_report_refused(link->net, outlet->peer->id, false, err, why->text);
+    net_report_refused(link->net, outlet->peer->id, /* is_by_peer */ false, err, why->text);
 
     struct hello_reply reply = {.err = err, .text = bytes_of_string(why->text)};
-    net_greet_fill(link->net, outlet->peer, outlet->lane, &reply.hello);
+    net_fill_hello(link->net, outlet->peer, outlet->lane, &reply.hello);
     struct buf buf = BUF_INIT;
     hello_encode_reply(&buf, &reply);
     net_link_write_last(link, buf_bytes(&buf));
@@ -210,29 +224,31 @@ static void outlet_refuse(struct net_outlet *outlet, enum err err, const struct 
 }
 
 /* Handles the other side's refusal of this node's HELLO, and closes the link. */
-static void outlet_refused(struct net_outlet *outlet, const struct hello_reply *reply)
+static void outlet_handle_refusal(struct net_outlet *outlet, const struct hello_reply *reply)
 {
     struct net_link *link = outlet->link;
     struct why why;
     (void)why_set(&why, reply->err, "%.*s", (int)reply->text.len, (const char *)reply->text.data);
     COUNT(link->net->refused_there, 1);
-    log_every(1000, LOG_LEVEL_ERROR, "net", "a peer refuses this node",
-              "peer=%" PRIu64 " address=%s error=%s detail=%s", id_of(outlet), link->remote, err_slug(reply->err),
+    log_every(NET_LOG_EVERY_MS, LOG_LEVEL_ERROR, "net", "a peer refuses this node",
+              "peer=%" PRIu64 " address=%s error=%s detail=%s", peer_id_of(outlet), link->remote, err_slug(reply->err),
               LOG_QUOTED(why.text));
 
     /* Give up if the peer itself has refused, or if no address is left. A node with another name may just have
      * inherited the peer's old address. */
-    outlet->is_refused = strcmp(reply->hello.name, outlet->peer->name) == 0 || !outlet_has_next(outlet);
+    outlet->is_refused = strcmp(reply->hello.name, outlet->peer->name) == 0 || !outlet_find_next_address(outlet);
     outlet->backoff_ms = NET_BACKOFF_MAX_MS;
 
-    /* is_ours: the refusal comes from this node's cluster. Only such a refusal may declare this node removed. A blank
-     * node has no cluster identity, so it compares only the name of the cluster. */
+    /* Only a refusal from this node's own cluster is reported as the peer's, because only that cluster may declare
+     * this node removed. A blank node has no cluster identity, so it compares only the name of the cluster. */
     const struct cluster_identity *own = &link->net->identity, *theirs = &reply->hello.identity;
     bool has_same_name = bytes_is_equal(reply->hello.cluster_id, bytes_of_string(link->net->cluster_id));
     bool is_only_self_blank = cluster_identity_is_none(own) && !cluster_identity_is_none(theirs);
-    bool is_ours = has_same_name && (cluster_identity_is_same(own, theirs) || is_only_self_blank);
-    net_report_refused(link->net, outlet->peer->id, is_ours, reply->err, why.text);
+    bool is_from_own_cluster = has_same_name && (cluster_identity_is_same(own, theirs) || is_only_self_blank);
+    net_report_refused(link->net, outlet->peer->id, /* is_by_peer */ is_from_own_cluster, reply->err, why.text);
 
+    /* A relative is a cluster that shares its origin with this one through a restore. One of the two clusters must
+     * stop, so the owner must know. */
     const struct net_events *events = &link->net->events;
     if (events->on_relative != NULL && net_greet_is_relative(link, &reply->hello))
         events->on_relative(outlet->peer->id, theirs, reply->hello.standing, events->arg);
@@ -243,21 +259,21 @@ static void outlet_refused(struct net_outlet *outlet, const struct hello_reply *
 static void outlet_open(struct net_outlet *outlet, const struct hello_reply *reply)
 {
     struct net_peer *peer = outlet->peer;
-    peer_learn(peer, &reply->hello, reply->version);
+    note_hello(peer, &reply->hello, reply->version);
     outlet->boot = reply->hello.boot;
-    net_link_open(outlet->link); /* reply is invalid from here on */
+    net_link_open(outlet->link);
 
     outlet->state = NET_OUTLET_OPEN;
     outlet->opened_ms = outlet->used_ms = clock_mono_ms();
     outlet->next_warning_ms = 0;
     COUNT(peer->connects, 1);
-    log_info("net", "connected to a peer", "peer=%" PRIu64 " address=%s lane=%s", id_of(outlet), outlet->link->remote,
-             lane_name(outlet->lane));
+    log_info("net", "connected to a peer", "peer=%" PRIu64 " address=%s lane=%s", peer_id_of(outlet),
+             outlet->link->remote, lane_name(outlet->lane));
 
     /* An install outlet has queued frames while it was connecting. */
     net_sendq_seal(&outlet->sendq);
     net_link_pump(outlet->link, &outlet->sendq);
-    peer_refresh(peer, false);
+    update_up_state(peer, /* is_gone */ false);
 }
 
 /* Handles the reply to this node's HELLO, which is the only frame besides pongs that the accepting side may send. */
@@ -273,7 +289,7 @@ static enum err on_outlet_frame(struct net_link *link, const struct frame *frame
         return err;
 
     if (reply.err != OK) {
-        outlet_refused(outlet, &reply);
+        outlet_handle_refusal(outlet, &reply);
         return OK;
     }
     if (reply.version != hello_common_version(&reply.hello)) {
@@ -283,10 +299,10 @@ static enum err on_outlet_frame(struct net_link *link, const struct frame *frame
 
     /* The peer has accepted this node. Check the peer by the same rules. */
     struct net_peer *peer = NULL;
-    struct why own = {0};
-    err = net_greet_check(link, &reply.hello, outlet->peer, &peer, &own);
+    struct why refusal = {0};
+    err = net_greet_check(link, &reply.hello, outlet->peer, &peer, &refusal);
     if (err != OK) {
-        outlet_refuse(outlet, err, &own);
+        outlet_send_refusal(outlet, err, &refusal);
         return OK;
     }
 
@@ -294,11 +310,14 @@ static enum err on_outlet_frame(struct net_link *link, const struct frame *frame
     return OK;
 }
 
+/* Called when the link has room again. Passes it more frames from the send queue. */
 static void on_outlet_writable(struct net_link *link)
 {
     net_link_pump(link, &link->outlet->sendq);
 }
 
+/* Called when the outlet's link has closed or failed to connect. Goes on to the next address, or schedules a new
+ * attempt. */
 static void on_outlet_closed(struct net_link *link, enum net_close cause, const struct why *why)
 {
     struct net_outlet *outlet = link->outlet;
@@ -310,38 +329,39 @@ static void on_outlet_closed(struct net_link *link, enum net_close cause, const 
     /* An open link has broken. The delay is reset only if the link has lasted, so that a peer that keeps closing it
      * is not flooded. */
     if (outlet->state == NET_OUTLET_OPEN) {
-        log_warn("net", "lost the link to a peer", "peer=%" PRIu64 " address=%s lane=%s detail=%s", id_of(outlet),
+        log_warn("net", "lost the link to a peer", "peer=%" PRIu64 " address=%s lane=%s detail=%s", peer_id_of(outlet),
                  link->remote, lane_name(outlet->lane), LOG_QUOTED(why->text));
         if (clock_mono_ms() >= outlet->opened_ms + NET_STEADY_MS)
             outlet->backoff_ms = NET_BACKOFF_MIN_MS;
-        outlet_back_off(outlet, NULL);
-        peer_refresh(peer, cause == NET_CLOSE_GONE);
+        outlet_back_off(outlet, /* detail */ NULL);
+        update_up_state(peer, cause == NET_CLOSE_GONE);
         return;
     }
 
     /* The link never opened. Try the next address, or wait. A refusal is in the log already. */
-    if (!outlet->is_refused && outlet_has_next(outlet)) {
+    if (!outlet->is_refused && outlet_find_next_address(outlet)) {
         outlet->address_at++;
-        outlet_try(outlet);
+        outlet_try_addresses(outlet);
         return;
     }
     outlet_back_off(outlet, outlet->is_refused ? NULL : why->text);
 }
 
 static const struct net_link_owner outlet_owner = {
-    .on_connected = on_connected,
+    .on_connected = on_outlet_connected,
     .on_frame = on_outlet_frame,
     .on_writable = on_outlet_writable,
     .on_closed = on_outlet_closed,
 };
 
-/* Connects to the current address, or to the next one for which that can begin. Backs off if none is left. */
-static void outlet_try(struct net_outlet *outlet)
+/* Starts to connect to the address at address_at. If that fails at once, goes on to the next address, and last to
+ * the one that the peer connects from. Backs off if none is left. A later failure arrives in on_outlet_closed. */
+static void outlet_try_addresses(struct net_outlet *outlet)
 {
     struct net *net = outlet->peer->net;
     struct why why = {0};
     outlet->state = NET_OUTLET_CONNECTING;
-    for (; outlet->address_at < outlet->addresses.count || outlet_add_caller(outlet); outlet->address_at++) {
+    for (; outlet->address_at < outlet->addresses.count || outlet_add_source_address(outlet); outlet->address_at++) {
         const struct net_address *address = &outlet->addresses.items[outlet->address_at];
         if (net_link_connect(net, &outlet_owner, address, &outlet->link, &why) == OK) {
             outlet->link->outlet = outlet;
@@ -374,11 +394,14 @@ static void outlet_restart(struct net_outlet *outlet)
 static void outlet_init(struct net_outlet *outlet, struct net_peer *peer, enum hello_lane lane)
 {
     *outlet = (struct net_outlet){.peer = peer, .lane = lane, .backoff_ms = NET_BACKOFF_MIN_MS};
+
+    /* A newer peer is not a member yet, so it gets only a small bulk queue. */
     size_t bulk_max = lane == HELLO_LANE_MAIN ? peer->net->bulk_max_bytes : NET_INSTALL_MAX_BYTES;
     net_sendq_init(&outlet->sendq, NET_URGENT_MAX_BYTES, peer->is_newer ? NET_NEWER_MAX_BYTES : bulk_max);
     net_timer_init(&outlet->timer, peer->net->loop, on_backoff_over, outlet);
 }
 
+/* Closes the outlet's link without callbacks, and frees what the outlet owns. */
 static void outlet_done(struct net_outlet *outlet)
 {
     net_timer_done(&outlet->timer);
@@ -389,8 +412,9 @@ static void outlet_done(struct net_outlet *outlet)
 
 /* ---- peers ---------------------------------------------------------------------------------------- */
 
-/* Takes the start counter and its nonce from the member. */
-static void take_boot(struct net_peer *peer, const struct net_member *member)
+/* Sets the peer's last known start to the one that the member table has: the start counter and the nonce of that
+ * start. */
+static void copy_boot_and_nonce(struct net_peer *peer, const struct net_member *member)
 {
     COUNT_SET(peer->boot, member->boot);
     peer->has_nonce = member->has_nonce;
@@ -409,10 +433,10 @@ struct net_peer *net_peer_new(struct net *net, const struct net_member *member, 
     (void)snprintf(peer->address, sizeof(peer->address), "%s", member->address);
 
     COUNT_SET(peer->incarnation, member->incarnation);
-    take_boot(peer, member);
+    copy_boot_and_nonce(peer, member);
 
     for (int i = 0; i < NET_OUTLETS; i++)
-        outlet_init(&peer->outlets[i], peer, (enum hello_lane)(i + 1));
+        outlet_init(&peer->outlets[i], peer, (enum hello_lane)(HELLO_LANE_MAIN + i));
     return peer;
 }
 
@@ -427,32 +451,35 @@ void net_peer_free(struct net_peer *peer)
 
 void net_peer_update(struct net_peer *peer, const struct net_member *member)
 {
-    uint64_t known = COUNT_OF(peer->incarnation);
+    uint64_t known_incarnation = COUNT_OF(peer->incarnation);
     peer->is_leaving = member->is_leaving;
 
     /* Take over what the member table knows about the peer's data directory. */
-    if (member->incarnation != 0 && member->incarnation != known) {
-        if (known != 0) /* the stored start counter and the open connections belong to the old data directory */
+    if (member->incarnation != 0 && member->incarnation != known_incarnation) {
+        if (known_incarnation !=
+            0) /* the stored start counter and the open connections belong to the old data directory */
             net_peer_reset(peer);
         COUNT_SET(peer->incarnation, member->incarnation);
     }
     if (member->boot > COUNT_OF(peer->boot))
-        take_boot(peer, member);
+        copy_boot_and_nonce(peer, member);
 
     if (strcmp(peer->address, member->address) == 0)
         return;
 
+    /* The peer has moved. Discard the results of lookups of its old address, and connect to the new one. */
     mutex_lock(&peer->net->lock);
     (void)snprintf(peer->address, sizeof(peer->address), "%s", member->address);
     peer->known.count = 0;
     mutex_unlock(&peer->net->lock);
     for (unsigned i = 0; i < NET_OUTLETS; i++)
         outlet_restart(&peer->outlets[i]);
-    peer_refresh(peer, false);
+    update_up_state(peer, /* is_gone */ false);
 }
 
 void net_peer_start(struct net_peer *peer)
 {
+    /* A back-off of 0 ms makes the loop begin the first attempt (on_backoff_over). */
     struct net_outlet *outlet = net_peer_outlet(peer, HELLO_LANE_MAIN);
     outlet->state = NET_OUTLET_BACKOFF;
     net_timer_set(&outlet->timer, 0);
@@ -470,20 +497,22 @@ void net_peer_reset(struct net_peer *peer)
         outlet_restart(&peer->outlets[i]);
     }
 
-    peer_refresh(peer, false);
+    update_up_state(peer, /* is_gone */ false);
 }
 
 struct net_outlet *net_peer_outlet(struct net_peer *peer, uint8_t lane)
 {
     assert(lane >= HELLO_LANE_MAIN && lane < HELLO_LANES);
-    return &peer->outlets[lane - 1];
+    return &peer->outlets[index_of_lane(lane)];
 }
 
-static void peer_refresh(struct net_peer *peer, bool is_gone)
+/* Works out from the MAIN links whether the peer is up, publishes that for net_get_status, and calls on_peer_up or
+ * on_peer_down if it has changed. is_gone is for on_peer_down: the peer's process has probably ended. */
+static void update_up_state(struct net_peer *peer, bool is_gone)
 {
     struct net *net = peer->net;
     bool can_send = net_peer_outlet(peer, HELLO_LANE_MAIN)->state == NET_OUTLET_OPEN;
-    bool can_receive = peer->in[HELLO_LANE_MAIN - 1] != NULL;
+    bool can_receive = peer->in[index_of_lane(HELLO_LANE_MAIN)] != NULL;
     atomic_store(&peer->status_can_send, can_send);
     atomic_store(&peer->status_can_receive, can_receive);
 
@@ -502,7 +531,7 @@ static void peer_refresh(struct net_peer *peer, bool is_gone)
 }
 
 /* Copies a string from a HELLO. A string that does not fit becomes empty. */
-static void learn_text(char *to, size_t size, struct bytes from)
+static void copy_text_or_clear(char *to, size_t size, struct bytes from)
 {
     size_t len = from.len < size ? from.len : 0;
     if (len > 0)
@@ -510,7 +539,8 @@ static void learn_text(char *to, size_t size, struct bytes from)
     to[len] = '\0';
 }
 
-static void peer_learn(struct net_peer *peer, const struct hello *hello, uint16_t version)
+/* Records in memory what the peer has said about itself in an accepted HELLO, and the protocol version in use. */
+static void note_hello(struct net_peer *peer, const struct hello *hello, uint16_t version)
 {
     struct net *net = peer->net;
     COUNT_SET(peer->incarnation, hello->incarnation);
@@ -524,28 +554,28 @@ static void peer_learn(struct net_peer *peer, const struct hello *hello, uint16_
     peer->info.feature_level = hello->feature_level;
     peer->info.version = version;
     peer->info.is_blank = cluster_identity_is_none(&hello->identity);
-    learn_text(peer->info.peer_address, sizeof(peer->info.peer_address), hello->peer_address);
-    learn_text(peer->info.http_address, sizeof(peer->info.http_address), hello->http_address);
-    learn_text(peer->info.software, sizeof(peer->info.software), hello->software);
-    learn_text(peer->info.zone, sizeof(peer->info.zone), hello->zone);
+    copy_text_or_clear(peer->info.peer_address, sizeof(peer->info.peer_address), hello->peer_address);
+    copy_text_or_clear(peer->info.http_address, sizeof(peer->info.http_address), hello->http_address);
+    copy_text_or_clear(peer->info.software, sizeof(peer->info.software), hello->software);
+    copy_text_or_clear(peer->info.zone, sizeof(peer->info.zone), hello->zone);
     mutex_unlock(&net->lock);
 }
 
 /* ---- connections from the peer -------------------------------------------------------------------- */
 
-void net_peer_take_in(struct net_peer *peer, struct net_link *link, const struct hello *hello, uint16_t version)
+void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, const struct hello *hello, uint16_t version)
 {
     bool is_restarted = COUNT_OF(peer->boot) != hello->boot;
 
     /* A new link replaces the old one, which the peer has given up. */
     enum hello_lane lane = hello->lane;
-    struct net_link *before = peer->in[lane - 1];
-    peer->in[lane - 1] = NULL;
-    net_link_free(before);
-    peer_learn(peer, hello, version);
+    struct net_link *old_link = peer->in[index_of_lane(lane)];
+    peer->in[index_of_lane(lane)] = NULL;
+    net_link_free(old_link);
+    note_hello(peer, hello, version);
 
     struct hello_reply reply = {.err = OK, .version = version};
-    net_greet_fill(peer->net, peer, lane, &reply.hello);
+    net_fill_hello(peer->net, peer, lane, &reply.hello);
     struct buf buf = BUF_INIT;
     hello_encode_reply(&buf, &reply);
     net_link_write(link, buf_bytes(&buf));
@@ -553,7 +583,7 @@ void net_peer_take_in(struct net_peer *peer, struct net_link *link, const struct
 
     link->peer = peer;
     link->lane = lane;
-    net_link_open(link); /* hello is invalid from here on */
+    net_link_open(link);
 
     /* A link to an earlier process of the peer is dead, even if no error has shown that yet. And since the peer is
      * evidently running, the main outlet need not wait for its back-off. */
@@ -566,30 +596,32 @@ void net_peer_take_in(struct net_peer *peer, struct net_link *link, const struct
 
     /* in[] is still NULL for this lane. So if the peer was up, the owner sees it go down, and then come up again. */
     if (lane == HELLO_LANE_MAIN)
-        peer_refresh(peer, is_restarted);
-    peer->in[lane - 1] = link;
-    peer_refresh(peer, false);
+        update_up_state(peer, /* is_gone */ is_restarted);
+    peer->in[index_of_lane(lane)] = link;
+    update_up_state(peer, /* is_gone */ false);
 }
 
-void net_peer_lose_in(struct net_peer *peer, struct net_link *link, enum net_close cause, const struct why *why)
+void net_peer_detach_incoming(struct net_peer *peer, struct net_link *link, enum net_close cause, const struct why *why)
 {
-    assert(peer->in[link->lane - 1] == link);
-    peer->in[link->lane - 1] = NULL;
+    assert(peer->in[index_of_lane(link->lane)] == link);
+    peer->in[index_of_lane(link->lane)] = NULL;
     if (cause == NET_CLOSE_GARBAGE)
         COUNT(peer->garbage, 1);
 
     /* The peer closes an idle install link itself, so that is not logged. */
-    uint64_t suppressed = 0;
     bool is_idle_end = link->lane == HELLO_LANE_INSTALL && cause == NET_CLOSE_GONE;
+
     /* Warn at most once per second; log the other losses at debug level. */
-    enum log_level level = log_gate_pass(&peer->lost_gate, 1000, &suppressed) ? LOG_LEVEL_WARN : LOG_LEVEL_DEBUG;
+    uint64_t suppressed = 0;
+    enum log_level level =
+        log_gate_pass(&peer->lost_gate, NET_LOG_EVERY_MS, &suppressed) ? LOG_LEVEL_WARN : LOG_LEVEL_DEBUG;
     if (!is_idle_end && log_is_on(level, "net")) {
         log_write(level, "net", suppressed, "lost the link from a peer",
                   " peer=%" PRIu64 " address=%s lane=%s detail=%s", peer->id, link->remote, lane_name(link->lane),
                   LOG_QUOTED(why->text));
     }
 
-    peer_refresh(peer, cause == NET_CLOSE_GONE);
+    update_up_state(peer, cause == NET_CLOSE_GONE);
 }
 
 /* Decodes a frame of Raft packets, and passes them to the owner. */
@@ -611,7 +643,7 @@ static enum err receive_packets(struct net_peer *peer, struct net_link *link, co
     }
 
     if (err != OK && cluster_identity_is_none(&net->identity)) {
-        err = OK; /* this node does not know the ids yet, and has no use for packets */
+        err = OK; /* a blank node has only provisional ids, and no use for packets: ignore them */
     } else if (err == OK) {
         COUNT(peer->received_packets, in.packets_count);
         /* A callback may remove the peer: then the link is closed, and peer is invalid. */

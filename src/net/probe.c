@@ -2,7 +2,10 @@
 /* Finds out which node listens at an address, before that node is a member. A probe connects to each address of the
  * host until one replies to its HELLO. The other side usually refuses the handshake, because it does not know this
  * node, but its reply still identifies it. The connection is then closed. With TLS the other side must show a valid
- * certificate. */
+ * certificate.
+ *
+ * Terms: A link is one TCP connection. A HELLO is the frame in which a node identifies itself; the reply to it
+ * contains the HELLO of the other side. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -38,19 +41,20 @@ static void probe_free(struct net_probe *probe)
 }
 
 /* Reports the result and frees the probe. It runs from a timer, so that a link is never freed in its own callbacks. */
-static void on_time(void *arg)
+static void report_and_free(void *arg)
 {
     struct net_probe *probe = arg;
     probe->on_done(probe->number, probe->is_answered ? &probe->answer : NULL, &probe->why, probe->arg);
     probe_free(probe);
 }
 
+/* Ends the probe: the timer calls report_and_free after the current callback has returned to the event loop. */
 static void end_soon(struct net_probe *probe)
 {
     net_timer_set(&probe->timer, 0);
 }
 
-static void copy_text(char *to, size_t size, struct bytes from)
+static void copy_truncated(char *to, size_t size, struct bytes from)
 {
     size_t len = from.len < size ? from.len : size - 1;
     if (len > 0)
@@ -58,6 +62,7 @@ static void copy_text(char *to, size_t size, struct bytes from)
     to[len] = '\0';
 }
 
+/* Called when the probe's link is connected. Sends this node's HELLO. */
 static void on_connected(struct net_link *link)
 {
     struct hello hello;
@@ -65,12 +70,14 @@ static void on_connected(struct net_link *link)
 
     /* The HELLO names no receiver. A node that finds itself named would conclude that it is a member of this node's
      * cluster (on_called in net.h). */
-    net_greet_fill(link->net, NULL, HELLO_LANE_MAIN, &hello);
+    net_fill_hello(link->net, /* to */ NULL, HELLO_LANE_MAIN, &hello);
     hello_encode(&buf, &hello);
     net_link_write(link, buf_bytes(&buf));
     buf_done(&buf);
 }
 
+/* Handles the reply to the probe's HELLO: copies what the node says about itself to probe->answer, and ends the
+ * probe. After an error the link is closed, and on_closed tries the next address. */
 static enum err on_frame(struct net_link *link, const struct frame *frame, struct why *why)
 {
     struct net_probe *probe = link->arg;
@@ -99,20 +106,22 @@ static enum err on_frame(struct net_link *link, const struct frame *frame, struc
                                         .refusal = reply.err,
                                         .speaks = hello_common_version(hello) != 0};
     memcpy(probe->answer.name, hello->name, NAME_SIZE);
-    copy_text(probe->answer.cluster_id, sizeof(probe->answer.cluster_id), hello->cluster_id);
+    copy_truncated(probe->answer.cluster_id, sizeof(probe->answer.cluster_id), hello->cluster_id);
 
     probe->is_answered = true;
     end_soon(probe);
     return OK;
 }
 
+/* Called when the link has room for more data. There is nothing to do, because a probe sends only its HELLO. */
 static void on_writable(struct net_link *link)
 {
     (void)link;
 }
 
-static void probe_try(struct net_probe *probe);
+static void probe_try_addresses(struct net_probe *probe);
 
+/* Called when the probe's link has closed or failed to connect. Tries the next address, unless a node has answered. */
 static void on_closed(struct net_link *link, enum net_close cause, const struct why *why)
 {
     struct net_probe *probe = link->arg;
@@ -121,7 +130,7 @@ static void on_closed(struct net_link *link, enum net_close cause, const struct 
     if (!probe->is_answered) {
         probe->why = *why;
         probe->address_at++;
-        probe_try(probe);
+        probe_try_addresses(probe);
     }
 }
 
@@ -132,8 +141,9 @@ static const struct net_link_owner probe_owner = {
     .on_closed = on_closed,
 };
 
-/* Connects to the current address, or to the next one for which that can begin. Ends the probe if none is left. */
-static void probe_try(struct net_probe *probe)
+/* Starts to connect to the address at address_at. If that fails at once, goes on to the next address. Ends the probe
+ * if none is left. A later failure arrives in on_closed. */
+static void probe_try_addresses(struct net_probe *probe)
 {
     for (; probe->address_at < probe->addresses.count; probe->address_at++) {
         const struct net_address *address = &probe->addresses.items[probe->address_at];
@@ -145,6 +155,7 @@ static void probe_try(struct net_probe *probe)
     end_soon(probe);
 }
 
+/* Continues net_probe after the lookup of the host name. found is NULL if the lookup has failed. */
 static void on_addresses(const struct net_addresses *found, const struct why *why, void *arg)
 {
     struct net_probe *probe = arg;
@@ -155,7 +166,7 @@ static void on_addresses(const struct net_addresses *found, const struct why *wh
         return;
     }
     probe->addresses = *found;
-    probe_try(probe);
+    probe_try_addresses(probe);
 }
 
 void net_probe(struct net *net, const char *address, uint64_t number, net_on_probed *on_done, void *arg)
@@ -167,7 +178,7 @@ void net_probe(struct net *net, const char *address, uint64_t number, net_on_pro
     probe->on_done = on_done;
     probe->arg = arg;
     list_append(&net->probes, &probe->item);
-    net_timer_init(&probe->timer, net->loop, on_time, probe);
+    net_timer_init(&probe->timer, net->loop, report_and_free, probe);
 
     /* For a host name, on_addresses continues after the lookup. */
     probe->lookup = net_address_resolve(net->loop, address, on_addresses, probe, &probe->addresses, &err, &probe->why);
@@ -176,10 +187,10 @@ void net_probe(struct net *net, const char *address, uint64_t number, net_on_pro
     if (err != OK)
         end_soon(probe);
     else
-        probe_try(probe);
+        probe_try_addresses(probe);
 }
 
-void net_probes_end(struct net *net)
+void net_probes_cancel(struct net *net)
 {
     for (struct list *item = list_first(&net->probes); item != NULL; item = list_first(&net->probes))
         probe_free(CONTAINER_OF(item, struct net_probe, item));

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The send queue of a link (sendq.h). Each lane encodes frames into a buffer. Sealing moves the buffer to a list,
- * from which it is passed to libevent without a copy. */
+/* The send queue of a connection between two nodes (sendq.h).
+ *
+ * Terms: A packet is a Raft message. A frame is the unit on the wire, and may hold many packets. The queue has two
+ * lanes, urgent and bulk, and each encodes its frames into a buffer. The last frame in the buffer is open while
+ * packets can still be added to it. Sealing completes that frame and moves the buffer to the lane's list of sealed
+ * frames, from which it is passed to libevent without a copy. */
 #include "net/sendq.h"
 
 #include <event2/buffer.h>
@@ -69,7 +73,8 @@ static void lane_seal(struct net_sendq_lane *lane)
     struct net_sealed *sealed = alloc_zero(sizeof(*sealed));
     size_t capacity = lane->buf.capacity;
     sealed->data = buf_take(&lane->buf, &sealed->len);
-    /* If these frames have to wait behind others, shrink their buffer to free its unused memory. */
+
+    /* If these frames have to wait behind others, and much of their buffer is unused, shrink it to save memory. */
     if (lane->first != NULL && capacity - sealed->len > sealed->len / 4)
         sealed->data = alloc_resize(sealed->data, sealed->len, 1);
 
@@ -78,10 +83,12 @@ static void lane_seal(struct net_sendq_lane *lane)
     lane->last = &sealed->next;
 }
 
-static bool lane_has_space(const struct net_sendq_lane *lane, size_t more, size_t already_bytes)
+/* Returns whether new_bytes more fit within the lane's limit. already_bytes have left the queue but are not sent
+ * yet; they count towards the limit too. */
+static bool lane_has_space(const struct net_sendq_lane *lane, size_t new_bytes, size_t already_bytes)
 {
     size_t used = lane->sealed_bytes + lane->buf.len + already_bytes;
-    return used < lane->max_bytes && more <= lane->max_bytes - used;
+    return used < lane->max_bytes && new_bytes <= lane->max_bytes - used;
 }
 
 bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane which, const struct raft_packet *packet,
@@ -120,7 +127,7 @@ bool net_sendq_add_frame(struct net_sendq *sendq, enum net_lane which, uint8_t k
     if (!lane_has_space(lane, body.len + FRAME_HEADER_BYTES, already_bytes))
         return false;
 
-    lane_end_frame(lane);
+    lane_end_frame(lane); /* the new frame goes behind the open frame of packets, so that one must end first */
     frame_encode(&lane->buf, (enum frame_kind)kind, body);
     if (lane->buf.len >= NET_FRAME_SOFT_BYTES)
         lane_seal(lane);
@@ -138,7 +145,8 @@ bool net_sendq_has_sealed(const struct net_sendq *sendq)
     return sendq->lanes[NET_URGENT].first != NULL || sendq->lanes[NET_BULK].first != NULL;
 }
 
-/* Called by libevent when it has written or discarded the data from lane_move_first. */
+/* Frees the memory that lane_move_first has handed to libevent. libevent calls it when it has written or discarded
+ * the data. */
 static void free_moved(const void *data, size_t len, void *arg)
 {
     (void)data, (void)len;
@@ -165,6 +173,7 @@ size_t net_sendq_move(struct net_sendq *sendq, struct evbuffer *out, size_t ahea
 {
     size_t ret = 0;
     size_t held = evbuffer_get_length(out);
+    /* Urgent frames go first. `held` bytes were in `out` before, and `ret` bytes have been added. */
     while (held + ret < ahead_bytes) {
         struct net_sendq_lane *lane = &sendq->lanes[NET_URGENT];
         if (lane->first == NULL)

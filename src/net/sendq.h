@@ -19,7 +19,7 @@ struct net_sealed {
 };
 
 struct net_sendq_lane {
-    enum frame_kind packets_kind;
+    enum frame_kind packets_kind; /* the kind of the frames into which this lane puts packets */
     size_t max_bytes;
     struct buf buf;                   /* frames that are not sealed yet */
     struct packet_out out;            /* incomplete frame at the end of buf */
@@ -33,8 +33,8 @@ struct net_sendq {
 };
 
 void net_sendq_init(struct net_sendq *sendq, size_t urgent_max_bytes, size_t bulk_max_bytes);
-void net_sendq_clear(struct net_sendq *sendq); /* removes everything */
-void net_sendq_done(struct net_sendq *sendq);
+void net_sendq_clear(struct net_sendq *sendq); /* discards all frames; the queue can still be used */
+void net_sendq_done(struct net_sendq *sendq);  /* frees the queue's memory */
 
 /* Bytes in the lane, sealed or not. */
 size_t net_sendq_bytes(const struct net_sendq *sendq, enum net_lane lane);
@@ -47,7 +47,7 @@ MUST_USE bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane lane, 
 MUST_USE bool net_sendq_add_frame(struct net_sendq *sendq, enum net_lane lane, uint8_t kind, struct bytes body,
                                   size_t already_bytes);
 
-/* Completes all frames, so that net_sendq_move can take them. */
+/* Seals all frames: completes them, so that no more packets are added to them and net_sendq_move can take them. */
 void net_sendq_seal(struct net_sendq *sendq);
 bool net_sendq_has_sealed(const struct net_sendq *sendq);
 /* Moves sealed frames to out without a copy, urgent ones first, until out has ahead_bytes or more. Returns the number

@@ -2,7 +2,11 @@
 /* Mutual TLS between nodes, with OpenSSL: loads the TLS certificates, and checks the names and revocations in them.
  *
  * Sessions are never resumed, so every new connection checks the certificate. Open connections stay open when a
- * certificate expires. A connection may end without close_notify: frames have their own lengths and checksums. */
+ * certificate expires. A connection may end without close_notify: frames have their own lengths and checksums.
+ *
+ * Terms: A certificate names its node in the URI "lethe://CLUSTER_ID/NAME". An authority is a certificate authority
+ * (CA), and a list is a certificate revocation list (CRL). A context (SSL_CTX) holds the loaded files, and a session
+ * (SSL) is the state of one connection. A fault is one of OpenSSL's X509_V_ERR codes. */
 #include "net/tls.h"
 
 #include <inttypes.h>
@@ -30,8 +34,8 @@ struct net_tls {
     uint64_t expiry_s; /* 0 before the first load; written under lock, and only by the loading thread */
 };
 
-/* The text of an OpenSSL error. */
-static const char *reason(unsigned long error)
+/* Returns the text of an OpenSSL error, which may wrap an errno. Never returns NULL. */
+static const char *error_text(unsigned long error)
 {
     if (ERR_SYSTEM_ERROR(error))
         return strerror(ERR_GET_REASON(error));
@@ -41,11 +45,11 @@ static const char *reason(unsigned long error)
 
 /* Sets why from OpenSSL's oldest error, for a file that cannot be used. `what` says what is wrong with its contents;
  * it is left out if the file cannot be read at all. */
-static enum err refuse(struct why *why, const char *path, const char *what)
+static enum err explain_bad_file(struct why *why, const char *path, const char *what)
 {
     unsigned long error = ERR_get_error();
     enum err err = ERR_SYSTEM_ERROR(error) ? ERR_IO : ERR_BAD_CONFIG;
-    (void)why_set(why, err, "%s: %s: %s", path, err == ERR_IO ? "cannot read it" : what, reason(error));
+    (void)why_set(why, err, "%s: %s: %s", path, err == ERR_IO ? "cannot read it" : what, error_text(error));
     ERR_clear_error();
     return err;
 }
@@ -54,35 +58,37 @@ static enum err refuse(struct why *why, const char *path, const char *what)
 
 /* Returns whether the certificate has the URI "lethe://CLUSTER_ID/NAME". If name is NULL, any name matches. ret_seen
  * receives a node name that the certificate has for this cluster, or "". */
-static bool has_name(X509 *certificate, const char *cluster_id, const char *name, char ret_seen[NAME_SIZE])
+static bool has_node_uri(X509 *certificate, const char *cluster_id, const char *name, char ret_seen[NAME_SIZE])
 {
     char prefix[URI_MAX_BYTES];
-    size_t len = (size_t)snprintf(prefix, sizeof(prefix), "lethe://%s/", cluster_id);
+    size_t prefix_len = (size_t)snprintf(prefix, sizeof(prefix), "lethe://%s/", cluster_id);
     bool ret = false;
-    assert(len < sizeof(prefix));
+    assert(prefix_len < sizeof(prefix));
     ret_seen[0] = '\0';
 
-    GENERAL_NAMES *all = certificate == NULL ? NULL : X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
-    for (int i = 0; i < sk_GENERAL_NAME_num(all) && !ret; i++) {
-        const GENERAL_NAME *one = sk_GENERAL_NAME_value(all, i);
-        if (one->type != GEN_URI)
+    GENERAL_NAMES *alt_names =
+        certificate == NULL ? NULL : X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
+    for (int i = 0; i < sk_GENERAL_NAME_num(alt_names) && !ret; i++) {
+        const GENERAL_NAME *alt_name = sk_GENERAL_NAME_value(alt_names, i);
+        if (alt_name->type != GEN_URI)
             continue;
 
-        const uint8_t *uri = ASN1_STRING_get0_data(one->d.uniformResourceIdentifier);
-        size_t uri_len = (size_t)ASN1_STRING_length(one->d.uniformResourceIdentifier);
-        bool has_prefix = uri_len > len && memcmp(uri, prefix, len) == 0;
-        if (!has_prefix || !name_is_valid(bytes_of(uri + len, uri_len - len)))
+        const uint8_t *uri = ASN1_STRING_get0_data(alt_name->d.uniformResourceIdentifier);
+        size_t uri_len = (size_t)ASN1_STRING_length(alt_name->d.uniformResourceIdentifier);
+        bool has_prefix = uri_len > prefix_len && memcmp(uri, prefix, prefix_len) == 0;
+        if (!has_prefix || !name_is_valid(bytes_of(uri + prefix_len, uri_len - prefix_len)))
             continue;
 
-        (void)snprintf(ret_seen, NAME_SIZE, "%.*s", (int)(uri_len - len), (const char *)uri + len);
+        (void)snprintf(ret_seen, NAME_SIZE, "%.*s", (int)(uri_len - prefix_len), (const char *)uri + prefix_len);
         ret = name == NULL || strcmp(name, ret_seen) == 0;
     }
-    GENERAL_NAMES_free(all);
+    GENERAL_NAMES_free(alt_names);
     return ret;
 }
 
 /* ---- reading the files -------------------------------------------------------------------------- */
 
+/* Returns when the certificate expires, as Unix time, or 0 if its date cannot be read. */
 static uint64_t expiry_of(X509 *certificate)
 {
     struct tm end;
@@ -93,7 +99,7 @@ static uint64_t expiry_of(X509 *certificate)
 }
 
 /* Verifies this node's certificate, as its peers will. Returns X509_V_OK or the fault. */
-static int verify_own(SSL_CTX *context)
+static int verify_own_certificate(SSL_CTX *context)
 {
     X509 *own = SSL_CTX_get0_certificate(context);
     STACK_OF(X509) *chain = NULL;
@@ -112,19 +118,20 @@ static int verify_own(SSL_CTX *context)
     return fault;
 }
 
-/* Checks this node's certificate. An expired certificate is only logged, because the node can still serve clients. But
- * it is refused if it would replace a valid certificate. */
-static enum err check_own(const struct net_tls *tls, SSL_CTX *context, struct why *why)
+/* Checks that the certificate in a new context names this node and is valid. An expired certificate is only logged,
+ * because the node can still serve clients. But it is refused if it would replace a valid certificate. */
+static enum err check_own_certificate(const struct net_tls *tls, SSL_CTX *context, struct why *why)
 {
     char seen[NAME_SIZE];
-    if (!has_name(SSL_CTX_get0_certificate(context), tls->cluster_id, tls->self, seen)) {
+    if (!has_node_uri(SSL_CTX_get0_certificate(context), tls->cluster_id, tls->self, seen)) {
         return why_set(why, ERR_BAD_CONFIG,
                        "%s is not the certificate of this node: it must have the URI lethe://%s/%s as "
                        "a subject alternative name",
                        tls->certificate, tls->cluster_id, tls->self);
     }
 
-    int fault = verify_own(context);
+    /* tls->expiry_s is still that of the certificate in use, or 0 at the first load. */
+    int fault = verify_own_certificate(context);
     if (fault == X509_V_ERR_CERT_HAS_EXPIRED && tls->expiry_s <= clock_wall_ms() / 1000) {
         log_error("net", "the certificate for peers has expired, other nodes refuse connections", "file=%s",
                   LOG_QUOTED(tls->certificate));
@@ -138,7 +145,7 @@ static enum err check_own(const struct net_tls *tls, SSL_CTX *context, struct wh
 }
 
 /* Sets the rules of all sessions: TLS 1.2 or later, no resumption, and a certificate from both sides. */
-static void set_rules(SSL_CTX *context)
+static void set_session_options(SSL_CTX *context)
 {
     (void)SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
     (void)SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET | SSL_OP_NO_COMPRESSION |
@@ -153,21 +160,26 @@ static void set_rules(SSL_CTX *context)
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
 }
 
-/* Whether the list says that it was signed with the key of this authority. */
+/* Returns whether the revocation list claims to be signed with the key of this authority. It compares the key
+ * identifiers, and does not check the signature. */
 static bool names_key_of(const X509_CRL *list, X509 *authority)
 {
-    AUTHORITY_KEYID *named = X509_CRL_get_ext_d2i(list, NID_authority_key_identifier, NULL, NULL);
-    const ASN1_OCTET_STRING *own = X509_get0_subject_key_id(authority);
-    bool ret = named != NULL && named->keyid != NULL && own != NULL && ASN1_OCTET_STRING_cmp(named->keyid, own) == 0;
-    AUTHORITY_KEYID_free(named);
+    AUTHORITY_KEYID *list_key_id = X509_CRL_get_ext_d2i(list, NID_authority_key_identifier, NULL, NULL);
+    const ASN1_OCTET_STRING *authority_key_id = X509_get0_subject_key_id(authority);
+    bool ret = list_key_id != NULL && list_key_id->keyid != NULL && authority_key_id != NULL &&
+               ASN1_OCTET_STRING_cmp(list_key_id->keyid, authority_key_id) == 0;
+    AUTHORITY_KEYID_free(list_key_id);
     return ret;
 }
 
-/* Returns what one list says about a certificate of this authority: X509_V_OK or a fault. The dates of the list do not
- * matter, because a revocation does not end. */
-static int judge_by_list(X509_CRL *list, X509 *certificate, X509 *authority)
+/* Checks a certificate that `authority` has issued against one revocation list. Returns X509_V_OK, or a fault if the
+ * certificate is revoked or the list is damaged. The dates of the list do not matter, because a revocation does not
+ * end. */
+static int check_against_list(X509_CRL *list, X509 *certificate, X509 *authority)
 {
-    /* A list that the authority has not signed is damaged, or belongs to another authority with the same name. */
+    /* A list without a valid signature of the authority is damaged if it names the authority's key. Otherwise it
+     * belongs to another authority with the same name, and does not apply. The mark removes the errors of this check
+     * from OpenSSL's error queue. */
     (void)ERR_set_mark();
     bool is_signed = X509_CRL_verify(list, X509_get0_pubkey(authority)) == 1;
     (void)ERR_pop_to_mark();
@@ -178,10 +190,11 @@ static int judge_by_list(X509_CRL *list, X509 *certificate, X509 *authority)
     return X509_CRL_get0_by_cert(list, &entry, certificate) == 1 ? X509_V_ERR_CERT_REVOKED : X509_V_OK;
 }
 
-/* Judges each certificate of a verified chain by all revocation lists in the store of `check`. OpenSSL's own check
- * selects a single list, by the name of the authority. While an authority is replaced by one with the same name,
- * that can be the list of the other one. */
-static int judge_by_lists(X509_STORE_CTX *check, STACK_OF(X509) * chain)
+/* Checks each certificate of a verified chain against all revocation lists of its issuer in the store of `check`.
+ * Returns X509_V_OK or the first fault. OpenSSL's own check is not enough: it selects a single list, by the name of
+ * the authority, and while an authority is replaced by one with the same name, that can be the list of the other
+ * one. */
+static int check_chain_against_lists(X509_STORE_CTX *check, STACK_OF(X509) * chain)
 {
     int fault = X509_V_OK, count = sk_X509_num(chain);
     for (int at = 0; at < count && fault == X509_V_OK; at++) {
@@ -190,26 +203,28 @@ static int judge_by_lists(X509_STORE_CTX *check, STACK_OF(X509) * chain)
         STACK_OF(X509_CRL) *lists = X509_STORE_CTX_get1_crls(check, X509_get_issuer_name(certificate));
 
         for (int i = 0; i < sk_X509_CRL_num(lists) && fault == X509_V_OK; i++)
-            fault = judge_by_list(sk_X509_CRL_value(lists, i), certificate, authority);
+            fault = check_against_list(sk_X509_CRL_value(lists, i), certificate, authority);
         sk_X509_CRL_pop_free(lists, X509_CRL_free);
     }
     return fault;
 }
 
-/* OpenSSL calls this for each certificate of a chain, and last for that of the node, which has the depth 0. */
+/* Adds the check for revocations to OpenSSL's verification. OpenSSL calls this for each certificate of a chain with
+ * its own verdict, and last for the node's certificate, which has the depth 0. The whole chain is checked in that
+ * last call. Returns 0 to reject the chain. */
 static int on_verify(int is_good, X509_STORE_CTX *check)
 {
     if (!is_good || X509_STORE_CTX_get_error_depth(check) != 0)
         return is_good;
 
-    int fault = judge_by_lists(check, X509_STORE_CTX_get0_chain(check));
+    int fault = check_chain_against_lists(check, X509_STORE_CTX_get0_chain(check));
     if (fault != X509_V_OK)
         X509_STORE_CTX_set_error(check, fault);
     return fault == X509_V_OK;
 }
 
 /* Loads the certificate revocation lists, if there are any, and makes each verification consult them. */
-static enum err load_revoked(const struct net_tls *tls, SSL_CTX *context, struct why *why)
+static enum err load_revocation_lists(const struct net_tls *tls, SSL_CTX *context, struct why *why)
 {
     X509_STORE *store = SSL_CTX_get_cert_store(context);
     if (tls->revoked == NULL)
@@ -217,7 +232,7 @@ static enum err load_revoked(const struct net_tls *tls, SSL_CTX *context, struct
 
     X509_LOOKUP *lookup = X509_STORE_add_lookup(store, X509_LOOKUP_file());
     if (lookup == NULL || X509_load_crl_file(lookup, tls->revoked, X509_FILETYPE_PEM) < 1)
-        return refuse(why, tls->revoked, "not a certificate revocation list");
+        return explain_bad_file(why, tls->revoked, "not a certificate revocation list");
     X509_STORE_set_verify_cb(store, on_verify);
     return OK;
 }
@@ -225,36 +240,38 @@ static enum err load_revoked(const struct net_tls *tls, SSL_CTX *context, struct
 /* Loads all files into the context, and checks this node's certificate. */
 static enum err fill_context(const struct net_tls *tls, SSL_CTX *context, struct why *why)
 {
-    set_rules(context);
+    set_session_options(context);
     if (SSL_CTX_load_verify_locations(context, tls->authority, NULL) != 1)
-        return refuse(why, tls->authority, "not a CA certificate");
-    enum err err = load_revoked(tls, context, why);
+        return explain_bad_file(why, tls->authority, "not a CA certificate");
+    enum err err = load_revocation_lists(tls, context, why);
     if (err != OK)
         return err;
 
     if (SSL_CTX_use_certificate_chain_file(context, tls->certificate) != 1)
-        return refuse(why, tls->certificate, "not a certificate");
+        return explain_bad_file(why, tls->certificate, "not a certificate");
     if (SSL_CTX_use_PrivateKey_file(context, tls->key, SSL_FILETYPE_PEM) != 1)
-        return refuse(why, tls->key, "not a key, or not the key of the certificate");
+        return explain_bad_file(why, tls->key, "not a key, or not the key of the certificate");
     if (SSL_CTX_check_private_key(context) != 1)
-        return refuse(why, tls->key, "not the key of the certificate");
+        return explain_bad_file(why, tls->key, "not the key of the certificate");
 
-    return check_own(tls, context, why);
+    return check_own_certificate(tls, context, why);
 }
 
+/* OpenSSL calls this for the password of an encrypted key. It gives none, so that loading such a key fails instead
+ * of asking on the terminal. */
 static int no_password(char *text, int size, int for_writing, void *arg)
 {
     (void)text, (void)size, (void)for_writing, (void)arg;
-    return 0; /* do not ask for a password on the terminal */
+    return 0;
 }
 
 /* Creates a context from the files. The caller frees it. */
-static enum err load(const struct net_tls *tls, SSL_CTX **ret_context, struct why *why)
+static enum err new_context(const struct net_tls *tls, SSL_CTX **ret_context, struct why *why)
 {
     ERR_clear_error();
     SSL_CTX *context = SSL_CTX_new(TLS_method());
     if (context == NULL)
-        return refuse(why, tls->certificate, "cannot initialize TLS");
+        return explain_bad_file(why, tls->certificate, "cannot initialize TLS");
 
     SSL_CTX_set_default_passwd_cb(context, no_password);
     enum err err = fill_context(tls, context, why);
@@ -279,7 +296,7 @@ enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id,
     (void)snprintf(tls->self, sizeof(tls->self), "%s", self);
     mutex_init(&tls->lock);
 
-    enum err err = load(tls, &tls->context, why);
+    enum err err = new_context(tls, &tls->context, why);
     if (err != OK) {
         net_tls_close(tls);
         return err;
@@ -307,7 +324,7 @@ void net_tls_close(struct net_tls *tls)
 enum err net_tls_reload(struct net_tls *tls, struct why *why)
 {
     SSL_CTX *fresh = NULL;
-    enum err err = load(tls, &fresh, why);
+    enum err err = new_context(tls, &fresh, why);
     if (err != OK)
         return err;
 
@@ -335,7 +352,7 @@ uint64_t net_tls_expiry_s(struct net_tls *tls)
 bool net_tls_has_expired(struct net_tls *tls)
 {
     mutex_lock(&tls->lock);
-    bool ret = verify_own(tls->context) == X509_V_ERR_CERT_HAS_EXPIRED;
+    bool ret = verify_own_certificate(tls->context) == X509_V_ERR_CERT_HAS_EXPIRED;
     mutex_unlock(&tls->lock);
     return ret;
 }
@@ -354,8 +371,10 @@ struct ssl_st *net_tls_session(struct net_tls *tls)
 enum err net_tls_check(struct net_tls *tls, struct ssl_st *session, const char *name, struct why *why)
 {
     char seen[NAME_SIZE];
-    if (has_name(SSL_get0_peer_certificate(session), tls->cluster_id, name, seen))
+    if (has_node_uri(SSL_get0_peer_certificate(session), tls->cluster_id, name, seen))
         return OK;
+
+    /* The certificate is for another node of this cluster, or else for none. */
     if (seen[0] != '\0')
         return why_set(why, ERR_WRONG_IDENTITY,
                        "node %s has the certificate of node %s: each node needs its own name in it", name, seen);
@@ -380,7 +399,7 @@ bool net_tls_is_revoked(struct net_tls *tls, struct ssl_st *session, struct why 
 
     X509_STORE_CTX *check = X509_STORE_CTX_new();
     bool is_ready = check != NULL && X509_STORE_CTX_init(check, store, NULL, NULL) == 1;
-    bool is_revoked = is_ready && judge_by_lists(check, chain) == X509_V_ERR_CERT_REVOKED;
+    bool is_revoked = is_ready && check_chain_against_lists(check, chain) == X509_V_ERR_CERT_REVOKED;
     X509_STORE_CTX_free(check);
     X509_STORE_free(store);
     ERR_clear_error();
@@ -404,8 +423,9 @@ bool net_tls_explain(struct ssl_st *session, unsigned long error, struct why *wh
         return true;
     }
 
-    /* No certificate was found invalid. This side has still rejected the other if that showed none. */
-    bool has_none = ERR_GET_REASON(error) == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE;
-    (void)why_set(why, ERR_WRONG_IDENTITY, "the TLS handshake failed: %s", reason(error));
-    return has_none;
+    /* No certificate was found invalid. The failure still counts as this side's rejection if the other side showed
+     * no certificate at all. */
+    bool showed_no_certificate = ERR_GET_REASON(error) == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE;
+    (void)why_set(why, ERR_WRONG_IDENTITY, "the TLS handshake failed: %s", error_text(error));
+    return showed_no_certificate;
 }

@@ -25,15 +25,17 @@ MUST_USE enum err net_tls_reload(struct net_tls *tls, struct why *why);
 uint64_t net_tls_expiry_s(struct net_tls *tls); /* when this node's certificate expires, as Unix time */
 bool net_tls_has_expired(struct net_tls *tls);  /* this node's certificate, or that of its authority */
 
-/* Creates a session, which the caller frees. */
+/* Creates the OpenSSL state (SSL *) for one connection, with the certificates that are loaded now. The caller frees
+ * it. */
 struct ssl_st *net_tls_session(struct net_tls *tls);
 /* Checks, after the TLS handshake, that the other side's certificate is for the node `name`. If name is NULL, any
  * node of this cluster is accepted. Errors: ERR_WRONG_IDENTITY */
 MUST_USE enum err net_tls_check(struct net_tls *tls, struct ssl_st *session, const char *name, struct why *why);
-/* Whether the certificate of the other side was revoked since the handshake. Other faults, such as expiry, do not
- * affect open sessions. */
+/* Returns whether the certificate that the other side showed in the handshake is in the revocation lists that are
+ * loaded now, and if so sets `why`. Other faults, such as expiry, do not affect open sessions. */
 bool net_tls_is_revoked(struct net_tls *tls, struct ssl_st *session, struct why *why);
-/* Whether code is a TLS error, not one of the system or libevent. */
+/* Returns whether a code from bufferevent_get_openssl_error is a TLS error. The codes that libevent adds name no
+ * OpenSSL library, and errors of the system are marked as such. */
 bool net_tls_is_error(unsigned long code);
 /* Sets why to the reason of a failed handshake. Returns true if this side rejected the other's certificate. */
 bool net_tls_explain(struct ssl_st *session, unsigned long error, struct why *why);
