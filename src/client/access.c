@@ -21,8 +21,9 @@ static enum err add_server(struct client_access *access, const char *text, struc
     return flag_list_add(&access->servers, normal, why);
 }
 
-/* Returns the value of the flag, or else of the environment variable. NULL: neither is given. */
-static const char *given(const char *flag, const char *variable)
+/* Returns `flag`, the value of a flag, or if that is NULL the value of the environment variable. Returns NULL if the
+ * chosen value is missing or empty. */
+static const char *flag_or_env(const char *flag, const char *variable)
 {
     const char *text = flag != NULL ? flag : getenv(variable);
     return text != NULL && text[0] != '\0' ? text : NULL;
@@ -31,18 +32,18 @@ static const char *given(const char *flag, const char *variable)
 enum err client_access_init(struct client_access *access, const struct flag_list *servers, struct why *why)
 {
     /* Without a flag, the servers come from the environment, or else the default is used. */
-    struct flag_list list = {.count = 0};
-    const char *variable = given(NULL, "LETHE_SERVER");
+    struct flag_list fallback = {.count = 0};
+    const char *env_servers = flag_or_env(/* flag */ NULL, "LETHE_SERVER");
     enum err err = OK;
     if (servers->count == 0)
-        err = flag_list_add(&list, variable != NULL ? variable : DEFAULT_SERVER, why);
-    const struct flag_list *chosen = servers->count > 0 ? servers : &list;
+        err = flag_list_add(&fallback, env_servers != NULL ? env_servers : DEFAULT_SERVER, why);
+    const struct flag_list *chosen = servers->count > 0 ? servers : &fallback;
     for (size_t i = 0; i < chosen->count && err == OK; i++)
         err = add_server(access, chosen->items[i], why);
-    flag_list_done(&list);
+    flag_list_done(&fallback);
 
-    access->token = given(access->token, "LETHE_TOKEN");
-    access->ca_file = given(access->ca_file, "LETHE_CACERT");
+    access->token = flag_or_env(access->token, "LETHE_TOKEN");
+    access->ca_file = flag_or_env(access->ca_file, "LETHE_CACERT");
     if (err == OK && access->servers.count == 0)
         err = why_set(why, ERR_BAD_PARAMETER, "no server given");
     if (err == OK && access->token != NULL && !client_is_plain(access->token))
@@ -57,7 +58,7 @@ void client_access_done(struct client_access *access)
 
 struct client *client_access_connect(const struct client_access *access)
 {
-    return client_access_connect_to(access, &access->servers, 0);
+    return client_access_connect_to(access, &access->servers, /* connect_timeout_ms: the default */ 0);
 }
 
 struct client *client_access_connect_to(const struct client_access *access, const struct flag_list *servers,

@@ -21,6 +21,7 @@ struct client_access {
  * environment. Call client_access_done afterwards, also after an error. Errors: ERR_BAD_PARAMETER. */
 MUST_USE enum err client_access_init(struct client_access *access, const struct flag_list *servers, struct why *why);
 void client_access_done(struct client_access *access);
+/* Creates a client for access->servers. The caller frees it with client_free. */
 struct client *client_access_connect(const struct client_access *access);
 /* Creates a client for other servers, with the credentials and time limit of access. The caller frees it.
  * connect_timeout_ms 0 means the default. */

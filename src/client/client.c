@@ -1,5 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements client.h with one libcurl handle per client, which keeps the connections to all servers open.
+/* The HTTP client of the command line tools (client.h). Each client has one libcurl handle, which keeps the
+ * connections to all servers open.
+ *
+ * Terms: An attempt sends one request to one server; client_call makes attempts until a server answers. A refusal is
+ * a reply with the status 503, which says that the server has not applied the request. reply->faults has one line of
+ * text for each attempt that failed. A reply is streamed if its body goes to request->on_data in pieces.
  *
  * libcurl repeats a request when a reused connection turns out to be dead. That is wrong for a write, which the
  * server may already have applied, so on_request prevents it unless the request may be repeated. */
@@ -16,8 +21,9 @@
 enum {
     CONNECT_TIMEOUT_MS = 3000,
     TIMEOUT_MS = 30000,
-    SILENCE_MAX_S = 45,  /* a stream fails after this time without data; servers send an event every 15 s */
-    GATEWAY_RETRIES = 2, /* how often a request is repeated after a 502, if that is harmless */
+    SILENCE_MAX_S = 45,         /* a stream fails after this time without data; servers send an event every 15 s */
+    GATEWAY_RETRIES = 2,        /* how often a request is repeated after a 502, if that is harmless */
+    SHOWN_BODY_MAX_BYTES = 200, /* of an error reply that is not JSON */
     BODY_MAX_BYTES = 256 * 1024 * 1024
 };
 
@@ -37,7 +43,8 @@ struct server_attempt {
     struct client_reply *reply;           /* borrowed */
     CURL *curl;                           /* borrowed */
     bool is_sent;                         /* the request may have reached the server */
-    bool is_too_large, is_begun;          /* is_begun: a part of the reply was passed to on_data */
+    bool is_too_large;                    /* the body of the reply exceeds BODY_MAX_BYTES */
+    bool has_streamed;                    /* a part of the reply was passed to on_data */
 };
 
 struct client *client_new(const struct client_options *options)
@@ -68,7 +75,7 @@ struct client *client_new(const struct client_options *options)
         curl_easy_setopt(client->curl, CURLOPT_CAPATH, NULL);
     }
     curl_easy_setopt(client->curl, CURLOPT_SSL_VERIFYPEER, options->is_insecure ? 0L : 1L);
-    curl_easy_setopt(client->curl, CURLOPT_SSL_VERIFYHOST, options->is_insecure ? 0L : 2L);
+    curl_easy_setopt(client->curl, CURLOPT_SSL_VERIFYHOST, options->is_insecure ? 0L : 2L); /* 2: check the name */
 
     curl_easy_setopt(client->curl, CURLOPT_ERRORBUFFER, client->error);
     curl_easy_setopt(client->curl, CURLOPT_USERAGENT, "lethectl/" LETHE_VERSION);
@@ -87,11 +94,11 @@ void client_free(struct client *client)
     free(client);
 }
 
-bool client_is_plain(const char *token)
+bool client_is_plain(const char *text)
 {
-    while (*token > ' ' && *token < 0x7f)
-        token++;
-    return *token == '\0';
+    while (*text > ' ' && *text < 0x7f)
+        text++;
+    return *text == '\0';
 }
 
 void client_skip_server(struct client *client)
@@ -134,24 +141,26 @@ static void reply_clear(struct client_reply *reply)
 
 void client_print_problem(int status, struct bytes body, struct buf *out)
 {
-    json_t *node = NULL;
+    json_t *problem = NULL;
     buf_printf(out, "%d", status);
 
-    if (jtree_parse(body, &node, NULL) == OK) {
-        buf_printf(out, " %s: %s", jtree_get_text(node, "code", "?"), jtree_get_text(node, "detail", ""));
-        const char *id = jtree_get_text(node, "request_id", NULL);
+    /* The server's errors are JSON objects. Any other body, such as a proxy's error page, is shown as it is. */
+    if (jtree_parse(body, &problem, NULL) == OK) {
+        buf_printf(out, " %s: %s", jtree_get_text(problem, "code", "?"), jtree_get_text(problem, "detail", ""));
+        const char *id = jtree_get_text(problem, "request_id", NULL);
         if (id != NULL)
             buf_printf(out, " (request %s)", id);
     } else if (body.len > 0) {
         buf_append_string(out, ": ");
-        buf_append(out, body.data, MIN(body.len, 200));
+        buf_append(out, body.data, MIN(body.len, SHOWN_BODY_MAX_BYTES));
     }
-    json_decref(node);
+    json_decref(problem);
 }
 
 /* ---- libcurl's callbacks --------------------------------------------------------------------- */
 
-/* Receives a piece of the reply's body. Returning 0 makes libcurl end the transfer. */
+/* Called by libcurl for each piece of the reply's body. Passes the piece to on_data, or appends it to reply->body.
+ * Returning 0 makes libcurl end the transfer. */
 static size_t on_body(char *data, size_t size, size_t count, void *arg)
 {
     struct server_attempt *attempt = arg;
@@ -162,7 +171,7 @@ static size_t on_body(char *data, size_t size, size_t count, void *arg)
     if (request->on_data != NULL)
         curl_easy_getinfo(attempt->curl, CURLINFO_RESPONSE_CODE, &status);
     if (status >= 200 && status < 300) {
-        attempt->is_begun = true;
+        attempt->has_streamed = true;
         attempt->reply->status = (int)status;
         attempt->reply->is_ended = !request->on_data(bytes_of(data, size * count), request->arg);
         return attempt->reply->is_ended ? 0 : size * count;
@@ -176,7 +185,9 @@ static size_t on_body(char *data, size_t size, size_t count, void *arg)
     return size * count;
 }
 
-/* Called each time libcurl has a connection and is about to send the request. */
+/* Called each time libcurl has a connection and is about to send the request. Records that the request may reach the
+ * server. A second call in one attempt means that the request is being repeated, which is aborted unless it is
+ * harmless. */
 static int on_request(void *arg, char *remote_ip, char *local_ip, int remote_port, int local_port)
 {
     struct server_attempt *attempt = arg;
@@ -205,6 +216,7 @@ static void add_header(struct curl_slist **list, const char *name, const char *v
     buf_done(&line);
 }
 
+/* Sets the method and the body of the request in the libcurl handle. */
 static void set_method(CURL *curl, const struct client_request *request)
 {
     static const char *const names[] = {"GET", "POST", "PUT", "DELETE"};
@@ -220,10 +232,11 @@ static void set_method(CURL *curl, const struct client_request *request)
     curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, names[request->method]);
 }
 
-/* Looks up a header of the last reply. */
+/* Finds the first header with this name in the reply that the handle has received last. */
 static bool find_header(CURL *curl, const char *name, struct curl_header **ret_header)
 {
-    return curl_easy_header(curl, name, 0, CURLH_HEADER, -1, ret_header) == CURLHE_OK;
+    return curl_easy_header(curl, name, /* index */ 0, CURLH_HEADER, /* the last request */ -1, ret_header) ==
+           CURLHE_OK;
 }
 
 /* Sends the request to one server, and fills in attempt->reply. */
@@ -236,7 +249,7 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
     buf_printf(&url, "%s%s", server, request->path);
 
     add_header(&headers, "Accept", request->accept != NULL ? request->accept : "application/json");
-    add_header(&headers, "Expect", "");
+    add_header(&headers, "Expect", ""); /* send a large body without waiting for "100 Continue" */
     if (request->last_event_id != NULL)
         add_header(&headers, "Last-Event-ID", request->last_event_id);
     if (request->content_type != NULL)
@@ -269,6 +282,7 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
     if (code == CURLE_ABORTED_BY_CALLBACK) /* by on_request */
         (void)snprintf(client->error, sizeof(client->error), "the connection was closed without a reply");
 
+    /* Collect the results. on_body has already set the status of a streamed reply. */
     struct curl_header *next = NULL;
     long status = 0;
     if (code == CURLE_OK) {
@@ -276,10 +290,11 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
         if (find_header(curl, "Location", &next) || find_header(curl, "Lethe-Next-Cursor", &next))
             buf_append_string(&attempt->reply->next, next->value);
     }
-    if (!attempt->is_begun)
+    if (!attempt->has_streamed)
         attempt->reply->status = (int)status;
     attempt->reply->server = server;
 
+    /* The handle outlives this call, so it must not keep a pointer to the freed headers. */
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, NULL);
     curl_slist_free_all(headers);
     buf_done(&url);
@@ -288,7 +303,7 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
 
 /* Like try_server, for a server that may be a proxy. Only a proxy replies with 502: its node has not answered, and may
  * have applied the request. That counts as no reply. The proxy gives a repeated request to another node. */
-static CURLcode try_gateway(struct client *client, const char *server, struct server_attempt *attempt)
+static CURLcode try_server_or_proxy(struct client *client, const char *server, struct server_attempt *attempt)
 {
     for (int retries = attempt->request->may_repeat ? GATEWAY_RETRIES : 0; retries >= 0; retries--) {
         reply_clear(attempt->reply);
@@ -303,8 +318,10 @@ static CURLcode try_gateway(struct client *client, const char *server, struct se
     return CURLE_GOT_NOTHING;
 }
 
-/* Adds the server's error to the faults of the reply. Returns err. */
-static enum err fault(struct client *client, struct client_reply *reply, enum err err, CURLcode code, struct why *why)
+/* Records why an attempt got no complete reply: adds libcurl's message to reply->faults, and sets `why`. Returns
+ * err. */
+static enum err record_fault(struct client *client, struct client_reply *reply, enum err err, CURLcode code,
+                             struct why *why)
 {
     const char *text = client->error[0] != '\0' ? client->error : curl_easy_strerror(code);
     buf_printf(&reply->faults, "%s: %s\n", reply->server, text);
@@ -313,7 +330,7 @@ static enum err fault(struct client *client, struct client_reply *reply, enum er
 
 /* Adds a 503 reply to the list of faults. Copies the first such reply to *refusal, which client_call returns if no
  * other server answers. */
-static void keep_refusal(struct client_reply *reply, struct client_reply *refusal)
+static void record_refusal(struct client_reply *reply, struct client_reply *refusal)
 {
     buf_printf(&reply->faults, "%s: ", reply->server);
     client_print_problem(reply->status, buf_bytes(&reply->body), &reply->faults);
@@ -325,7 +342,8 @@ static void keep_refusal(struct client_reply *reply, struct client_reply *refusa
     buf_append_bytes(&refusal->body, buf_bytes(&reply->body));
 }
 
-/* Tries the servers in turn. Returns the same errors as client_call, and also ERR_IO if all servers replied 503. */
+/* Tries the servers in turn until one answers. The first 503 reply is saved in *refusal. Returns the same errors as
+ * client_call, and also ERR_IO if all servers replied 503. */
 static enum err try_servers(struct client *client, const struct client_request *request, struct client_reply *reply,
                             struct client_reply *refusal, struct why *why)
 {
@@ -338,31 +356,34 @@ static enum err try_servers(struct client *client, const struct client_request *
     for (size_t i = 0; i < tries; i++) {
         size_t index = (first + i) % client->servers_count;
         struct server_attempt attempt = {.request = request, .reply = reply, .curl = client->curl};
-        struct why here = {0};
-        CURLcode code = try_gateway(client, client->servers[index], &attempt);
+        struct why attempt_why = {0};
+        CURLcode code = try_server_or_proxy(client, client->servers[index], &attempt);
 
+        /* A 503 is no answer, because another server may do better. A stream that on_data has ended is one, although
+         * libcurl reports an error for it. The next request begins at the server that has answered. */
         bool is_answered = (code == CURLE_OK && reply->status != 503) || reply->is_ended;
-        if (is_answered || attempt.is_begun)
+        if (is_answered || attempt.has_streamed)
             client->current = index;
         if (is_answered)
             return OK;
-        if (attempt.is_begun) {         /* on_data has received a part of the reply, so only the caller can resume it */
+        if (attempt.has_streamed) {     /* on_data has received a part of the reply, so only the caller can resume it */
             client_reply_done(refusal); /* an earlier 503 must not hide that */
-            return fault(client, reply, ERR_TIMEOUT, code, why);
+            return record_fault(client, reply, ERR_TIMEOUT, code, why);
         }
         if (attempt.is_too_large)
             return why_set(why, ERR_TOO_LARGE, "%s: the reply is larger than %d bytes", reply->server, BODY_MAX_BYTES);
 
+        /* The reply is complete, so it is a 503. */
         if (code == CURLE_OK) {
-            keep_refusal(reply, refusal);
+            record_refusal(reply, refusal);
             continue;
         }
 
         /* Report the first error. But an error after the request was sent matters more than one that says it was
          * not. */
-        fault(client, reply, attempt.is_sent ? err_if_sent : ERR_IO, code, &here);
+        record_fault(client, reply, attempt.is_sent ? err_if_sent : ERR_IO, code, &attempt_why);
         if (first_why.text[0] == '\0' || (first_why.err == ERR_IO && attempt.is_sent))
-            first_why = here;
+            first_why = attempt_why;
 
         /* The server may have applied the request, so the next one gets it only if that is harmless. */
         if (attempt.is_sent && !request->may_repeat)
@@ -375,12 +396,14 @@ enum err client_call(struct client *client, const struct client_request *request
                      struct why *why)
 {
     struct client_reply refusal = {0};
-    struct why own = {0};
+    struct why call_why = {0};
     buf_clear(&reply->faults);
-    enum err err = try_servers(client, request, reply, &refusal, &own);
+    enum err err = try_servers(client, request, reply, &refusal, &call_why);
 
+    /* If a server replied 503 and none has applied the request, that reply tells the caller more than the error
+     * does. ERR_IO means that the other servers did not get the request, and ERR_TIMEOUT that it was only a GET. */
     bool is_refused = refusal.server != NULL && (err == ERR_IO || err == ERR_TIMEOUT);
-    if (is_refused) { /* no server has applied the request, so return the saved 503 */
+    if (is_refused) {
         reply_clear(reply);
         reply->status = 503;
         reply->server = refusal.server;
@@ -390,5 +413,5 @@ enum err client_call(struct client *client, const struct client_request *request
     client_reply_done(&refusal);
     if (err == OK || is_refused)
         return OK;
-    return why_set(why, err, "%s", own.text);
+    return why_set(why, err, "%s", call_why.text);
 }

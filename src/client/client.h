@@ -56,10 +56,11 @@ struct client_reply {
 
 /* True if text is printable ASCII without spaces, and so can be the value of a header. */
 bool client_is_plain(const char *text);
+/* Creates a client, which the caller frees with client_free. It connects only when it sends a request. */
 struct client *client_new(const struct client_options *options);
 void client_free(struct client *client); /* may be NULL */
 void client_reply_init(struct client_reply *reply);
-void client_reply_done(struct client_reply *reply);
+void client_reply_done(struct client_reply *reply); /* frees the buffers; the reply can be used again */
 
 /* Appends an error reply as text: "422 end_beyond_last: the range ends ..." */
 void client_print_problem(int status, struct bytes body, struct buf *out);
@@ -75,6 +76,6 @@ MUST_USE enum err client_call(struct client *client, const struct client_request
 /* Makes the next request start at the server after the one that answered last. */
 void client_skip_server(struct client *client);
 size_t client_servers_count(const struct client *client);
-const char *client_server(const struct client *client, size_t index);
+const char *client_server(const struct client *client, size_t index); /* its URL; borrowed from the client */
 
 #endif

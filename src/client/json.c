@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements json.h on top of the parser in text/jvalue.h. */
+/* Reads JSON replies for the command line tools (json.h), with the parser in text/jvalue.h. A node is one JSON value
+ * in the parsed tree. The getters accept NULL for it, so that calls can be nested without checks. */
 #include "client/json.h"
 
 #include "base/alloc.h"
@@ -13,15 +14,16 @@ struct document {
     struct arena arena;
 };
 
-/* Adds a NUL to all strings and keys. */
-static void terminate(struct jvalue *value, struct arena *arena)
+/* Replaces each string and key in `value`, and in the values below it, with a copy that ends in a NUL, so that
+ * callers can use them as C strings. */
+static void terminate_strings(struct jvalue *value, struct arena *arena)
 {
     if (value->key.data != NULL)
         value->key.data = (const uint8_t *)arena_string(arena, value->key);
     if (value->kind == JVALUE_STRING)
         value->string.data = (const uint8_t *)arena_string(arena, value->string);
     for (struct jvalue *child = value->first; child != NULL; child = child->next)
-        terminate(child, arena);
+        terminate_strings(child, arena);
 }
 
 enum err client_json_read(struct bytes text, struct jvalue **ret_root, struct why *why)
@@ -29,19 +31,19 @@ enum err client_json_read(struct bytes text, struct jvalue **ret_root, struct wh
     struct document *document = alloc_zero(sizeof(*document));
     struct arena *arena = &document->arena;
     const struct jvalue *root = NULL;
-    struct why own = {0};
+    struct why parse_why = {0};
     arena_init(arena);
 
     /* The values point into the text, so the document needs its own copy. */
     text = bytes_of(arena_string(arena, text), text.len);
-    enum err err = jvalue_parse(text, JVALUE_REPLY_DEPTH, arena, &root, &own);
+    enum err err = jvalue_parse(text, JVALUE_REPLY_DEPTH, arena, &root, &parse_why);
     if (err == OK) {
         document->root = *root;
-        terminate(&document->root, arena);
+        terminate_strings(&document->root, arena);
         *ret_root = &document->root;
     } else {
         client_json_free(&document->root);
-        why_set(why, err, "not JSON: %s", own.text);
+        why_set(why, err, "not JSON: %s", parse_why.text);
     }
     return err;
 }
@@ -50,7 +52,7 @@ void client_json_free(struct jvalue *root)
 {
     if (root == NULL)
         return;
-    struct document *document = (struct document *)(void *)root;
+    struct document *document = (struct document *)(void *)root; /* root is its first member */
     arena_done(&document->arena);
     free(document);
 }

@@ -18,9 +18,10 @@ void client_json_free(struct jvalue *root); /* may be NULL */
 /* Loops over the items of an array, or the members of an object. */
 #define JSON_EACH(item, list) for (const struct jvalue *item = client_json_first(list); item != NULL; item = item->next)
 
+/* Returns the member `key` of an object, or NULL. */
 const struct jvalue *client_json_find(const struct jvalue *node, const char *key);
 const struct jvalue *client_json_first(const struct jvalue *node); /* first item or member, or NULL */
-size_t client_json_count(const struct jvalue *node);
+size_t client_json_count(const struct jvalue *node);               /* number of items or members */
 
 /* Returns the value of a string node. */
 struct bytes client_json_text_of(const struct jvalue *node); /* empty if it is not a string */

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements progress.h: progress lines and bars on stderr. */
+/* Shows the progress of a command line tool on stderr (progress.h). On a terminal one line is redrawn; otherwise
+ * each update is a new line. A line's state is a word of the caller that is never shown: when it changes, the line
+ * is drawn at once. `done` is the number of units of work that are finished. */
 #include "client/progress.h"
 
 #include "client/table.h"
@@ -17,6 +19,7 @@ void client_line_start(struct client_line *line, bool is_quiet)
     *line = (struct client_line){.is_terminal = isatty(STDERR_FILENO) == 1, .is_quiet = is_quiet};
 }
 
+/* Returns the least time between two updates. It is longer without a terminal, where each update adds a line. */
 static uint64_t interval_ms(const struct client_line *line)
 {
     return line->is_terminal ? REDRAW_MS : LINE_MS;
@@ -31,7 +34,8 @@ void client_line_set(struct client_line *line, const char *state, const char *te
     if (line->is_quiet || (!is_new && now - line->drawn_ms < interval_ms(line)))
         return;
 
-    /* On a terminal, return to the start of the line and erase it. */
+    /* Replace control characters in the text. On a terminal, "\r\033[K" returns to the start of the line and erases
+     * it. */
     struct buf plain = BUF_INIT;
     client_append_plain(bytes_of_string(text), &plain);
     fprintf(stderr, line->is_terminal ? "\r\033[K%s" : "%s\n", buf_string(&plain));
@@ -51,13 +55,13 @@ void client_line_end(struct client_line *line)
 
 void client_print_bar(double progress, struct buf *out)
 {
-    double part = MAX(progress, 0);
-    part = MIN(part, 1);
+    double fraction = MAX(progress, 0);
+    fraction = MIN(fraction, 1);
 
     buf_append_string(out, "[");
     for (int i = 0; i < BAR_WIDTH; i++)
-        buf_append_string(out, i < (int)(part * BAR_WIDTH) ? "#" : ".");
-    buf_printf(out, "] %d %%", (int)(part * 100));
+        buf_append_string(out, i < (int)(fraction * BAR_WIDTH) ? "#" : ".");
+    buf_printf(out, "] %d %%", (int)(fraction * 100));
 }
 
 void client_progress_start(struct client_progress *progress, const char *label, const char *unit, uint64_t total,
@@ -85,6 +89,7 @@ void client_progress_print(const struct client_progress *progress, uint64_t done
         buf_printf(out, ", %" PRIu64 " s left", (total - done) / rate + 1);
 }
 
+/* Formats the progress and passes it to client_line_set, which decides whether to show it now. */
 static void draw(struct client_progress *progress, uint64_t done, const char *state)
 {
     struct buf text = BUF_INIT;
@@ -97,11 +102,11 @@ void client_progress_set(struct client_progress *progress, uint64_t done)
 {
     /* Work that ends within the first interval shows only its final line. */
     if (clock_mono_ms() - progress->started_ms >= interval_ms(&progress->line))
-        draw(progress, done, "");
+        draw(progress, done, /* state */ "");
 }
 
 void client_progress_end(struct client_progress *progress, uint64_t done)
 {
-    draw(progress, done, "done");
+    draw(progress, done, /* state */ "done"); /* a new state, so the line is always drawn */
     client_line_end(&progress->line);
 }

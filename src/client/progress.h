@@ -16,9 +16,11 @@ struct client_line {
     char state[48];
 };
 
+/* Initializes the line, and draws nothing yet. With is_quiet it is never drawn. */
 void client_line_start(struct client_line *line, bool is_quiet);
 /* Shows text: at once if `state` differs from that of the line drawn last, and otherwise only if a redraw is due. */
 void client_line_set(struct client_line *line, const char *state, const char *text);
+/* Ends the line on a terminal, so that further output begins on a new one. */
 void client_line_end(struct client_line *line);
 /* Appends a bar such as "[######........] 45 %". progress is from 0 to 1. */
 void client_print_bar(double progress, struct buf *out);
@@ -31,13 +33,16 @@ struct client_progress {
     uint64_t started_ms;
 };
 
+/* Starts the clock, and draws nothing yet. `label` begins the line, and `unit` names what is counted. total 0:
+ * unknown. */
 void client_progress_start(struct client_progress *progress, const char *label, const char *unit, uint64_t total,
                            bool is_quiet);
-/* Draws at most every few seconds, or ten times per second on a terminal. */
+/* Reports that `done` units are finished. Draws at most every few seconds, or ten times per second on a terminal. */
 void client_progress_set(struct client_progress *progress, uint64_t done);
 /* Draws the final state and ends the line. */
 void client_progress_end(struct client_progress *progress, uint64_t done);
-/* Appends the text of the line, for tests. */
+/* Appends the text of the line for `done` finished units: the label, a bar or percentage, the count, the rate and
+ * the time left. It is public for the tests. */
 void client_progress_print(const struct client_progress *progress, uint64_t done, uint64_t elapsed_ms, struct buf *out);
 
 #endif

@@ -20,24 +20,25 @@ struct client_table {
     size_t cells_count;
 };
 
+/* A range of Unicode code points, including both ends. */
 struct span {
     uint32_t first, last;
 };
 
-/* Ranges of code points whose width on a terminal is not one column. `narrow` has width 0 (combining and invisible
- * characters), `wide` has width 2 (East Asian characters and emoji). Adjacent Unicode ranges are merged. */
-static const struct span narrow[] = {{0x300, 0x36f},   {0x483, 0x489},   {0x591, 0x5bd},    {0x610, 0x61a},
-                                     {0x64b, 0x65f},   {0x900, 0x902},   {0x93c, 0x93c},    {0xe31, 0xe31},
-                                     {0xe34, 0xe3a},   {0x1ab0, 0x1aff}, {0x1dc0, 0x1dff},  {0x200b, 0x200f},
-                                     {0x202a, 0x202e}, {0x2060, 0x2064}, {0x20d0, 0x20ff},  {0xfe00, 0xfe0f},
-                                     {0xfe20, 0xfe2f}, {0xfeff, 0xfeff}, {0xe0100, 0xe01ef}};
-static const struct span wide[] = {{0x1100, 0x115f},   {0x231a, 0x231b},   {0x2e80, 0x303e},   {0x3041, 0x4dbf},
-                                   {0x4e00, 0xa4cf},   {0xa960, 0xa97c},   {0xac00, 0xd7a3},   {0xf900, 0xfaff},
-                                   {0xfe30, 0xfe6f},   {0xff00, 0xff60},   {0xffe0, 0xffe6},   {0x17000, 0x18cff},
-                                   {0x1b000, 0x1b2ff}, {0x1f300, 0x1f64f}, {0x1f680, 0x1f6ff}, {0x1f900, 0x1faff},
-                                   {0x20000, 0x3fffd}};
+/* The code points whose width on a terminal is not one column: zero_width has combining and invisible characters,
+ * and double_width has East Asian characters and emoji. Adjacent Unicode ranges are merged. */
+static const struct span zero_width[] = {{0x300, 0x36f},   {0x483, 0x489},   {0x591, 0x5bd},    {0x610, 0x61a},
+                                         {0x64b, 0x65f},   {0x900, 0x902},   {0x93c, 0x93c},    {0xe31, 0xe31},
+                                         {0xe34, 0xe3a},   {0x1ab0, 0x1aff}, {0x1dc0, 0x1dff},  {0x200b, 0x200f},
+                                         {0x202a, 0x202e}, {0x2060, 0x2064}, {0x20d0, 0x20ff},  {0xfe00, 0xfe0f},
+                                         {0xfe20, 0xfe2f}, {0xfeff, 0xfeff}, {0xe0100, 0xe01ef}};
+static const struct span double_width[] = {
+    {0x1100, 0x115f},   {0x231a, 0x231b},   {0x2e80, 0x303e},   {0x3041, 0x4dbf},   {0x4e00, 0xa4cf},
+    {0xa960, 0xa97c},   {0xac00, 0xd7a3},   {0xf900, 0xfaff},   {0xfe30, 0xfe6f},   {0xff00, 0xff60},
+    {0xffe0, 0xffe6},   {0x17000, 0x18cff}, {0x1b000, 0x1b2ff}, {0x1f300, 0x1f64f}, {0x1f680, 0x1f6ff},
+    {0x1f900, 0x1faff}, {0x20000, 0x3fffd}};
 
-static bool is_in(const struct span *spans, size_t count, uint32_t code)
+static bool is_in_spans(const struct span *spans, size_t count, uint32_t code)
 {
     for (size_t i = 0; i < count; i++)
         if (code >= spans[i].first && code <= spans[i].last)
@@ -46,7 +47,7 @@ static bool is_in(const struct span *spans, size_t count, uint32_t code)
 }
 
 /* Returns how many bytes follow the first byte of a character in UTF-8. */
-static unsigned bytes_after(uint8_t first)
+static unsigned continuation_bytes(uint8_t first)
 {
     if (first >= 0xf0)
         return 3;
@@ -55,11 +56,12 @@ static unsigned bytes_after(uint8_t first)
     return first >= 0xc0 ? 1 : 0;
 }
 
+/* Returns how many columns of a terminal the Unicode code point takes. */
 static size_t width_of_character(uint32_t code)
 {
-    if (is_in(narrow, ARRAY_LEN(narrow), code))
+    if (is_in_spans(zero_width, ARRAY_LEN(zero_width), code))
         return 0;
-    return is_in(wide, ARRAY_LEN(wide), code) ? 2 : 1;
+    return is_in_spans(double_width, ARRAY_LEN(double_width), code) ? 2 : 1;
 }
 
 /* Width of text on a terminal. An invalid byte counts as one column. */
@@ -67,9 +69,10 @@ static size_t width_of(const char *text)
 {
     size_t ret = 0;
     while (*text != '\0') {
-        /* Decode one character of UTF-8. Its first byte has 5, 4 or 3 bits of the code, and each further byte has 6. */
+        /* Decode one character of UTF-8. If 1, 2 or 3 bytes follow, the first byte has 5, 4 or 3 bits of the code
+         * point. Each following byte has the form 10xxxxxx, and adds 6 bits. */
         uint8_t c = (uint8_t)*text++;
-        unsigned more = bytes_after(c);
+        unsigned more = continuation_bytes(c);
         uint32_t code = more == 0 ? c : c & (0x3fu >> more);
         for (; more > 0 && ((uint8_t)*text & 0xc0) == 0x80; more--)
             code = code << 6 | ((uint8_t)*text++ & 0x3fu);
@@ -116,8 +119,9 @@ struct client_table *client_table_new(const char *const *heads, size_t count)
     struct client_table *table = alloc_zero(sizeof(*table));
     table->columns = count;
     for (size_t i = 0; i < count; i++) {
-        table->to_right[i] = heads[i][0] == '>';
-        client_table_add(table, bytes_of_string(heads[i] + table->to_right[i]));
+        bool has_marker = heads[i][0] == '>';
+        table->to_right[i] = has_marker;
+        client_table_add(table, bytes_of_string(has_marker ? heads[i] + 1 : heads[i]));
     }
     return table;
 }
@@ -137,6 +141,7 @@ void client_table_print(const struct client_table *table, struct buf *out)
     size_t widths[COLUMNS_MAX] = {0};
     assert(table->cells_count % table->columns == 0);
 
+    /* Each column is as wide as its widest cell. */
     for (size_t i = 0; i < table->cells_count; i++) {
         size_t width = width_of(table->cells[i]);
         if (width > widths[i % table->columns])

@@ -15,6 +15,7 @@ void client_table_free(struct client_table *table); /* may be NULL */
 /* Adds the next cell, row by row. */
 void client_table_add(struct client_table *table, struct bytes text);
 void client_table_addf(struct client_table *table, const char *format, ...) PRINTF_LIKE(2, 3);
+/* Appends the table to `out`, with two spaces between columns. The last row must be complete. */
 void client_table_print(const struct client_table *table, struct buf *out);
 
 /* Appends text with '?' for control characters. */

@@ -9,7 +9,7 @@
 #include <string.h>
 
 /* If *text begins with prefix, advances *text past it and returns true. */
-static bool take_prefix(const char **text, const char *prefix)
+static bool skip_prefix(const char **text, const char *prefix)
 {
     size_t len = strlen(prefix);
     if (strncmp(*text, prefix, len) != 0)
@@ -40,26 +40,27 @@ enum err client_url_parse_server(const char *text, struct client_server *ret_ser
 {
     struct client_server server = {.port = 0};
     const char *at = text;
-    if (!take_prefix(&at, "http://"))
-        server.is_tls = take_prefix(&at, "https://");
+    if (!skip_prefix(&at, "http://"))
+        server.is_tls = skip_prefix(&at, "https://");
 
-    size_t len = strcspn(at, "/");
-    if (at[len] == '/' && at[len + 1] != '\0')
+    size_t host_port_len = strcspn(at, "/");
+    if (at[host_port_len] == '/' && at[host_port_len + 1] != '\0')
         return why_set(why, ERR_BAD_PARAMETER, "server '%.100s' must not have a path", text);
 
-    /* An IPv6 address is in brackets. `used` is the length of the host with them. */
+    /* An IPv6 address is in brackets. host_end is the offset in `at` that follows the host and its brackets. */
     bool is_v6 = at[0] == '[';
     const char *host = is_v6 ? at + 1 : at;
     size_t host_len = strcspn(host, is_v6 ? "]/" : ":/");
-    size_t used = is_v6 ? host_len + 2 : host_len;
-    if (!is_host(host, host_len, is_v6) || used > len)
+    size_t host_end = is_v6 ? host_len + 2 : host_len;
+    if (!is_host(host, host_len, is_v6) || host_end > host_port_len)
         return why_set(why, ERR_BAD_PARAMETER, "server '%.100s' is not host:port", text);
 
-    bool has_port = used < len && at[used] == ':';
+    bool has_port = host_end < host_port_len && at[host_end] == ':';
     uint64_t port = CLIENT_URL_PORT;
-    bool is_valid = used == len; /* without a port, nothing may follow the host */
+    bool is_valid = host_end == host_port_len; /* without a port, nothing may follow the host */
     if (has_port)
-        is_valid = number_parse(bytes_of(at + used + 1, len - used - 1), UINT16_MAX, &port) && port != 0;
+        is_valid =
+            number_parse(bytes_of(at + host_end + 1, host_port_len - host_end - 1), UINT16_MAX, &port) && port != 0;
     if (!is_valid)
         return why_set(why, ERR_BAD_PARAMETER, "the port of server '%.100s' is not a number from 1 to 65535", text);
 

@@ -6,7 +6,7 @@
 #include "base/buf.h"
 #include "base/why.h"
 
-enum { CLIENT_URL_PORT = 5001, CLIENT_URL_SERVER_MAX_BYTES = 300 };
+enum { CLIENT_URL_PORT = 5001 /* the default */, CLIENT_URL_SERVER_MAX_BYTES = 300 };
 
 struct client_server {
     char host[256]; /* without brackets */
