@@ -22,6 +22,7 @@ static const char *config_file_of(char *const *environment)
     return NULL;
 }
 
+/* Reads the YAML file, sets the options that it has, and records its path in config->file. */
 static enum err load_file(struct config *config, const char *path, struct why *why)
 {
     struct buf text = BUF_INIT;
@@ -58,7 +59,7 @@ enum err config_load(int argc, char *const *argv, char *const *environment, stru
     if (err == OK)
         err = config_rules_check(ret_config, why);
     if (err == OK)
-        config_fit_machine(ret_config, process_get_limits(""));
+        config_fit_machine(ret_config, process_get_limits(/* root: the real /proc and /sys */ ""));
     return err;
 }
 

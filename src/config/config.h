@@ -73,14 +73,17 @@ void config_print_annotated(struct buf *out);
 /* Appends the text of --help. */
 void config_print_help(struct buf *out);
 
-/* These functions describe one option, for /v1/admin/config and for reloads. Values are written as in the file. */
-const char *config_key(enum config_option option);
+/* These functions describe one option, for /v1/admin/config and for reloads. */
+const char *config_key(enum config_option option); /* such as "http.listen" */
+/* Appends the option's value as it is written in the YAML file. */
 void config_value_text(const struct config *config, enum config_option option, struct buf *out);
 const char *config_source_name(enum config_source source);
+/* Returns whether the option has the same value in both configurations. Its source does not matter. */
 bool config_is_equal(const struct config *a, const struct config *b, enum config_option option);
-bool config_is_reloadable(enum config_option option);
+bool config_is_reloadable(enum config_option option); /* whether SIGHUP applies a new value, without a restart */
 
-/* Swaps the values and sources of all reloadable options. */
+/* Swaps the values and sources of all reloadable options. A reload thus moves the new values into the running
+ * configuration, and can undo that with a second call. */
 void config_exchange_reloadable(struct config *a, struct config *b);
 
 #endif

@@ -8,13 +8,13 @@
 #include <ctype.h>
 #include <string.h>
 
-enum { NAME_MAX_BYTES = 128, SECRET_MAX_BYTES = 64 * 1024 };
+enum { NAME_MAX_BYTES = 128, SHOWN_NAME_MAX_BYTES = 100, VALUE_FILE_MAX_BYTES = 64 * 1024 };
 #define ENV_PREFIX "LETHE_"
 
 /* Variables that are not options: the path of the configuration file, the settings of lethectl, and the switch for
  * core files (sys/process.h). */
-static const char *const other_names[] = {"LETHE_CONFIG", "LETHE_SERVER", "LETHE_TOKEN", "LETHE_CACERT",
-                                          "LETHE_CORE_FILES"};
+static const char *const non_option_names[] = {"LETHE_CONFIG", "LETHE_SERVER", "LETHE_TOKEN", "LETHE_CACERT",
+                                               "LETHE_CORE_FILES"};
 
 /* Converts a key to the name of its variable: "http.listen" becomes "LETHE_HTTP_LISTEN". */
 static void env_name(const char *key, char ret_name[NAME_MAX_BYTES])
@@ -26,7 +26,8 @@ static void env_name(const char *key, char ret_name[NAME_MAX_BYTES])
     ret_name[at] = '\0';
 }
 
-static bool is_name(const char *name, size_t len, const char *wanted)
+/* Returns whether the first len bytes of `name`, which need not end there, equal `wanted`. */
+static bool name_equals(const char *name, size_t len, const char *wanted)
 {
     return strlen(wanted) == len && memcmp(name, wanted, len) == 0;
 }
@@ -37,16 +38,18 @@ static enum config_option find_option(const char *name, size_t len)
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         char wanted[NAME_MAX_BYTES];
         env_name(config_table_rows[i].key, wanted);
-        if (is_name(name, len, wanted))
+        if (name_equals(name, len, wanted))
             return (enum config_option)i;
     }
     return CONFIG_OPTIONS_COUNT;
 }
 
-static bool is_other_name(const char *name, size_t len)
+/* Returns whether the variable is one that Lethe uses for something other than an option, so that it causes no
+ * warning. */
+static bool is_non_option_name(const char *name, size_t len)
 {
-    for (size_t i = 0; i < ARRAY_LEN(other_names); i++)
-        if (is_name(name, len, other_names[i]))
+    for (size_t i = 0; i < ARRAY_LEN(non_option_names); i++)
+        if (name_equals(name, len, non_option_names[i]))
             return true;
     return false;
 }
@@ -55,7 +58,7 @@ static bool is_other_name(const char *name, size_t len)
 static enum err set_from_file(struct config *config, enum config_option option, const char *path, struct why *why)
 {
     struct buf text = BUF_INIT;
-    enum err err = file_read(path, SECRET_MAX_BYTES, &text, why);
+    enum err err = file_read(path, VALUE_FILE_MAX_BYTES, &text, why);
     while (err == OK && text.len > 0 && (text.data[text.len - 1] == '\n' || text.data[text.len - 1] == '\r'))
         text.len--;
     if (err == OK && text.len > 0 && memchr(text.data, '\0', text.len) != NULL)
@@ -67,31 +70,32 @@ static enum err set_from_file(struct config *config, enum config_option option, 
     return err;
 }
 
+/* The options that variables have set so far, to detect one that is set twice. */
 struct seen {
     const char *names[CONFIG_OPTIONS_COUNT]; /* borrowed: the variable that set the option */
 };
 
 /* Applies one LETHE_ variable, given as "NAME=VALUE". */
-static enum err load_one(struct config *config, const char *variable, struct seen *seen, struct why *why)
+static enum err load_variable(struct config *config, const char *variable, struct seen *seen, struct why *why)
 {
-    size_t len = strcspn(variable, "=");
-    const char *value = variable[len] == '=' ? variable + len + 1 : "";
-    if (is_other_name(variable, len))
+    size_t name_len = strcspn(variable, "=");
+    const char *value = variable[name_len] == '=' ? variable + name_len + 1 : "";
+    if (is_non_option_name(variable, name_len))
         return OK;
 
     /* Try the whole name first, because the name of an option can itself end in _FILE, as LETHE_AUTH_TOKENS_FILE
      * does. */
     bool from_file = false;
-    enum config_option option = find_option(variable, len);
-    size_t suffix = strlen("_FILE");
-    bool has_suffix = len > suffix && memcmp(variable + len - suffix, "_FILE", suffix) == 0;
+    enum config_option option = find_option(variable, name_len);
+    size_t suffix_len = strlen("_FILE");
+    bool has_suffix = name_len > suffix_len && memcmp(variable + name_len - suffix_len, "_FILE", suffix_len) == 0;
     if (option == CONFIG_OPTIONS_COUNT && has_suffix) {
-        option = find_option(variable, len - suffix);
+        option = find_option(variable, name_len - suffix_len);
         from_file = true;
     }
     if (option == CONFIG_OPTIONS_COUNT) {
-        config_table_warn(config, "ignored environment variable '%.*s': there is no such option", (int)(MIN(len, 100)),
-                          variable);
+        config_table_warn(config, "ignored environment variable '%.*s': there is no such option",
+                          (int)(MIN(name_len, SHOWN_NAME_MAX_BYTES)), variable);
         return OK;
     }
 
@@ -103,7 +107,7 @@ static enum err load_one(struct config *config, const char *variable, struct see
     enum err err = from_file ? set_from_file(config, option, value, why)
                              : config_table_set(config, option, value, CONFIG_ENV, why);
     if (err != OK)
-        why_wrap(why, "environment variable %.*s", (int)len, variable);
+        why_wrap(why, "environment variable %.*s", (int)name_len, variable);
     return err;
 }
 
@@ -113,6 +117,6 @@ enum err config_env_load(struct config *config, char *const *environment, struct
     enum err err = OK;
     for (size_t i = 0; environment[i] != NULL && err == OK; i++)
         if (strncmp(environment[i], ENV_PREFIX, strlen(ENV_PREFIX)) == 0)
-            err = load_one(config, environment[i], &seen, why);
+            err = load_variable(config, environment[i], &seen, why);
     return err;
 }

@@ -10,11 +10,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { OWN_FLAGS = 8 };
+enum { GENERAL_FLAGS = 8 }; /* the flags that command_line_init lists by hand; one for each option follows them */
 
 /* The table of all flags, and the places where they store their values. */
 struct command_line {
-    struct flag flags[OWN_FLAGS + CONFIG_OPTIONS_COUNT];
+    struct flag flags[GENERAL_FLAGS + CONFIG_OPTIONS_COUNT];
     struct option_flag {
         struct config *config;
         enum config_option option;
@@ -24,6 +24,7 @@ struct command_line {
     struct arena texts; /* names and help of the flags */
 };
 
+/* Called by flags_parse for the flag of an option, such as --http-listen. Sets that option to `text`. */
 static enum err set_option(const struct flag *flag, const char *text, struct why *why)
 {
     const struct option_flag *target = flag->target;
@@ -33,8 +34,9 @@ static enum err set_option(const struct flag *flag, const char *text, struct why
     return err;
 }
 
-/* Applies the value of --set, which is KEY=VALUE. */
-static enum err set_pair(const struct flag *flag, const char *pair, struct why *why)
+/* Called by flags_parse for --set. Sets the option that `pair`, which is KEY=VALUE, names. flag->target is the
+ * struct config. */
+static enum err set_key_value(const struct flag *flag, const char *pair, struct why *why)
 {
     size_t len = strcspn(pair, "=");
     if (pair[len] != '=')
@@ -54,7 +56,7 @@ static enum err set_pair(const struct flag *flag, const char *pair, struct why *
 
 /* Builds the flag for an option, such as --http-listen for http.listen. The help text shows the option's current
  * value as the default. */
-static struct flag flag_of(struct option_flag *target, struct arena *texts)
+static struct flag build_option_flag(struct option_flag *target, struct arena *texts)
 {
     const struct config_row *row = &config_table_rows[target->option];
     char *name = arena_string(texts, bytes_of_string(row->key));
@@ -76,25 +78,28 @@ static struct flag flag_of(struct option_flag *target, struct arena *texts)
     return ret;
 }
 
-/* Builds the table of all flags. The caller frees line->texts. */
+/* Builds the table of all flags, which store their values in `line` and `config`. The caller frees line->texts. */
 static void command_line_init(struct command_line *line, struct config *config)
 {
+    /* The arguments of FLAG: name, letter (0: none), kind, where the value goes, its name in the help, and help. */
     /* clang-format off */
     *line = (struct command_line){.flags = {
         FLAG("config", 0, TEXT, &line->file, "FILE", "read the configuration from this YAML file"),
-        FLAG("set", 0, TEXT, config, "KEY=VALUE", "set an option by its key in the file", .set = set_pair),
+        FLAG("set", 0, TEXT, config, "KEY=VALUE", "set an option by its key in the file", .set = set_key_value),
         FLAG("check-config", 0, SWITCH, &line->actions[CONFIG_CHECK], NULL, "check the configuration and exit"),
         FLAG("print-config", 0, SWITCH, &line->actions[CONFIG_PRINT], NULL, "print the effective configuration and exit"),
         FLAG("annotated", 0, SWITCH, &line->actions[CONFIG_ANNOTATED], NULL, "with --print-config: print all options with descriptions and defaults"),
         FLAG("data-dir", 0, TEXT, &line->options[CONFIG_OPTION_data_dir], "DIR", "the same as --node-data-dir", .set = set_option),
         FLAG("version", 0, SWITCH, &line->actions[CONFIG_VERSION], NULL, "show the version"),
-        [OWN_FLAGS - 1] = FLAG("help", 'h', SWITCH, &line->actions[CONFIG_HELP], NULL, "show this help"),
+        [GENERAL_FLAGS - 1] = FLAG("help", 'h', SWITCH, &line->actions[CONFIG_HELP], NULL, "show this help"),
     }};
     /* clang-format on */
     arena_init(&line->texts);
+
+    /* Add a flag for each option. */
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         line->options[i] = (struct option_flag){config, (enum config_option)i};
-        line->flags[OWN_FLAGS + i] = flag_of(&line->options[i], &line->texts);
+        line->flags[GENERAL_FLAGS + i] = build_option_flag(&line->options[i], &line->texts);
     }
 }
 
@@ -104,11 +109,12 @@ enum err config_flags_load(struct config *config, int argc, char *const *argv, e
     struct command_line line;
     command_line_init(&line, config);
 
-    struct why refusal = {0};
-    enum err err = flags_parse(line.flags, ARRAY_LEN(line.flags), argc - 1, argv + 1, NULL, &refusal);
+    struct why parse_why = {0};
+    enum err err = flags_parse(line.flags, ARRAY_LEN(line.flags), argc - 1, argv + 1,
+                               /* no other arguments are allowed */ NULL, &parse_why);
     arena_done(&line.texts);
     if (err != OK)
-        return why_set(why, ERR_BAD_CONFIG, "%s", refusal.text);
+        return why_set(why, ERR_BAD_CONFIG, "%s", parse_why.text);
 
     /* If several actions were asked for, the last one in enum config_action wins. */
     *ret_action = CONFIG_VERSION;
@@ -121,6 +127,7 @@ enum err config_flags_load(struct config *config, int argc, char *const *argv, e
 
 void config_print_help(struct buf *out)
 {
+    /* The help shows each option's value as its default, so it needs a configuration with only defaults. */
     struct config config = {0};
     struct command_line line;
     config_table_set_defaults(&config);
@@ -132,9 +139,9 @@ void config_print_help(struct buf *out)
                            "Runs a node of a Lethe cluster in the foreground. SIGTERM and SIGINT stop it. SIGHUP\n"
                            "reloads the configuration. Flags override LETHE_* variables, which override the file.\n"
                            "\n");
-    flags_help(line.flags, OWN_FLAGS, out);
+    flags_help(line.flags, GENERAL_FLAGS, out);
     buf_append_string(out, "\nconfiguration options:\n");
-    flags_help(line.flags + OWN_FLAGS, CONFIG_OPTIONS_COUNT, out);
+    flags_help(line.flags + GENERAL_FLAGS, CONFIG_OPTIONS_COUNT, out);
     buf_append_string(out, "\nexit codes: 0 stopped by a signal, 1 could not start, 2 wrong "
                            "configuration,\n70 failed write, damaged data or hung stop: read the log before you "
                            "restart it\n");

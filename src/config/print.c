@@ -1,13 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Prints the configuration as YAML: the effective values for --print-config, and the annotated defaults from which
- * conf/lethe.yaml is generated. */
+ * conf/lethe.yaml is generated.
+ *
+ * Terms: A key is the name of an option, such as "http.tls.key". Each word before its last one is a section, which
+ * YAML shows as a heading with indented lines below it. The table of options keeps the options of a section
+ * together. */
 #include <string.h>
 
 #include "config/table.h"
 
 enum { COMMENT_COLUMN = 48 };
 
-static const char *const section_helps[][2] = {
+static const struct {
+    const char *name, *help;
+} section_helps[] = {
 #define X(key, help) {key, help},
     CONFIG_SECTIONS(X)
 #undef X
@@ -39,15 +45,18 @@ static size_t depth_of(const char *key)
 static const char *section_help(const char *key, size_t len)
 {
     for (size_t i = 0; i < ARRAY_LEN(section_helps); i++)
-        if (strlen(section_helps[i][0]) == len && strncmp(section_helps[i][0], key, len) == 0)
-            return section_helps[i][1];
+        if (strlen(section_helps[i].name) == len && strncmp(section_helps[i].name, key, len) == 0)
+            return section_helps[i].help;
     return NULL;
 }
 
-/* Prints the headings of the sections that contain `key` but not the `previous` key. */
-static void open_sections(const char *previous, const char *key, bool annotated, struct buf *out)
+/* Prints the headings of the sections that contain `key` but not `previous`, the key that was printed before it. If
+ * annotated, each heading follows a blank line and the section's description. */
+static void print_new_headings(const char *previous, const char *key, bool annotated, struct buf *out)
 {
     size_t depth = 0;
+
+    /* Each dot in the key ends the name of a section. That name begins at `at`. */
     for (const char *at = key, *dot; (dot = strchr(at, '.')) != NULL; at = dot + 1, depth++) {
         size_t len = (size_t)(dot - key);
         if (strncmp(previous, key, len) == 0 && previous[len] == '.')
@@ -83,13 +92,14 @@ void config_print(const struct config *config, struct buf *out)
 
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         const char *key = config_table_rows[i].key;
-        open_sections(previous, key, false, out);
+        print_new_headings(previous, key, /* annotated */ false, out);
 
         size_t start = out->len;
         print_indent(depth_of(key), out);
         buf_printf(out, "%s: ", last_word(key));
         config_value_text(config, (enum config_option)i, out);
 
+        /* Pad the line, so that the comments are aligned. */
         size_t column = out->len - start;
         int padding = column < COMMENT_COLUMN ? (int)(COMMENT_COLUMN - column) : 0;
         buf_printf(out, "%*s # %s, %s\n", padding, "", config_source_name(config->sources[i]),
@@ -99,17 +109,19 @@ void config_print(const struct config *config, struct buf *out)
 }
 
 /* Prints which values an option accepts, and when a new value takes effect. */
-static void print_values(const struct config_row *row, struct buf *out)
+static void print_allowed_values(const struct config_row *row, struct buf *out)
 {
     static const char *const changes[] = {[CONFIG_CHANGE_RELOAD] = " Applied by a reload (SIGHUP).\n",
                                           [CONFIG_CHANGE_RESTART] = " Applied by a restart.\n",
                                           [CONFIG_CHANGE_CREATION] = " Cannot be changed later.\n"};
     const struct config_type_row *type = &config_table_types[row->type];
     buf_printf(out, "Must be %s", type->form);
-    if (type->units[0].name != NULL) {
+    if (type->units[0].name != NULL) { /* only the numeric types have units, and a range */
         buf_append_string(out, ", from ");
         config_table_print_range(row, out);
     }
+
+    /* row->unit is what a number counts, or the words of a CHOICE. */
     buf_printf(out, "%s%s.", row->unit[0] != '\0' ? " " : "", row->unit);
     buf_append_string(out, changes[row->change]);
 }
@@ -136,13 +148,13 @@ void config_print_annotated(struct buf *out)
     const char *previous = "";
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         const struct config_row *row = &config_table_rows[i];
-        open_sections(previous, row->key, true, out);
+        print_new_headings(previous, row->key, /* annotated */ true, out);
 
         print_indent(depth_of(row->key), out);
         buf_printf(out, "# %s\n", row->help);
         print_indent(depth_of(row->key), out);
         buf_append_string(out, "# ");
-        print_values(row, out);
+        print_allowed_values(row, out);
 
         print_indent(depth_of(row->key), out);
         buf_printf(out, "#%s: ", last_word(row->key));

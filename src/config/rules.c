@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Checks the rules that the table of options cannot express: the syntax of addresses and lists, and constraints
- * between options. It also parses cluster.members, and derives this node's name and addresses from it. */
+ * between options. It also parses cluster.members, and derives this node's name and addresses from it.
+ *
+ * Terms: A member is a node of the cluster; 'cluster.members' lists each one's name and the address at which the
+ * other nodes reach it. A node listens on one address, and may advertise another for others to connect to. An option
+ * that is not set is the empty string. */
 #include "config/table.h"
 
 #include "base/alloc.h"
@@ -11,7 +15,13 @@
 #include <string.h>
 #include <unistd.h>
 
-/* Splits "host:port" or "[v6]:port"; *ret_host is borrowed from address. */
+static bool starts_with(const char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+/* Checks that address is "host:port" or "[v6]:port", and sets *ret_host to its host without brackets. *ret_host
+ * points into address. */
 static enum err split_address(const char *address, struct bytes *ret_host, struct why *why)
 {
     const char *colon = strrchr(address, ':');
@@ -32,18 +42,22 @@ static enum err split_address(const char *address, struct bytes *ret_host, struc
     return OK;
 }
 
+/* Returns whether the host of "host:port" can be reached only from this machine: 127.x.x.x, ::1 or localhost.
+ * Returns false for an invalid address. */
 static bool is_loopback(const char *address)
 {
     struct bytes host;
     if (split_address(address, &host, NULL) != OK)
         return false;
-    /* The host must be numeric: a name such as 127.example.com is not a loopback address. */
+    /* The host is numeric if digits and dots reach up to the port's colon. A name such as 127.example.com is not a
+     * loopback address. */
     bool is_number = host.data[strspn((const char *)host.data, "0123456789.")] == ':';
-    if (is_number && host.len > 4 && memcmp(host.data, "127.", 4) == 0)
+    if (is_number && host.len > strlen("127.") && memcmp(host.data, "127.", strlen("127.")) == 0)
         return true;
     return bytes_is_equal(host, bytes_of_string("::1")) || bytes_is_equal(host, bytes_of_string("localhost"));
 }
 
+/* Checks that `address`, the value of `option`, is host:port. The error names the option. */
 static enum err check_address(enum config_option option, const char *address, bool may_be_empty, struct why *why)
 {
     struct bytes host;
@@ -57,19 +71,19 @@ static enum err check_address(enum config_option option, const char *address, bo
 
 static enum err check_addresses(const struct config *config, struct why *why)
 {
-    enum err err = check_address(CONFIG_OPTION_listen, config->listen, false, why);
+    enum err err = check_address(CONFIG_OPTION_listen, config->listen, /* may_be_empty */ false, why);
     if (err == OK)
-        err = check_address(CONFIG_OPTION_admin_listen, config->admin_listen, true, why);
+        err = check_address(CONFIG_OPTION_admin_listen, config->admin_listen, /* may_be_empty */ true, why);
     if (err == OK)
-        err = check_address(CONFIG_OPTION_http_advertise, config->http_advertise, true, why);
+        err = check_address(CONFIG_OPTION_http_advertise, config->http_advertise, /* may_be_empty */ true, why);
     if (err == OK)
-        err = check_address(CONFIG_OPTION_cluster_listen, config->cluster_listen, true, why);
+        err = check_address(CONFIG_OPTION_cluster_listen, config->cluster_listen, /* may_be_empty */ true, why);
     if (err == OK)
-        err = check_address(CONFIG_OPTION_cluster_advertise, config->cluster_advertise, true, why);
+        err = check_address(CONFIG_OPTION_cluster_advertise, config->cluster_advertise, /* may_be_empty */ true, why);
     return err;
 }
 
-/* Parses an item of cluster.members: "NAME@HOST:PORT" or "HOST:PORT". */
+/* Parses an item of cluster.members: "NAME@HOST:PORT" or "HOST:PORT". The caller frees ret_member->address. */
 static enum err parse_member(const char *text, struct config_member *ret_member, struct why *why)
 {
     const char *address = NULL;
@@ -86,7 +100,7 @@ static enum err parse_member(const char *text, struct config_member *ret_member,
     return OK;
 }
 
-/* Sets *field to `host`, followed by the port of `address`. */
+/* Sets the text option *field to `host`, followed by the port of `address`. */
 static void set_address(const char **field, struct bytes host, const char *address)
 {
     struct buf text = BUF_INIT;
@@ -96,24 +110,26 @@ static void set_address(const char **field, struct bytes host, const char *addre
     buf_done(&text);
 }
 
-/* Derives the addresses that are not configured. `own` is this node's address in cluster.members. */
-static void derive_addresses(struct config *config, const char *own)
+/* Sets the address on which this node listens for other nodes, and the HTTP address that it advertises, unless they
+ * are configured. member_address is this node's address in cluster.members. */
+static void derive_addresses(struct config *config, const char *member_address)
 {
-    struct bytes host = bytes_of(own, (size_t)(strrchr(own, ':') - own));
-    struct bytes any = bytes_of_string("[::]"); /* includes IPv4 */
-    bool is_number = own[0] == '[' || strspn(own, "0123456789.") == host.len;
+    struct bytes host = bytes_of(member_address, (size_t)(strrchr(member_address, ':') - member_address));
+    struct bytes all_interfaces = bytes_of_string("[::]"); /* includes IPv4 */
+    bool is_number = member_address[0] == '[' || strspn(member_address, "0123456789.") == host.len;
     /* If the member's address has a host name, listen on all interfaces, because Debian's /etc/hosts maps the
      * machine's name to loopback. */
     if (config->cluster_listen[0] == '\0')
-        set_address(&config->cluster_listen, is_number || is_loopback(own) ? host : any, own);
+        set_address(&config->cluster_listen, is_number || is_loopback(member_address) ? host : all_interfaces,
+                    member_address);
 
     /* No one can connect to "all interfaces", so advertise the host of the member's address instead. */
-    bool is_any = strncmp(config->listen, "0.0.0.0:", 8) == 0 || strncmp(config->listen, "[::]:", 5) == 0;
-    if (config->http_advertise[0] == '\0' && is_any)
+    bool listens_on_all = starts_with(config->listen, "0.0.0.0:") || starts_with(config->listen, "[::]:");
+    if (config->http_advertise[0] == '\0' && listens_on_all)
         set_address(&config->http_advertise, host, config->listen);
 }
 
-static int by_name(const void *a, const void *b)
+static int compare_member_names(const void *a, const void *b)
 {
     return name_compare(((const struct config_member *)a)->name, ((const struct config_member *)b)->name);
 }
@@ -123,23 +139,23 @@ static int by_name(const void *a, const void *b)
 static enum err find_self(struct config *config, struct why *why)
 {
     char host[256] = "";
-    bool is_set = config->name[0] != '\0';
+    bool is_name_set = config->name[0] != '\0';
     if (gethostname(host, sizeof(host) - 1) != 0)
         host[0] = '\0';
     host[strcspn(host, ".")] = '\0';
 
-    const char *wanted = is_set ? config->name : host;
-    bool takes_any = !is_set && config->members_count == 1;
+    const char *wanted = is_name_set ? config->name : host;
+    bool is_only_member = !is_name_set && config->members_count == 1;
     for (size_t i = 0; i < config->members_count; i++) {
         const struct config_member *member = &config->members[i];
-        if (takes_any || strcmp(member->name, wanted) == 0) {
+        if (is_only_member || strcmp(member->name, wanted) == 0) {
             config_table_set_string(&config->name, member->name);
             derive_addresses(config, member->address);
             return OK;
         }
     }
 
-    if (is_set)
+    if (is_name_set)
         return why_set(why, ERR_BAD_CONFIG, "'node.name' is '%s', but 'cluster.members' has no such member",
                        config->name);
     return why_set(why, ERR_BAD_CONFIG,
@@ -171,14 +187,14 @@ static enum err parse_members(struct config *config, struct why *why)
         }
     }
 
-    qsort(config->members, count, sizeof(*config->members), by_name);
+    qsort(config->members, count, sizeof(*config->members), compare_member_names);
     return find_self(config, why);
 }
 
 /* Refuses a non-loopback address without authentication. `credentials` names the option that enables authentication,
  * for the error message. */
-static enum err check_exposure(const struct config *config, enum config_option option, const char *address,
-                               bool has_credentials, const char *credentials, struct why *why)
+static enum err check_authenticated(const struct config *config, enum config_option option, const char *address,
+                                    bool has_credentials, const char *credentials, struct why *why)
 {
     if (has_credentials || config->auth_allow_insecure || is_loopback(address))
         return OK;
@@ -193,6 +209,7 @@ static enum err check_exposure(const struct config *config, enum config_option o
 static const char *const modules[] = {"access", "audit", "config", "http", "lethed", "net", "node", "sys"};
 static const char *const levels[] = {"error", "warn", "info", "debug"};
 
+/* Returns whether the first len bytes of text equal one of the words. */
 static bool is_among(const char *text, size_t len, const char *const *words, size_t count)
 {
     for (size_t i = 0; i < count; i++)
@@ -211,7 +228,8 @@ static bool is_module_level(const char *item)
            is_among(equals + 1, strlen(equals + 1), levels, ARRAY_LEN(levels));
 }
 
-static enum err check_modules(const struct config_list *list, struct why *why)
+/* Checks that each item of 'log.modules' sets the log level of a known module, as in "net=debug". */
+static enum err check_log_modules(const struct config_list *list, struct why *why)
 {
     for (size_t i = 0; i < list->count; i++) {
         const char *item = list->items[i];
@@ -256,11 +274,11 @@ static bool is_origin(const char *text)
     static const char letters[] = "abcdefghijklmnopqrstuvwxyz";
     static const char in_scheme[] = "abcdefghijklmnopqrstuvwxyz0123456789+-.";
 
-    size_t scheme = strspn(text, in_scheme);
-    if (strchr(letters, text[0]) == NULL || strncmp(text + scheme, "://", 3) != 0)
+    size_t scheme_len = strspn(text, in_scheme);
+    if (strchr(letters, text[0]) == NULL || !starts_with(text + scheme_len, "://"))
         return false;
 
-    const char *host = text + scheme + 3;
+    const char *host = text + scheme_len + strlen("://");
     size_t len = host_len_of(host);
     if (len == 0)
         return false;
@@ -268,13 +286,14 @@ static bool is_origin(const char *text)
     const char *port = host + len;
     if (port[0] == '\0')
         return true;
-    if (strncmp(text, "https:", 6) == 0 && strcmp(port, ":443") == 0)
+    if (starts_with(text, "https:") && strcmp(port, ":443") == 0)
         return false;
-    if (strncmp(text, "http:", 5) == 0 && strcmp(port, ":80") == 0)
+    if (starts_with(text, "http:") && strcmp(port, ":80") == 0)
         return false;
     return is_port_suffix(port);
 }
 
+/* Checks 'http.cors_origins', the web sites whose scripts may call the API: either "*" alone, or a list of origins. */
 static enum err check_origins(const struct config_list *list, struct why *why)
 {
     for (size_t i = 0; i < list->count; i++) {
@@ -292,13 +311,13 @@ static enum err check_origins(const struct config_list *list, struct why *why)
 }
 
 /* Checks that the prefix is valid at the start of a Prometheus metric name. */
-static enum err check_prefix(const char *prefix, struct why *why)
+static enum err check_metrics_prefix(const char *prefix, struct why *why)
 {
     const char *letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ_:";
-    bool is_right = prefix[0] != '\0' && strchr(letters, prefix[0]) != NULL;
-    for (const char *at = prefix; is_right && *at != '\0'; at++)
-        is_right = strchr(letters, *at) != NULL || (*at >= '0' && *at <= '9');
-    if (is_right)
+    bool is_valid = prefix[0] != '\0' && strchr(letters, prefix[0]) != NULL;
+    for (const char *at = prefix; is_valid && *at != '\0'; at++)
+        is_valid = strchr(letters, *at) != NULL || (*at >= '0' && *at <= '9');
+    if (is_valid)
         return OK;
 
     return why_set(why, ERR_BAD_CONFIG,
@@ -323,23 +342,24 @@ enum err config_rules_check(struct config *config, struct why *why)
     if (err == OK)
         err = parse_members(config, why);
     if (err == OK)
-        err = check_prefix(config->metrics_prefix, why);
+        err = check_metrics_prefix(config->metrics_prefix, why);
     if (err == OK)
-        err = check_modules(&config->log_modules, why);
+        err = check_log_modules(&config->log_modules, why);
     if (err == OK)
         err = check_origins(&config->cors_origins, why);
 
     /* An address that other machines can reach needs authentication. */
     if (err == OK)
-        err = check_exposure(config, CONFIG_OPTION_listen, config->listen, config->tokens_file[0] != '\0',
-                             "'auth.tokens_file'", why);
+        err = check_authenticated(config, CONFIG_OPTION_listen, config->listen, config->tokens_file[0] != '\0',
+                                  "'auth.tokens_file'", why);
     if (err == OK && config->admin_listen[0] != '\0')
-        err = check_exposure(config, CONFIG_OPTION_admin_listen, config->admin_listen, config->tokens_file[0] != '\0',
-                             "'auth.tokens_file'", why);
+        err = check_authenticated(config, CONFIG_OPTION_admin_listen, config->admin_listen,
+                                  config->tokens_file[0] != '\0', "'auth.tokens_file'", why);
     if (err == OK && config->members_count > 0)
-        err = check_exposure(config, CONFIG_OPTION_cluster_listen, config->cluster_listen,
-                             config->cluster_tls_certificate[0] != '\0', "'cluster.tls'", why);
+        err = check_authenticated(config, CONFIG_OPTION_cluster_listen, config->cluster_listen,
+                                  config->cluster_tls_certificate[0] != '\0', "'cluster.tls'", why);
 
+    /* TLS needs all of its files, or none. */
     if (err == OK && (config->tls_certificate[0] != '\0') != (config->tls_key[0] != '\0'))
         err = why_set(why, ERR_BAD_CONFIG, "'http.tls.certificate' and 'http.tls.key' must be set together");
     size_t tls_files = (config->cluster_tls_authority[0] != '\0') + (config->cluster_tls_certificate[0] != '\0') +
@@ -353,6 +373,7 @@ enum err config_rules_check(struct config *config, struct why *why)
                       "'cluster.tls.revoked' needs 'cluster.tls.authority', 'cluster.tls.certificate' and "
                       "'cluster.tls.key'");
 
+    /* The remaining rules: the sizes, and a warning. */
     if (err == OK && config->memory_bytes != 0 && config->memory_bytes < CONFIG_MEMORY_MIN_BYTES)
         err = why_set(why, ERR_BAD_CONFIG,
                       "'storage.memory_bytes' is %" PRIu64

@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Builds the array of options from options.h, and parses, checks and prints their values by type. The file, the
- * environment and the flags all set options through config_table_set. */
+ * environment and the flags all set options through config_table_set.
+ *
+ * Terms: A key is the name of an option, such as "http.listen". Its row (struct config_row) describes it: type,
+ * limits and help. Its field is the member of struct config that holds its value. A source is where a value comes
+ * from: the default, the file, the environment or a flag. CONFIG_TABLE(X, X, X) expands the macro X once for each
+ * option. */
 #include "config/table.h"
 
 #include "base/alloc.h"
@@ -15,6 +20,7 @@
 #include <string.h>
 
 enum { KEY_MAX_BYTES = 128, SHOWN_MAX_BYTES = 60, ITEM_MAX_BYTES = 255 };
+enum { SIMILAR_DISTANCE = 2 }; /* keys within this edit distance always count as similar */
 
 const struct config_row config_table_rows[CONFIG_OPTIONS_COUNT] = {
 /* clang-format off */
@@ -25,6 +31,7 @@ const struct config_row config_table_rows[CONFIG_OPTIONS_COUNT] = {
     /* clang-format on */
 };
 
+/* Returns the address of the option's value in `config`. Its C type depends on the type of the option. */
 static void *field_of(struct config *config, enum config_option option)
 {
     return (char *)config + config_table_rows[option].offset;
@@ -41,17 +48,17 @@ enum config_option config_table_find(const char *key)
 }
 
 /* Returns the edit distance between a mistyped key and a real key. If their last words are equal, as in "listen" and
- * "http.listen", the distance is at most 2. */
-static size_t key_distance(const char *wrong, const char *key)
+ * "http.listen", only the section is wrong, and the result is at most SIMILAR_DISTANCE. */
+static size_t key_distance(const char *mistyped, const char *key)
 {
-    const char *last = strrchr(key, '.');
-    const char *wrong_last = strrchr(wrong, '.');
-    wrong_last = wrong_last != NULL ? wrong_last + 1 : wrong;
+    const char *last_dot = strrchr(key, '.');
+    const char *mistyped_word = strrchr(mistyped, '.');
+    mistyped_word = mistyped_word != NULL ? mistyped_word + 1 : mistyped;
 
-    size_t whole = words_distance(bytes_of_string(wrong), bytes_of_string(key));
-    if (last != NULL && strcmp(last + 1, wrong_last) == 0 && whole > 2)
-        return 2;
-    return whole;
+    size_t distance = words_distance(bytes_of_string(mistyped), bytes_of_string(key));
+    if (last_dot != NULL && strcmp(last_dot + 1, mistyped_word) == 0 && distance > SIMILAR_DISTANCE)
+        return SIMILAR_DISTANCE;
+    return distance;
 }
 
 /* Returns the key that is most similar to a mistyped one, or NULL if none is similar. */
@@ -60,10 +67,10 @@ static const char *nearest_key(const char *key)
     if (strlen(key) > KEY_MAX_BYTES)
         return NULL;
 
-    /* A key is similar if it differs in at most a third of the characters, or in two. The first of equally similar
-     * keys wins. */
+    /* A key is similar if it differs in at most a third of the characters, or in SIMILAR_DISTANCE of them. The first
+     * of equally similar keys wins. */
     const char *ret = NULL;
-    size_t best = MAX(strlen(key) / 3, 2);
+    size_t best = MAX(strlen(key) / 3, SIMILAR_DISTANCE);
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         size_t distance = key_distance(key, config_table_rows[i].key);
         if (distance < best || (distance == best && ret == NULL)) {
@@ -99,9 +106,9 @@ const struct config_type_row config_table_types[] = {
 };
 /* clang-format on */
 
-/* Parses a number followed by one of the type's units. Returns false if the text is invalid or the value exceeds 64
- * bits. */
-static bool parse_scaled(enum config_type type, const char *text, uint64_t *ret_value)
+/* Parses a number followed by one of the type's units, such as "8MiB" or "10s", into the unit in which the type is
+ * stored, such as bytes or milliseconds. Returns false if the text is invalid or the value exceeds 64 bits. */
+static bool parse_with_unit(enum config_type type, const char *text, uint64_t *ret_value)
 {
     uint64_t value = 0;
     size_t len = strspn(text, "0123456789");
@@ -115,8 +122,9 @@ static bool parse_scaled(enum config_type type, const char *text, uint64_t *ret_
 }
 
 /* Prints a value in the largest unit that divides it, or 0 in the smallest unit. */
-static void print_scaled(enum config_type type, uint64_t value, struct buf *out)
+static void print_with_unit(enum config_type type, uint64_t value, struct buf *out)
 {
+    /* The units are in ascending order, so the last one that fits wins. */
     const struct config_unit *best = config_table_types[type].units;
     for (const struct config_unit *unit = best; unit->name != NULL; unit++) {
         bool is_exact = value % unit->factor == 0;
@@ -128,16 +136,17 @@ static void print_scaled(enum config_type type, uint64_t value, struct buf *out)
 
 void config_table_print_range(const struct config_row *row, struct buf *out)
 {
-    print_scaled(row->type, row->min, out);
+    print_with_unit(row->type, row->min, out);
     buf_append_string(out, " to ");
-    print_scaled(row->type, row->max, out);
+    print_with_unit(row->type, row->max, out);
 }
 
+/* Parses the text of a number, size or time, checks it against the option's limits, and sets the option. */
 static enum err set_number(struct config *config, enum config_option option, const char *text, struct why *why)
 {
     const struct config_row *row = &config_table_rows[option];
     uint64_t value = 0;
-    if (!parse_scaled(row->type, text, &value))
+    if (!parse_with_unit(row->type, text, &value))
         return why_set(why, ERR_BAD_CONFIG, "'%s' must be %s, not '%.*s'", row->key, config_table_types[row->type].form,
                        SHOWN_MAX_BYTES, text);
 
@@ -164,6 +173,7 @@ static enum err set_bool(struct config *config, enum config_option option, const
     return OK;
 }
 
+/* Checks the value of a TEXT option: it must be printable UTF-8, with a length within the row's limits. */
 static enum err check_text(const struct config_row *row, const char *text, struct why *why)
 {
     size_t len = strlen(text);
@@ -191,10 +201,11 @@ static bool is_choice(const char *choices, const char *text)
 
 void config_table_set_string(const char **field, const char *text)
 {
-    free((void *)(uintptr_t)*field);
+    free((void *)(uintptr_t)*field); /* the config owns the string; the casts drop its const */
     *field = alloc_string(text);
 }
 
+/* Checks and sets an option of type TEXT or CHOICE. For a CHOICE, row->unit has the allowed words. */
 static enum err set_text(struct config *config, enum config_option option, const char *text, struct why *why)
 {
     const struct config_row *row = &config_table_rows[option];
@@ -316,7 +327,7 @@ void config_table_done(struct config *config)
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         void *field = field_of(config, (enum config_option)i);
         if (is_string(i))
-            free((void *)(uintptr_t)*(const char **)field);
+            free((void *)(uintptr_t)*(const char **)field); /* the casts drop the const of the string */
         else if (config_table_rows[i].type == CONFIG_IS_LIST)
             config_list_done(field);
     }
@@ -340,7 +351,7 @@ void config_value_text(const struct config *config, enum config_option option, s
 {
     const struct config_row *row = &config_table_rows[option];
     const void *field = (const char *)config + row->offset;
-    const struct config_list *list = field;
+    const struct config_list *list = field; /* used only for a LIST */
     switch (row->type) {
     case CONFIG_IS_TEXT:
         print_quoted(*(const char *const *)field, out);
@@ -352,7 +363,7 @@ void config_value_text(const struct config *config, enum config_option option, s
     case CONFIG_IS_SIZE:
     case CONFIG_IS_TIME:
     case CONFIG_IS_DAYS:
-        print_scaled(row->type, *(const uint64_t *)field, out);
+        print_with_unit(row->type, *(const uint64_t *)field, out);
         break;
     case CONFIG_IS_BOOL:
         buf_append_string(out, *(const bool *)field ? "true" : "false");
@@ -380,6 +391,7 @@ bool config_is_reloadable(enum config_option option)
 
 bool config_is_equal(const struct config *a, const struct config *b, enum config_option option)
 {
+    /* Compare the values as text, which works for every type. */
     struct buf texts[2] = {BUF_INIT, BUF_INIT};
     config_value_text(a, option, &texts[0]);
     config_value_text(b, option, &texts[1]);
@@ -392,13 +404,14 @@ bool config_is_equal(const struct config *a, const struct config *b, enum config
 
 void config_exchange_reloadable(struct config *a, struct config *b)
 {
-    const struct config kept = *a;
+    const struct config old_a = *a;
+/* The fields have different types, so the swap is a macro that is expanded for each option. */
 #define X(field, ...)                                                                                                  \
     if (config_is_reloadable(CONFIG_OPTION_##field)) {                                                                 \
         a->field = b->field;                                                                                           \
-        b->field = kept.field;                                                                                         \
+        b->field = old_a.field;                                                                                        \
         a->sources[CONFIG_OPTION_##field] = b->sources[CONFIG_OPTION_##field];                                         \
-        b->sources[CONFIG_OPTION_##field] = kept.sources[CONFIG_OPTION_##field];                                       \
+        b->sources[CONFIG_OPTION_##field] = old_a.sources[CONFIG_OPTION_##field];                                      \
     }
     CONFIG_TABLE(X, X, X)
 #undef X

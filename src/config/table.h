@@ -33,6 +33,7 @@ extern const struct config_type_row config_table_types[];
 /* When a new value takes effect. */
 enum config_change { CONFIG_CHANGE_RELOAD, CONFIG_CHANGE_RESTART, CONFIG_CHANGE_CREATION };
 
+/* The description of one option: a row of the table in options.h, which explains the fields. */
 struct config_row {
     const char *key;
     enum config_type type;
@@ -50,7 +51,7 @@ enum config_option config_table_find(const char *key);
 /* Sets `why` to an "unknown option" error that suggests a similar key, if any. Returns ERR_BAD_CONFIG. */
 enum err config_table_unknown(const char *key, struct why *why);
 
-/* Replaces the string of an option by a copy of text. */
+/* Frees the string in *field, a text option of struct config, and replaces it with a copy of text. */
 void config_table_set_string(const char **field, const char *text);
 /* Parses `text` and sets the option. Errors: ERR_BAD_CONFIG  the value is invalid; `why` names the option and its
  * limits */
@@ -63,19 +64,23 @@ MUST_USE enum err config_table_set_list_take(struct config *config, enum config_
 void config_table_print_range(const struct config_row *row, struct buf *out);
 /* Sets all options to their defaults, and the other fields to 0. */
 void config_table_set_defaults(struct config *config);
-void config_table_done(struct config *config);
+void config_table_done(struct config *config); /* frees the strings and lists of all options */
 
+/* Appends a copy of the first len bytes of item. */
 void config_list_add(struct config_list *list, const char *item, size_t len);
 void config_list_done(struct config_list *list);
 /* Adds a warning to config->warnings. */
 void config_table_warn(struct config *config, const char *format, ...) PRINTF_LIKE(2, 3);
 
-/* The sources (yaml.c, env.c, flags.c), and checks that involve several options (rules.c). */
+/* Sets the options that the YAML `text` has. `path` is the name of its file, for error messages. */
 MUST_USE enum err config_yaml_load(struct config *config, const char *path, struct bytes text, struct why *why);
+/* Sets the options that the LETHE_ variables name. `environment` has "NAME=VALUE" strings, and ends with NULL. */
 MUST_USE enum err config_env_load(struct config *config, char *const *environment, struct why *why);
 /* Applies the flags. *ret_file is the value of --config, borrowed from argv, or NULL. */
 MUST_USE enum err config_flags_load(struct config *config, int argc, char *const *argv, enum config_action *ret_action,
                                     const char **ret_file, struct why *why);
+/* Checks the rules that the table of options cannot express, after all sources are read. Also completes the
+ * configuration: fills config->members, derives this node's name and addresses, and adds warnings. */
 MUST_USE enum err config_rules_check(struct config *config, struct why *why);
 /* Derives thread counts and memory limits from the size of the machine, except for options that were set explicitly. */
 void config_fit_machine(struct config *config, struct process_limits limits);

@@ -3,7 +3,11 @@
  *
  * The keys above a value, joined by dots, are the key of the option: `http: {listen: x}` and
  * `http.listen: x` are equal. Errors have a line and column. Duplicate options, unknown keys, anchors,
- * aliases and multiple documents are errors. */
+ * aliases and multiple documents are errors.
+ *
+ * Terms: libyaml delivers the file as a series of events, such as the start of a mapping or a scalar (a single
+ * value); loader->event is the current one. A section is a mapping that groups options, such as `http`. loader->path
+ * has the keys that lead to the current event, joined by dots. */
 #include "config/table.h"
 
 #include "base/alloc.h"
@@ -27,8 +31,9 @@ struct loader {
     struct why *why;
 };
 
-/* Prepends file:line:column of the last event to the error. */
-static enum err at_event(struct loader *loader, enum err err)
+/* Prepends file:line:column of the current event to the error in loader->why, unless err is OK. Returns err. libyaml
+ * counts lines and columns from 0. */
+static enum err add_position(struct loader *loader, enum err err)
 {
     if (err == OK)
         return OK;
@@ -37,11 +42,13 @@ static enum err at_event(struct loader *loader, enum err err)
     return err;
 }
 
-static enum err refuse(struct loader *loader, const char *sentence)
+/* Sets loader->why to the sentence and the position of the current event. Returns ERR_BAD_CONFIG. */
+static enum err fail_at_event(struct loader *loader, const char *sentence)
 {
-    return at_event(loader, why_set(loader->why, ERR_BAD_CONFIG, "%s", sentence));
+    return add_position(loader, why_set(loader->why, ERR_BAD_CONFIG, "%s", sentence));
 }
 
+/* Returns whether the event defines a YAML anchor (&name). */
 static bool has_anchor(const yaml_event_t *event)
 {
     if (event->type == YAML_SCALAR_EVENT)
@@ -67,19 +74,19 @@ static enum err next_event(struct loader *loader)
     }
 
     if (loader->event.type == YAML_ALIAS_EVENT)
-        return refuse(loader, "aliases are not supported");
+        return fail_at_event(loader, "aliases are not supported");
     if (has_anchor(&loader->event))
-        return refuse(loader, "anchors are not supported");
+        return fail_at_event(loader, "anchors are not supported");
     return OK;
 }
 
-/* Copies the scalar of the event; the caller frees it. */
-static enum err scalar_text(struct loader *loader, char **ret_text)
+/* Copies the text of the current event, which must be a scalar, to *ret_text. The caller frees it. */
+static enum err copy_scalar(struct loader *loader, char **ret_text)
 {
     size_t len = loader->event.data.scalar.length;
     const char *value = (const char *)loader->event.data.scalar.value;
     if (memchr(value, '\0', len) != NULL)
-        return refuse(loader, "NUL characters are not supported");
+        return fail_at_event(loader, "NUL characters are not supported");
     *ret_text = alloc_string_len(value, len);
     return OK;
 }
@@ -95,20 +102,20 @@ static bool is_section(const char *path)
 }
 
 /* Sets an option of type LIST from a sequence whose start event has just been read. */
-static enum err take_sequence(struct loader *loader, enum config_option option)
+static enum err read_list_option(struct loader *loader, enum config_option option)
 {
     struct config_list items = {NULL, 0};
     if (config_table_rows[option].type != CONFIG_IS_LIST)
-        return at_event(loader,
-                        why_set(loader->why, ERR_BAD_CONFIG, "'%s' must be a single value, not a list", loader->path));
+        return add_position(
+            loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' must be a single value, not a list", loader->path));
 
     enum err err = next_event(loader);
     while (err == OK && loader->event.type != YAML_SEQUENCE_END_EVENT) {
         char *text = NULL;
         if (loader->event.type != YAML_SCALAR_EVENT)
-            err = refuse(loader, "a list may contain only strings");
+            err = fail_at_event(loader, "a list may contain only strings");
         else
-            err = scalar_text(loader, &text);
+            err = copy_scalar(loader, &text);
         if (err == OK)
             config_list_add(&items, text, strlen(text));
         free(text);
@@ -120,80 +127,82 @@ static enum err take_sequence(struct loader *loader, enum config_option option)
         config_list_done(&items);
         return err;
     }
-    return at_event(loader, config_table_set_list_take(loader->config, option, items, CONFIG_FILE, loader->why));
+    return add_position(loader, config_table_set_list_take(loader->config, option, items, CONFIG_FILE, loader->why));
 }
 
 /* Sets the option at loader->path from the current event. */
-static enum err take_value(struct loader *loader)
+static enum err read_option(struct loader *loader)
 {
     enum config_option option = config_table_find(loader->path);
     assert(option != CONFIG_OPTIONS_COUNT);
 
     if (loader->event.type == YAML_SEQUENCE_START_EVENT)
-        return take_sequence(loader, option);
+        return read_list_option(loader, option);
     if (loader->event.type != YAML_SCALAR_EVENT)
-        return at_event(
+        return add_position(
             loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' must be a single value, not a section", loader->path));
 
     char *text = NULL;
-    enum err err = scalar_text(loader, &text);
+    enum err err = copy_scalar(loader, &text);
     if (err == OK)
-        err = at_event(loader, config_table_set(loader->config, option, text, CONFIG_FILE, loader->why));
+        err = add_position(loader, config_table_set(loader->config, option, text, CONFIG_FILE, loader->why));
     free(text);
     return err;
 }
 
-static enum err take_mapping(struct loader *loader, unsigned depth);
+static enum err read_mapping(struct loader *loader, unsigned depth);
 
-/* Reads the value of the key in loader->path, which is an option or a section. */
-static enum err take_pair(struct loader *loader, unsigned depth)
+/* Reads the value of the key in loader->path, which push_key has found to be an option or a section. The current
+ * event begins that value. depth is the number of sections around the key. */
+static enum err read_option_or_section(struct loader *loader, unsigned depth)
 {
     if (config_table_find(loader->path) != CONFIG_OPTIONS_COUNT)
-        return take_value(loader);
+        return read_option(loader);
     if (loader->event.type == YAML_MAPPING_START_EVENT)
-        return take_mapping(loader, depth + 1);
+        return read_mapping(loader, depth + 1);
 
     bool is_empty = loader->event.type == YAML_SCALAR_EVENT && loader->event.data.scalar.length == 0;
     if (is_empty)
         return OK; /* a section whose options are all commented out */
-    return at_event(loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' is a section, not an option", loader->path));
+    return add_position(loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' is a section, not an option", loader->path));
 }
 
-/* Appends the key of the event to the path, and checks it. */
+/* Appends the key in the current event to loader->path. The path must then name a section, or an option that the
+ * file has not set yet. */
 static enum err push_key(struct loader *loader)
 {
     if (loader->event.type != YAML_SCALAR_EVENT)
-        return refuse(loader, "a key must be a string");
+        return fail_at_event(loader, "a key must be a string");
 
     char *text = NULL;
-    enum err err = scalar_text(loader, &text);
+    enum err err = copy_scalar(loader, &text);
     if (err != OK)
         return err;
 
     size_t len = strlen(loader->path);
-    int wanted = snprintf(loader->path + len, sizeof(loader->path) - len, "%s%s", len > 0 ? "." : "", text);
+    int added_len = snprintf(loader->path + len, sizeof(loader->path) - len, "%s%s", len > 0 ? "." : "", text);
     free(text);
-    if (wanted < 0 || (size_t)wanted >= sizeof(loader->path) - len)
-        return refuse(loader, "the key is too long");
+    if (added_len < 0 || (size_t)added_len >= sizeof(loader->path) - len)
+        return fail_at_event(loader, "the key is too long");
 
     enum config_option option = config_table_find(loader->path);
     if (option == CONFIG_OPTIONS_COUNT) {
         if (is_section(loader->path))
             return OK;
-        return at_event(loader, config_table_unknown(loader->path, loader->why));
+        return add_position(loader, config_table_unknown(loader->path, loader->why));
     }
 
     if (loader->is_given[option])
-        return at_event(loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' is given twice", loader->path));
+        return add_position(loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' is given twice", loader->path));
     loader->is_given[option] = true;
     return OK;
 }
 
 /* Reads the keys and values of a mapping whose start event has just been read. */
-static enum err take_mapping(struct loader *loader, unsigned depth)
+static enum err read_mapping(struct loader *loader, unsigned depth)
 {
     if (depth > DEPTH_MAX)
-        return refuse(loader, "too many levels");
+        return fail_at_event(loader, "too many levels");
 
     /* push_key extends the path, so it is cut back to this length after each pair. */
     size_t path_len = strlen(loader->path);
@@ -203,7 +212,7 @@ static enum err take_mapping(struct loader *loader, unsigned depth)
         if (err == OK)
             err = next_event(loader);
         if (err == OK)
-            err = take_pair(loader, depth);
+            err = read_option_or_section(loader, depth);
         loader->path[path_len] = '\0';
         if (err == OK)
             err = next_event(loader);
@@ -212,7 +221,7 @@ static enum err take_mapping(struct loader *loader, unsigned depth)
 }
 
 /* Reads a document whose start event has just been read. It must be a mapping, or empty. */
-static enum err take_document(struct loader *loader)
+static enum err read_document(struct loader *loader)
 {
     enum err err = next_event(loader);
     if (err != OK)
@@ -222,20 +231,20 @@ static enum err take_document(struct loader *loader)
     if (is_empty)
         return OK;
     if (loader->event.type != YAML_MAPPING_START_EVENT)
-        return refuse(loader, "the file must contain sections and options");
-    return take_mapping(loader, 0);
+        return fail_at_event(loader, "the file must contain sections and options");
+    return read_mapping(loader, /* depth */ 0);
 }
 
 /* Reads the whole file, which may have at most one document. */
-static enum err take_stream(struct loader *loader)
+static enum err read_stream(struct loader *loader)
 {
     unsigned documents = 0;
     enum err err = next_event(loader);
     while (err == OK && loader->event.type != YAML_STREAM_END_EVENT) {
         if (loader->event.type == YAML_DOCUMENT_START_EVENT) {
             if (++documents > 1)
-                return refuse(loader, "the file has more than one document");
-            err = take_document(loader);
+                return fail_at_event(loader, "the file has more than one document");
+            err = read_document(loader);
         }
         if (err == OK)
             err = next_event(loader);
@@ -245,13 +254,13 @@ static enum err take_stream(struct loader *loader)
 
 enum err config_yaml_load(struct config *config, const char *path, struct bytes text, struct why *why)
 {
-    struct why own = {0};
-    struct loader loader = {.config = config, .file = path, .why = why != NULL ? why : &own};
+    struct why unused_why = {0};
+    struct loader loader = {.config = config, .file = path, .why = why != NULL ? why : &unused_why};
     int status = yaml_parser_initialize(&loader.parser);
     assert(status == 1 && "out of memory");
     yaml_parser_set_input_string(&loader.parser, text.data, text.len);
 
-    enum err err = take_stream(&loader);
+    enum err err = read_stream(&loader);
 
     if (loader.has_event)
         yaml_event_delete(&loader.event);
