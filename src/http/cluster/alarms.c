@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The routes below /v1/alarms, and the metrics of alarms. An alarm belongs to one node, and its id begins with
- * that node's id. Any node lists and clears the alarms of all. Overdue background work is listed together with them. */
+ * that node's id. Any node lists and clears the alarms of all. Overdue background work is listed together with them.
+ *
+ * Terms: An alarm is a problem that a node reports to the operator; its owner is that node. A report is what a node
+ * says about itself, including its alarms and its overdue work (reports.h). A slug is the name of a kind in the API,
+ * such as "slow_disk". A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous
+ * operations of the node) and names the next handler. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -38,6 +43,8 @@ static const char *const work_names[NODE_WORKS] = {
     [NODE_WORK_JOB] = "job",          [NODE_WORK_RAFT_LOG] = "raft_log", [NODE_WORK_DELETE_LOG] = "delete_log",
     [NODE_WORK_CONSUMER] = "consumer"};
 
+/* Returns, as JSON, the most overdue item of one kind of background work on a node. A negative slot means that the
+ * item belongs to no slot. */
 static json_t *overdue_json(node_id node, const char *work, const struct node_overdue *item)
 {
     json_t *blocked_by = json_array();
@@ -55,23 +62,26 @@ void metrics_write_overdue(struct buf *out, const char *prefix, const struct nod
     for (int work = 0; work < NODE_WORKS; work++) {
         const struct node_overdue *item = &metrics->overdue[work];
         buf_printf(out, "%sbackground_overdue_seconds{work=\"%s\",blocked_by=\"%s\"} %" PRIu64 "\n", prefix,
-                   work_names[work], item->ms == 0 ? "" : item->blocked_by, (item->ms + 999) / 1000);
+                   work_names[work], item->ms == 0 ? "" : item->blocked_by, (item->ms + 999) / 1000 /* rounded up */);
     }
 }
 
-static void list_alarms(struct request *req, const struct reports *reports)
+/* Runs when the reports of all nodes have been collected. Replies with their alarms and overdue work, and with the
+ * nodes that gave no report. */
+static void reply_with_alarms(struct request *req, const struct reports *reports)
 {
     json_t *raised = json_array(), *overdue = json_array();
     for (uint32_t at = 0; at < reports->count; at++) {
-        const struct reported *one = &reports->nodes[at];
-        if (one->failure != NULL)
+        const struct reported *reported = &reports->nodes[at];
+        if (reported->failure != NULL)
             continue;
 
-        for (uint32_t i = 0; i < one->report.alarms_count; i++)
-            json_array_append_new(raised, alarm_json(one->node, &one->report.alarms[i]));
+        for (uint32_t i = 0; i < reported->report.alarms_count; i++)
+            json_array_append_new(raised, alarm_json(reported->node, &reported->report.alarms[i]));
         for (int work = 0; work < NODE_WORKS; work++)
-            if (one->report.overdue[work].ms != 0)
-                json_array_append_new(overdue, overdue_json(one->node, work_names[work], &one->report.overdue[work]));
+            if (reported->report.overdue[work].ms != 0)
+                json_array_append_new(overdue,
+                                      overdue_json(reported->node, work_names[work], &reported->report.overdue[work]));
     }
 
     reply_json_take(req, 200,
@@ -79,19 +89,20 @@ static void list_alarms(struct request *req, const struct reports *reports)
                                  {"unreachable", reports_unreachable_json(reports)}));
 }
 
+/* GET /v1/alarms */
 void alarms_run(struct request *req)
 {
-    reports_collect(req, list_alarms, NULL);
+    reports_collect(req, reply_with_alarms, /* arg */ NULL);
 }
 
 /* Parses the alarm id "<node>-<kind>" of the path. */
-static enum err read_alarm_id(struct request *req, node_id *ret_node, enum node_alarm_kind *ret_kind, struct why *why)
+static enum err parse_alarm_id(struct request *req, node_id *ret_node, enum node_alarm_kind *ret_kind, struct why *why)
 {
     struct bytes text = req->name;
     size_t dash = 0;
     while (dash < text.len && text.data[dash] != '-')
         dash++;
-    if (dash == text.len || !number_parse(bytes_of(text.data, dash), UINT16_MAX, ret_node) || *ret_node == 0)
+    if (dash == text.len || !number_parse(bytes_of(text.data, dash), CLUSTER_NODE_ID_MAX, ret_node) || *ret_node == 0)
         return why_set(why, ERR_NOT_FOUND, "an alarm id must have the form <node>-<kind>");
 
     struct bytes slug = bytes_of(text.data + dash + 1, text.len - dash - 1);
@@ -109,7 +120,8 @@ static void reply_cleared(struct request *req)
     reply_json_take(req, 200, JTREE_OBJECT({"id", jtree_bytes(req->name)}, {"cleared", json_true()}));
 }
 
-static void owner_cleared(struct request *req)
+/* Runs when the node that owns the alarm has answered the request to clear it. */
+static void on_owner_cleared(struct request *req)
 {
     if (reply_calls_error(req))
         return;
@@ -117,6 +129,7 @@ static void owner_cleared(struct request *req)
     reply_cleared(req);
 }
 
+/* POST /v1/alarms/{alarm_id}:clear: clears an alarm whose cause no longer exists. */
 void alarm_clear_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -127,12 +140,12 @@ void alarm_clear_run(struct request *req)
 
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
-        err = read_alarm_id(req, &owner, &kind, &why);
+        err = parse_alarm_id(req, &owner, &kind, &why);
 
     /* Only the node that raised an alarm can clear it. */
     if (err == OK && owner != node_self(node)) {
         jobs_prepare_ask(req, &req->call, owner, NODE_JOB_ASK_CLEAR_ALARM, bytes_of_string(node_alarm_slug(kind)));
-        request_wait_calls(req, &req->call, 1, owner_cleared);
+        request_wait_calls(req, &req->call, 1, on_owner_cleared);
         return;
     }
 

@@ -3,7 +3,12 @@
  *
  * Each slot begins with a linearizable read, so its rows reflect every delete that was acknowledged before. Only one
  * slot is open at a time, because an open slot holds a RocksDB snapshot, which keeps deleted rows from being purged.
- * stream_more runs on a worker thread, so reading the rows does not block the HTTP loop. */
+ * stream_more runs on a worker thread, so reading the rows does not block the HTTP loop.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log and leader. A linearizable read is a call to the
+ * node that ends when this node's store has all acknowledged writes of the slot. To open a slot is to begin reading
+ * its rows from the store. A differential backup has only the changes since a log index. The stream is the reply,
+ * which is written piece by piece as the client takes it. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -16,11 +21,11 @@
 #include "sys/log.h"
 
 enum stage {
-    STAGE_ASK,    /* the next slot needs its linearizable read */
-    STAGE_OPEN,   /* the read was started; when it has ended, the slot is opened */
-    STAGE_BEGIN,  /* the slot is open, and its header is not sent yet */
-    STAGE_ROWS,   /* its rows are being sent */
-    STAGE_FAILED, /* the error was sent; next, the connection is broken off */
+    STAGE_START_READ, /* the next slot needs its linearizable read */
+    STAGE_OPEN,       /* the read was started; when it has ended, the slot is opened */
+    STAGE_BEGIN,      /* the slot is open, and its header is not sent yet */
+    STAGE_ROWS,       /* its rows are being sent */
+    STAGE_FAILED,     /* the error was sent; next, the connection is broken off */
 };
 
 struct stream {
@@ -31,24 +36,28 @@ struct stream {
     struct msg_backup *rows;      /* owned; NULL: no slot is open */
 };
 
-static void stream_done(struct request *req)
+/* Frees what the stream owns. The server calls it when the request ends, for whatever reason (req->on_end). */
+static void free_stream(struct request *req)
 {
     struct stream *stream = req->state;
     msg_backup_close(stream->rows);
     backup_writer_free(stream->writer);
 }
 
-/* Starts the linearizable read of the current slot. next is NULL once the reply is a stream. */
-static void ask(struct request *req, struct stream *stream, request_handler *next)
+/* Starts the linearizable read of the current slot, and runs next when it has ended. next is NULL once the reply is
+ * a stream: the server then calls stream_more instead. */
+static void start_slot_read(struct request *req, struct stream *stream, request_handler *next)
 {
     /* Take the time before the read begins: the rows then reflect everything that was acknowledged before it. */
     stream->head.known_ms = node_time_ms(http_node(req->http));
     stream->stage = STAGE_OPEN;
     request_prepare_read(req, &req->call, stream->head.slot, NODE_LINEARIZABLE);
-    req->call.deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
+    req->call.deadline_ms =
+        clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms); /* a full timeout for each slot */
     request_wait_calls(req, &req->call, 1, next);
 }
 
+/* Opens the current slot after its linearizable read, req->call, has ended. Returns the error of that read, if any. */
 static enum err open_slot(struct request *req, struct stream *stream, struct why *why)
 {
     if (req->call.err != OK)
@@ -72,11 +81,12 @@ static enum err write_rows(struct request *req, struct stream *stream, struct wh
     msg_backup_close(stream->rows);
     stream->rows = NULL;
     stream->head.slot++;
-    stream->stage = STAGE_ASK;
+    stream->stage = STAGE_START_READ;
     return OK;
 }
 
-/* Advances the stream by one stage, or by one batch of rows. */
+/* Called by the server whenever the client can take more data. Advances the stream by one stage, or by one batch of
+ * rows, and writes to req->out. */
 static enum stream_next stream_more(struct request *req)
 {
     struct stream *stream = req->stream_state;
@@ -91,8 +101,8 @@ static enum stream_next stream_more(struct request *req)
         return STREAM_BREAKS;
 
     switch (stream->stage) {
-    case STAGE_ASK:
-        ask(req, stream, NULL);
+    case STAGE_START_READ:
+        start_slot_read(req, stream, /* next */ NULL);
         return STREAM_WAITS;
     case STAGE_OPEN:
         err = open_slot(req, stream, &why);
@@ -111,7 +121,7 @@ static enum stream_next stream_more(struct request *req)
     /* The status 200 is already sent, so the error goes into the backup itself, and the next call cuts the
      * connection. */
     if (err != OK) {
-        log_every(100, LOG_LEVEL_WARN, "http", "a backup failed", "slot=%u code=%s why=%s " ORIGIN_FIELDS,
+        log_every(/* ms */ 100, LOG_LEVEL_WARN, "http", "a backup failed", "slot=%u code=%s why=%s " ORIGIN_FIELDS,
                   stream->head.slot, err_slug(err), LOG_QUOTED(why.text), ORIGIN_ARGS(req->id, req->trace));
         backup_write_failure(stream->writer, why.text, &req->out);
         stream->stage = STAGE_FAILED;
@@ -119,7 +129,8 @@ static enum stream_next stream_more(struct request *req)
     return req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN;
 }
 
-/* Opens the first slot before the reply begins, so that an error can still be reported with an HTTP status. */
+/* Runs after the read of the first slot, and makes the reply a stream. It opens that slot before the reply begins,
+ * so that an error can still be reported with an HTTP status. */
 static void begin_stream(struct request *req)
 {
     struct stream *stream = req->state;
@@ -134,7 +145,7 @@ static void begin_stream(struct request *req)
     }
 
     stream->writer = backup_writer_new();
-    req->on_end = stream_done;
+    req->on_end = free_stream;
     request_stream(req, MEDIA_RAW, stream_more, stream);
 }
 
@@ -142,19 +153,21 @@ static void begin_stream(struct request *req)
 static enum err check_holds_all(struct node *node, struct why *why)
 {
     struct node_slot *slot = alloc(sizeof(*slot));
-    uint32_t count = node_slot_count(node), held = 0;
+    uint32_t count = node_slot_count(node), replica_count = 0;
     for (uint32_t i = 0; i < count; i++)
-        held += node_get_slot_without_counts(node, i, slot) && slot->holds;
+        replica_count += node_get_slot_without_counts(node, i, slot) && slot->holds;
     free(slot);
 
-    if (held == count)
+    if (replica_count == count)
         return OK;
     return why_set(why, ERR_CONFLICT,
                    "this node holds %u of %u slots: use 'lethectl backup', or get one 'slot' after the other "
                    "from a node that holds it, and join the replies",
-                   held, count);
+                   replica_count, count);
 }
 
+/* GET /v1/admin/backup: checks the request, and starts the read of the first slot. The backup has the slot that the
+ * parameter `slot` names, or else all slots. `since_index` makes it differential. */
 void backup_run(struct request *req)
 {
     struct node *node = http_node(req->http);
@@ -174,7 +187,7 @@ void backup_run(struct request *req)
     if (err == OK && !has_slot)
         err = check_holds_all(node, &why);
     if (err == OK)
-        err = request_become_reader(req, &why);
+        err = request_become_reader(req, &why); /* counts towards the limit on streams */
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -182,6 +195,6 @@ void backup_run(struct request *req)
 
     stream->head.slot = (uint32_t)slot;
     stream->end_slot = has_slot ? stream->head.slot + 1 : node_slot_count(node);
-    req->is_long = true;
-    ask(req, stream, begin_stream);
+    req->is_long = true; /* the following handlers run on a thread that may wait for the disk */
+    start_slot_read(req, stream, begin_stream);
 }

@@ -1,6 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* GET /v1/cluster and the routes below /v1/slots: the nodes and slots as this node or the slots' leaders see them.
- * Also the transfer of a slot's leadership, and the check whether this node can be stopped safely. */
+ * Also the transfer of a slot's leadership, and the check whether this node can be stopped safely.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log and leader. A replica is the copy of a slot on one
+ * node. A view is what one node knows about a slot (struct node_slot); only the leader's view has the state of all
+ * replicas. The counts of a slot (has_counts) are the values that come from the store, and so may need the disk. One
+ * of them is the digest, a hash of the slot's data. A walk visits all slots, a group at a time (struct slot_walk). A
+ * report is what a node says about itself (reports.h). In JTREE_OBJECT, a value of NULL omits its member.
+ *
+ * A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node)
+ * and names the next handler. After req->is_long is set, the handlers run on a thread that may wait for the disk. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,6 +22,7 @@
 #include "http/request/reply.h"
 #include "sys/clock.h"
 
+/* Returns a copy of what this node knows about the cluster, in the request's arena. */
 static struct node_cluster *get_cluster(struct request *req)
 {
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
@@ -27,6 +37,8 @@ static const char *peer_state(const struct node_peer *peer)
     return peer->up || peer->self ? "up" : "down";
 }
 
+/* Returns one node of the cluster as JSON. `refused` appears only for a node that is down because its handshake with
+ * this node is refused. */
 static json_t *peer_json(const struct node_peer *peer)
 {
     bool is_refused = peer->refusal[0] != '\0' && !peer->up;
@@ -59,6 +71,7 @@ static json_t *last_backup_json(const struct node *node, enum node_backup_kind k
     return JTREE_OBJECT({"ended_at", jtree_u64(ended_ms)}, {"age_ms", jtree_u64(now_ms - MIN(ended_ms, now_ms))});
 }
 
+/* Returns the reply of GET /v1/cluster, without the reports. */
 static json_t *cluster_json(struct request *req, const struct node_cluster *cluster)
 {
     struct node_copies copies = node_get_copies(http_node(req->http));
@@ -74,6 +87,8 @@ static json_t *cluster_json(struct request *req, const struct node_cluster *clus
         {"version", jtree_text(LETHE_VERSION)});
 }
 
+/* Returns the part of a node's report that GET /v1/cluster shows: whether the node is ready, and the public key for
+ * its certificates of erasure. */
 static json_t *report_json(const struct node_report *report)
 {
     char key[CERTIFICATE_KEY_TEXT_SIZE];
@@ -84,7 +99,9 @@ static json_t *report_json(const struct node_report *report)
                         {"certificate_key", jtree_text(key)});
 }
 
-static void send_with_reports(struct request *req, const struct reports *reports)
+/* Runs when the reports of all nodes have been collected. Replies with the cluster, and adds each report to its
+ * node. The reports are in the same order as the nodes. */
+static void reply_with_reports(struct request *req, const struct reports *reports)
 {
     json_t *root = cluster_json(req, reports->cluster), *nodes = json_object_get(root, "nodes");
 
@@ -96,6 +113,7 @@ static void send_with_reports(struct request *req, const struct reports *reports
     reply_json_take(req, 200, root);
 }
 
+/* GET /v1/cluster. It asks the other nodes only if the parameter `reports` is set. */
 void cluster_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -103,13 +121,15 @@ void cluster_run(struct request *req)
     if (query_bool(&req->query, "reports", &wants_reports, &why) != OK)
         reply_problem(req, why.err, &why);
     else if (wants_reports)
-        reports_collect(req, send_with_reports, NULL);
+        reports_collect(req, reply_with_reports, /* arg */ NULL);
     else
         reply_json_take(req, 200, cluster_json(req, get_cluster(req)));
 }
 
 /* ---- slots ---------------------------------------------------------------------------------------- */
-static json_t *transfer_json(const struct node_replica *replica)
+
+/* Returns the progress of copying a slot's data to a replica that catches up. */
+static json_t *copy_progress_json(const struct node_replica *replica)
 {
     return JTREE_OBJECT({"bytes", jtree_u64(replica->transfer_bytes)}, {"row_count", jtree_u64(replica->transfer_rows)},
                         {"total_bytes", jtree_u64(replica->transfer_total_bytes)},
@@ -123,6 +143,7 @@ static const char *role_of(const struct node_replica *replica)
     return replica->learner ? "learner" : "follower";
 }
 
+/* Returns a replica as JSON. Its indexes and lag are null if it has not answered the current leader yet (unheard). */
 static json_t *replica_json(const struct node_replica *replica)
 {
     static const char *const states[] = {[NODE_PROBE] = "probe",
@@ -134,6 +155,7 @@ static json_t *replica_json(const struct node_replica *replica)
         [NODE_UNCHECKED] = "unchecked", [NODE_CHECKED_OK] = "ok", [NODE_DIVERGED] = "diverged"};
     assert(replica->state < ARRAY_LEN(states) && replica->checked < ARRAY_LEN(checked));
 
+    /* In these two states the replica receives a copy of the slot's changed rows, or of all rows. */
     bool has_transfer = replica->state == NODE_DELTA || replica->state == NODE_FULL;
     return JTREE_OBJECT(
         {"node", jtree_u64(replica->node)}, {"role", jtree_text(role_of(replica))},
@@ -141,17 +163,18 @@ static json_t *replica_json(const struct node_replica *replica)
         {"applied_index", jtree_known(!replica->unheard, replica->applied_index)},
         {"state", jtree_text(states[replica->state])}, {"lag_count", jtree_known(!replica->unheard, replica->lag)},
         {"checked", jtree_text(checked[replica->checked])}, {"checked_index", jtree_nonzero(replica->checked_index)},
-        {"transfer", has_transfer ? transfer_json(replica) : NULL});
+        {"transfer", has_transfer ? copy_progress_json(replica) : NULL});
 }
 
-/* Returns a slot as JSON. is_local is true for /v1/slots/{slot}/local. `whose` says which node supplied the data:
+/* Returns a slot as JSON. is_local is true for /v1/slots/{slot}/local. `view_name` says which node supplied the data:
  * "leader" or "local". */
-static json_t *slot_json(const struct node_slot *slot, bool is_local, const char *whose)
+static json_t *slot_json(const struct node_slot *slot, bool is_local, const char *view_name)
 {
     char digest[HASH128_HEX_SIZE];
     hash128_hex(slot->digest, digest);
-    /* A digest is only meaningful with the index of the state that it was computed from. */
-    bool is_of_digest = is_local && slot->has_counts;
+    /* A digest is meaningful only with the log index at which it was computed. So /local shows that index as
+     * applied_index. */
+    bool shows_digest_index = is_local && slot->has_counts;
 
     json_t *replicas = json_array();
     for (uint32_t i = 0; i < slot->replicas_count; i++)
@@ -159,7 +182,7 @@ static json_t *slot_json(const struct node_slot *slot, bool is_local, const char
 
     return JTREE_OBJECT({"slot", jtree_u64(slot->slot)}, {"leader", jtree_u64(slot->leader)},
                         {"term", jtree_u64(slot->term)}, {"commit_index", jtree_u64(slot->commit_index)},
-                        {"applied_index", jtree_u64(is_of_digest ? slot->digest_index : slot->applied_index)},
+                        {"applied_index", jtree_u64(shows_digest_index ? slot->digest_index : slot->applied_index)},
                         {"first_index", jtree_u64(slot->first_index)}, {"last_index", jtree_u64(slot->last_index)},
                         {"log_count", jtree_u64(slot->log_count)}, {"log_bytes", jtree_u64(slot->log_bytes)},
                         {"delete_log_floor", jtree_known(slot->has_counts, slot->delete_log_floor)},
@@ -169,11 +192,11 @@ static json_t *slot_json(const struct node_slot *slot, bool is_local, const char
                         {"channel_count", jtree_known(slot->has_counts, slot->channels)},
                         {"replica_state", jtree_text(node_slot_state_slug(slot))},
                         {"undecided", json_boolean(slot->undecided)}, {"degraded", json_boolean(slot->degraded)},
-                        {"view", jtree_text(whose)}, {"replicas", replicas});
+                        {"view", jtree_text(view_name)}, {"replicas", replicas});
 }
 
-/* Copies this node's view of a slot. Waits for the disk only on a disk-read thread (is_long). Returns false if there
- * is no such slot. */
+/* Copies this node's view of a slot. Unless req->is_long is set, it does not wait for the disk, and may leave the
+ * counts out. Returns false if there is no such slot. */
 static bool get_slot(struct request *req, uint32_t number, struct node_slot *ret)
 {
     memset(ret, 0, sizeof(*ret));
@@ -182,8 +205,9 @@ static bool get_slot(struct request *req, uint32_t number, struct node_slot *ret
     return node_try_get_slot(http_node(req->http), number, ret);
 }
 
-/* If the slot's stored counters (channels, delete log, digest) were not cached, schedules `again` on a thread that may
- * wait for the disk, and returns true. */
+/* If the view lacks its counts because they were not in memory, schedules the handler `again` on a thread that may
+ * wait for the disk, and returns true. Returns false if the request is on such a thread already, or the disk is
+ * slow. */
 static bool retry_on_read_thread(struct request *req, const struct node_slot *slot, request_handler *again)
 {
     if (slot->has_counts || req->is_long || metrics_is_disk_slow(req))
@@ -200,16 +224,17 @@ static bool retry_on_read_thread(struct request *req, const struct node_slot *sl
 enum { SLOTS_AT_ONCE = 64, SLOT_VIEW_WAIT_MS = 1000 };
 
 /* A walk over all slots, which calls on_slot for each of them and then on_end. */
-struct slots_state {
+struct slot_walk {
     struct node_call *calls; /* in arena; those of the current group of slots */
     uint32_t at, end;        /* slots that are not visited yet */
     uint32_t group_end;      /* the current group has the slots from `at` to group_end - 1 */
     struct node_slot *slot;  /* buffer for one slot */
-    void (*on_slot)(struct request *req, const struct node_slot *slot, bool is_leaders);
+    void (*on_slot)(struct request *req, const struct node_slot *slot, bool is_leader_view);
     request_handler *on_end;
-    request_handler *on_safe; /* on_safe, unsafe and is_unknown are for slots_check_stop */
-    struct why unsafe;
-    bool is_unknown;
+    /* For slots_check_stop: */
+    request_handler *on_safe;
+    struct why unsafe; /* why this node must not stop; err OK: no slot has given a reason */
+    bool is_unknown;   /* the reason is only that a slot's state is not known */
     bool shows_counts; /* on_slot needs the counters that are read from the store */
 };
 
@@ -218,13 +243,15 @@ static bool is_led_here(const struct request *req, const struct node_slot *slot)
     return slot->leader == node_self(http_node(req->http));
 }
 
+/* Returns whether the slot has a leader that can be asked. During a transfer of leadership it counts as having one,
+ * because a call waits for the next leader. */
 static bool has_leader(const struct node_slot *slot)
 {
     return slot->leader != 0 || slot->in_handover;
 }
 
-/* Prepares a call that asks the slot's leader for its view of the slot. */
-static void prepare_view(struct request *req, struct node_call *call, uint32_t slot)
+/* Prepares a call that asks the slot's leader for its view of the slot, and waits at most SLOT_VIEW_WAIT_MS. */
+static void prepare_view_call(struct request *req, struct node_call *call, uint32_t slot)
 {
     request_prepare_call(req, call, NODE_CALL_SLOT, slot);
     uint64_t soon_ms = clock_mono_ms() + SLOT_VIEW_WAIT_MS;
@@ -236,112 +263,117 @@ static void prepare_view(struct request *req, struct node_call *call, uint32_t s
  * call did not return a view. */
 static bool take_view(const struct node_call *call, struct node_slot *slot)
 {
-    bool has = call->err == OK && call->admin != NULL && call->admin->has_slot;
-    if (has)
+    bool has_view = call->err == OK && call->admin != NULL && call->admin->has_slot;
+    if (has_view)
         *slot = call->admin->slot;
     free(call->admin);
-    return has;
+    return has_view;
 }
 
-/* Calls on_slot for each slot from state->at to group_end - 1. calls has one call per slot with a leader, in ascending
- * order. */
-static void visit_group(struct request *req, struct slots_state *state, const struct node_call *calls, uint32_t count)
+/* Calls on_slot for each slot of the current group, with the leader's view if there is one. `calls` has the finished
+ * calls for those views: one per slot with a leader, in ascending order. */
+static void visit_group(struct request *req, struct slot_walk *walk, const struct node_call *calls, uint32_t count)
 {
-    uint32_t next = 0;
-    for (; state->at < state->group_end; state->at++) {
-        if (!get_slot(req, state->at, state->slot))
+    uint32_t next_call = 0;
+    for (; walk->at < walk->group_end; walk->at++) {
+        if (!get_slot(req, walk->at, walk->slot))
             continue;
 
         /* The leader's view replaces the local one, if it has arrived. */
-        bool is_leaders = false;
-        if (next < count && calls[next].slot == state->at) {
-            is_leaders = take_view(&calls[next], state->slot);
-            next++;
+        bool is_leader_view = false;
+        if (next_call < count && calls[next_call].slot == walk->at) {
+            is_leader_view = take_view(&calls[next_call], walk->slot);
+            next_call++;
         }
-        state->on_slot(req, state->slot, is_leaders || is_led_here(req, state->slot));
+        walk->on_slot(req, walk->slot, is_leader_view || is_led_here(req, walk->slot));
     }
 }
 
-static void continue_slots(struct request *req);
+static void continue_walk(struct request *req);
 
-static void slots_answered(struct request *req)
+/* Runs when the leaders of the current group of slots have answered, or their calls have failed. */
+static void on_group_answered(struct request *req)
 {
     visit_group(req, req->state, req->calls, req->calls_count);
-    continue_slots(req);
+    continue_walk(req);
 }
 
-static void slots_end(struct request *req)
+/* Ends GET /v1/slots after the last slot: closes the JSON that slots_run has begun, and replies. */
+static void finish_slot_list(struct request *req)
 {
     buf_append_string(&req->out, "],\"more\":false}");
     reply_send(req, 200, MEDIA_JSON);
 }
 
 /* Continues the walk with the next group of slots, or ends it. */
-static void continue_slots(struct request *req)
+static void continue_walk(struct request *req)
 {
-    struct slots_state *state = req->state;
-    while (state->at < state->end) {
+    struct slot_walk *walk = req->state;
+    while (walk->at < walk->end) {
         if (request_should_yield(req)) {
-            request_yield(req, continue_slots);
+            request_yield(req, continue_walk);
             return;
         }
 
         /* Gather the next group. Only a slot with a leader gets a call. */
         uint32_t count = 0;
-        struct node_call *calls = state->calls;
-        state->group_end = state->at;
-        for (; state->group_end < state->end && count < SLOTS_AT_ONCE; state->group_end++) {
-            if (!get_slot(req, state->group_end, state->slot))
+        struct node_call *calls = walk->calls;
+        walk->group_end = walk->at;
+        for (; walk->group_end < walk->end && count < SLOTS_AT_ONCE; walk->group_end++) {
+            if (!get_slot(req, walk->group_end, walk->slot))
                 continue;
-            if (state->shows_counts && retry_on_read_thread(req, state->slot, continue_slots))
+            if (walk->shows_counts && retry_on_read_thread(req, walk->slot, continue_walk))
                 return;
-            if (has_leader(state->slot))
-                prepare_view(req, &calls[count++], state->group_end);
+            if (has_leader(walk->slot))
+                prepare_view_call(req, &calls[count++], walk->group_end);
         }
 
         if (count > 0) {
-            request_wait_calls(req, calls, count, slots_answered);
+            request_wait_calls(req, calls, count, on_group_answered);
             return;
         }
 
         /* No slot of the group has a leader, so there is nothing to wait for. */
-        visit_group(req, state, NULL, 0);
+        visit_group(req, walk, /* calls */ NULL, /* count */ 0);
     }
 
-    state->on_end(req);
+    walk->on_end(req);
 }
 
-static struct slots_state *slots_begin(struct request *req)
+/* Sets req->state to a new walk over all slots. The caller sets its callbacks, and starts it with continue_walk. */
+static struct slot_walk *new_walk(struct request *req)
 {
-    struct slots_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
-    state->slot = arena_alloc(&req->arena, sizeof(*state->slot));
-    state->end = node_slot_count(http_node(req->http));
-    state->calls = arena_alloc(&req->arena, MIN(state->end, SLOTS_AT_ONCE) * sizeof(*state->calls));
-    return state;
+    struct slot_walk *walk = req->state = arena_zero(&req->arena, sizeof(*walk));
+    walk->slot = arena_alloc(&req->arena, sizeof(*walk->slot));
+    walk->end = node_slot_count(http_node(req->http));
+    walk->calls = arena_alloc(&req->arena, MIN(walk->end, SLOTS_AT_ONCE) * sizeof(*walk->calls));
+    return walk;
 }
 
-/* Writes each slot as text right away, because a JSON tree of all slots would take about ten times the memory of its
- * text. */
-static void list_slot(struct request *req, const struct node_slot *slot, bool is_leaders)
+/* The on_slot of GET /v1/slots: appends one slot to the reply. It writes the text right away, because a JSON tree of
+ * all slots would take about ten times as much memory. */
+static void list_slot(struct request *req, const struct node_slot *slot, bool is_leader_view)
 {
-    jtree_append_take(&req->out, slot_json(slot, false, is_leaders ? "leader" : "local"));
+    jtree_append_take(&req->out, slot_json(slot, /* is_local */ false, is_leader_view ? "leader" : "local"));
 }
 
+/* GET /v1/slots */
 void slots_run(struct request *req)
 {
-    struct slots_state *state = slots_begin(req);
-    state->on_slot = list_slot;
-    state->shows_counts = true;
-    state->on_end = slots_end;
+    struct slot_walk *walk = new_walk(req);
+    walk->on_slot = list_slot;
+    walk->shows_counts = true;
+    walk->on_end = finish_slot_list;
 
     buf_append_string(&req->out, "{\"slots\":[");
-    continue_slots(req);
+    continue_walk(req);
 }
 
-/* Records in state->unsafe the first slot that needs this node for its majority, or that may need it. */
-static void judge_stop(struct request *req, const struct node_slot *slot, bool is_leaders)
+/* The on_slot of slots_check_stop. Records in walk->unsafe the first slot that needs this node for its majority, or
+ * that may need it. */
+static void check_slot_needs_node(struct request *req, const struct node_slot *slot, bool is_leader_view)
 {
-    struct slots_state *state = req->state;
+    struct slot_walk *walk = req->state;
     bool is_needed = false, has_unheard = false;
     for (uint32_t i = 0; i < slot->replicas_count; i++) {
         const struct node_replica *replica = &slot->replicas[i];
@@ -349,66 +381,70 @@ static void judge_stop(struct request *req, const struct node_slot *slot, bool i
         has_unheard |= replica->unheard && replica->state != NODE_DOWN;
     }
 
-    if (state->unsafe.err != OK) /* an earlier slot has already given a reason */
+    if (walk->unsafe.err != OK) /* an earlier slot has already given a reason */
         return;
-    if (is_leaders && !is_needed) /* only the leader's view can show that the slot does not need this node */
+    if (is_leader_view && !is_needed) /* only the leader's view can show that the slot does not need this node */
         return;
 
     /* A replica that has not answered its leader yet may still turn out to be up to date. */
-    state->is_unknown = !is_leaders || has_unheard;
-    why_set(&state->unsafe, ERR_NEEDS_MAINTENANCE,
-            state->is_unknown ? "it is not known whether slot %u needs this node"
-                              : "slot %u would lose its majority without this node",
+    walk->is_unknown = !is_leader_view || has_unheard;
+    why_set(&walk->unsafe, ERR_NEEDS_MAINTENANCE,
+            walk->is_unknown ? "it is not known whether slot %u needs this node"
+                             : "slot %u would lose its majority without this node",
             slot->slot);
 }
 
-static void stop_judge_again(struct request *req)
+/* Begins the walk of slots_check_stop again at the first slot. */
+static void repeat_stop_check(struct request *req)
 {
-    struct slots_state *state = req->state;
-    state->at = 0;
-    state->unsafe.err = OK;
-    continue_slots(req);
+    struct slot_walk *walk = req->state;
+    walk->at = 0;
+    walk->unsafe.err = OK;
+    continue_walk(req);
 }
 
-/* Ends slots_check_stop. If the result is unknown, retries for a moment: a new leader needs time to hear from its
- * replicas. */
-static void stop_judged(struct request *req)
+/* The on_end of slots_check_stop: runs on_safe, or replies with the reason why this node must not stop. If the
+ * result is unknown, retries for a moment: a new leader needs time to hear from its replicas. */
+static void finish_stop_check(struct request *req)
 {
-    struct slots_state *state = req->state;
-    if (state->unsafe.err == OK) {
-        state->on_safe(req);
+    struct slot_walk *walk = req->state;
+    if (walk->unsafe.err == OK) {
+        walk->on_safe(req);
         return;
     }
 
-    if (state->is_unknown && request_wait_seen(req, stop_judge_again))
+    if (walk->is_unknown && request_wait_seen(req, repeat_stop_check))
         return;
-    reply_problem(req, state->unsafe.err, &state->unsafe);
+    reply_problem(req, walk->unsafe.err, &walk->unsafe);
 }
 
 void slots_check_stop(struct request *req, request_handler *on_safe)
 {
-    struct slots_state *state = slots_begin(req);
-    state->on_slot = judge_stop;
-    state->on_end = stop_judged;
-    state->on_safe = on_safe;
-    continue_slots(req);
+    struct slot_walk *walk = new_walk(req);
+    walk->on_slot = check_slot_needs_node;
+    walk->on_end = finish_stop_check;
+    walk->on_safe = on_safe;
+    continue_walk(req);
 }
 
-static void send_slot(struct request *req, const struct node_slot *slot, bool is_local, const char *whose)
+/* Replies with one slot, and sets the header Lethe-Applied-Index. is_local and view_name are as for slot_json. */
+static void reply_with_slot(struct request *req, const struct node_slot *slot, bool is_local, const char *view_name)
 {
     reply_set_applied(req, is_local ? slot->digest_index : slot->applied_index);
-    reply_json_take(req, 200, slot_json(slot, is_local, whose));
+    reply_json_take(req, 200, slot_json(slot, is_local, view_name));
 }
 
-static void slot_answered(struct request *req)
+/* Runs when the call for the leader's view of one slot has ended. If it has failed, replies with this node's view,
+ * which show_slot has left in req->state. */
+static void on_view_answered(struct request *req)
 {
     struct node_slot *slot = req->state;
-    bool is_leaders = take_view(&req->call, slot);
-    send_slot(req, slot, false, is_leaders ? "leader" : "local");
+    bool is_leader_view = take_view(&req->call, slot);
+    reply_with_slot(req, slot, /* is_local */ false, is_leader_view ? "leader" : "local");
 }
 
 /* Replies with the slot req->slot: as this node sees it if is_local, and otherwise as its leader does, if possible. */
-static void one_slot(struct request *req, bool is_local)
+static void show_slot(struct request *req, bool is_local)
 {
     struct node_slot *slot = req->state = arena_alloc(&req->arena, sizeof(*slot));
     if (!get_slot(req, req->slot, slot)) {
@@ -421,29 +457,33 @@ static void one_slot(struct request *req, bool is_local)
         return;
 
     if (is_local) {
-        send_slot(req, slot, true, "local");
+        reply_with_slot(req, slot, /* is_local */ true, "local");
     } else if (is_led_here(req, slot)) {
-        send_slot(req, slot, false, "leader");
+        reply_with_slot(req, slot, /* is_local */ false, "leader");
     } else if (has_leader(slot)) {
-        prepare_view(req, &req->call, req->slot);
-        request_wait_calls(req, &req->call, 1, slot_answered);
+        prepare_view_call(req, &req->call, req->slot);
+        request_wait_calls(req, &req->call, 1, on_view_answered);
     } else {
-        send_slot(req, slot, false, "local");
+        reply_with_slot(req, slot, /* is_local */ false, "local");
     }
 }
 
+/* GET /v1/slots/{slot} */
 void slot_run(struct request *req)
 {
-    one_slot(req, false);
+    show_slot(req, /* is_local */ false);
 }
 
+/* GET /v1/slots/{slot}/local */
 void slot_local_run(struct request *req)
 {
-    one_slot(req, true);
+    show_slot(req, /* is_local */ true);
 }
 
 /* ---- transfer of leadership ------------------------------------------------------------------ */
-static void transfer_done(struct request *req)
+
+/* Runs when the call that transfers the leadership has ended. Replies with the new leader, or with the error. */
+static void on_leader_transferred(struct request *req)
 {
     struct node_slot *slot = req->state;
     if (reply_calls_error(req))
@@ -451,12 +491,14 @@ static void transfer_done(struct request *req)
 
     /* Wait a moment until this node knows the new leader too, so that the client's next request finds it. */
     bool is_behind = get_slot(req, req->slot, slot) && slot->leader != req->call.leader;
-    if (is_behind && request_wait_seen(req, transfer_done))
+    if (is_behind && request_wait_seen(req, on_leader_transferred))
         return;
 
     reply_json_take(req, 200, JTREE_OBJECT({"slot", jtree_u64(req->slot)}, {"leader", jtree_u64(req->call.leader)}));
 }
 
+/* POST /v1/admin/slots/{slot}:transfer-leader: hands the slot's leadership to the node `to`. Without `to`, the node
+ * chooses the new leader. */
 void transfer_leader_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -464,7 +506,7 @@ void transfer_leader_run(struct request *req)
     uint64_t to = 0;
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
-        err = json_fields_number(body, "to", 1, UINT16_MAX, &to, NULL, &why);
+        err = json_fields_number(body, "to", 1, CLUSTER_NODE_ID_MAX, &to, /* ret_has */ NULL, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -472,6 +514,6 @@ void transfer_leader_run(struct request *req)
 
     request_prepare_call(req, &req->call, NODE_CALL_TRANSFER, req->slot);
     req->call.transfer.to = (node_id)to;
-    req->state = arena_alloc(&req->arena, sizeof(struct node_slot));
-    request_wait_calls(req, &req->call, 1, transfer_done);
+    req->state = arena_alloc(&req->arena, sizeof(struct node_slot)); /* a buffer for on_leader_transferred */
+    request_wait_calls(req, &req->call, 1, on_leader_transferred);
 }

@@ -3,7 +3,17 @@
  *
  *   1. The slots offer candidates from an index. Unfinished and held jobs can be in any slot. For other lists slot 0
  *      is enough, because every job begins there.
- *   2. All slots are asked for their parts of the candidates. These decide whether a job is listed. */
+ *   2. All slots are asked for their parts of the candidates. These decide whether a job is listed.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log and leader. A delete job deletes the messages that
+ * a selector matches; each slot has its own part of it. It is held if a legal hold has kept some of them, and purged
+ * when their bytes have left all files. A consumer is a named reader of changes, which confirms the deletes that it
+ * has processed. A place is the sort key of a job; the list descends by place, and continues at list->below. A
+ * candidate is a job that may belong on the page. The horizon is the lowest place down to which a round's candidates
+ * are complete. A scan (slot_scan.h) sends a query to each of several slots.
+ *
+ * A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node)
+ * and names the next handler. Setting req->timed_from_ms restarts the request's timeout. */
 #include <stdlib.h>
 
 #include "http/cluster/delete_job_parts.h"
@@ -23,7 +33,7 @@ struct job_candidate {
 struct delete_job_listing {
     struct job_reading reading; /* must be the first member. Step 1 uses its `scan` too */
     struct job_list *list;
-    enum msg_jobs_list source;
+    enum msg_jobs_list source; /* which of its lists of jobs each slot takes the candidates from */
     struct consumers consumers;
     bool has_consumers;                /* false: slot 0 could not be read */
     uint32_t rounds, examined, listed; /* totals for this page: rounds, candidates, and jobs in the reply */
@@ -40,18 +50,18 @@ struct delete_job_listing {
 static void begin_round(struct request *req);
 
 /* Records why the list may lack jobs. Only the first reason is kept. */
-static void note_unknown(struct request *req, struct delete_job_listing *listing, const char *why)
+static void note_incomplete(struct request *req, struct delete_job_listing *listing, const char *reason)
 {
     if (listing->list->unknown == NULL)
-        listing->list->unknown = arena_string(&req->arena, bytes_of_string(why));
+        listing->list->unknown = arena_string(&req->arena, bytes_of_string(reason));
 }
 
 /* ---- step 1: candidates ----------------------------------------------------------------------- */
 
-/* Builds the query for one slot's candidates (slot_scan.ask). */
-static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
+/* Called by the scan of step 1 for each slot: builds the query for a page of that slot's candidates. */
+static void build_candidates_query(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
-    struct delete_job_listing *listing = (struct delete_job_listing *)scan;
+    struct delete_job_listing *listing = (struct delete_job_listing *)scan; /* the listing begins with the scan */
     struct request *req = listing->reading.req;
     (void)limit;
     *ret = (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS,
@@ -60,13 +70,15 @@ static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct ms
     /* A token that is limited to some channels sees only the jobs that it has started. */
     if (!access_is_unlimited(req))
         ret->jobs.operator_name = bytes_of_string(req->caller.name);
+
+    /* A job is open until the consumers have confirmed it, so the slot must know how far they are. */
     if (listing->source == MSG_JOBS_OPEN) {
         ret->jobs.consumers = job_parts_progress(&listing->reading, slot);
         ret->jobs.consumers_count = listing->consumers.count;
     }
 }
 
-/* Notes that candidates below `place` may be missing from this round. */
+/* Notes that candidates below `place` may be missing from this round. The horizon is the highest such place. */
 static void raise_horizon(struct delete_job_listing *listing, struct msg_job_place place)
 {
     if (!listing->has_horizon || msg_job_place_is_below(listing->horizon, place))
@@ -74,7 +86,8 @@ static void raise_horizon(struct delete_job_listing *listing, struct msg_job_pla
     listing->has_horizon = true;
 }
 
-static int highest_first(const void *a, const void *b)
+/* Compares two candidates for qsort and bsearch, so that the highest place comes first. */
+static int compare_highest_first(const void *a, const void *b)
 {
     const struct job_candidate *one = a, *other = b;
     return msg_job_place_is_below(one->place, other->place) - msg_job_place_is_below(other->place, one->place);
@@ -84,15 +97,15 @@ static int highest_first(const void *a, const void *b)
 static void add_candidates(struct request *req, struct delete_job_listing *listing, const struct msg_delete_jobs *page)
 {
     /* Several slots can offer the same job. Add only those that are new. */
-    uint32_t sorted = listing->count;
+    uint32_t old_count = listing->count;
     for (uint32_t i = 0; i < MIN(page->count, (uint32_t)MSG_JOBS_PAGE_MAX); i++) {
         struct job_candidate candidate = {.place = msg_job_place_of(listing->source, &page->items[i])};
-        if (bsearch(&candidate, listing->candidates, sorted, sizeof(candidate), highest_first) != NULL)
+        if (bsearch(&candidate, listing->candidates, old_count, sizeof(candidate), compare_highest_first) != NULL)
             continue;
         candidate.id = arena_copy(&req->arena, page->items[i].job);
         listing->candidates[listing->count++] = candidate;
     }
-    qsort(listing->candidates, listing->count, sizeof(*listing->candidates), highest_first);
+    qsort(listing->candidates, listing->count, sizeof(*listing->candidates), compare_highest_first);
 
     /* The horizon rises if this slot has more jobs than its page, or if the candidates exceed one page. */
     if (page->more)
@@ -110,13 +123,14 @@ static void add_candidates(struct request *req, struct delete_job_listing *listi
         listing->count--;
 }
 
-/* Takes one slot's candidates (slot_scan.visit). A slot that cannot be read does not fail the request. */
-static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
+/* Called by the scan of step 1 when a slot has answered: adds its candidates to those of the round. A slot that
+ * cannot be read does not fail the request; the reply then says that the list may lack jobs. */
+static enum err add_slot_candidates(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct delete_job_listing *listing = (struct delete_job_listing *)scan;
+    struct delete_job_listing *listing = (struct delete_job_listing *)scan; /* the listing begins with the scan */
     const struct node_call *call = slot_scan_call(scan);
     if (call->err != OK) {
-        note_unknown(req, listing, call->why.text);
+        note_incomplete(req, listing, call->why.text);
         return OK;
     }
 
@@ -138,13 +152,15 @@ static bool is_confirmed(const struct delete_job_listing *listing, const struct 
     return job_sum_finished(job) == listing->reading.scan.end && job->unconfirmed == 0;
 }
 
-/* Adds a job to the page if the filter selects it. */
-static void offer(struct request *req, struct delete_job_listing *listing, const struct job_sum *job)
+/* Adds a candidate to the page if clients may see the job and the list's filter selects it. */
+static void list_job_if_selected(struct request *req, struct delete_job_listing *listing, const struct job_sum *job)
 {
     const struct job_reading *reading = &listing->reading;
     if (!job_sum_exists(reading, job) || job_sum_is_unknown(reading, job))
         return;
 
+    /* For the filter "open", a job that has ended still counts until it is purged and confirmed, unless it was
+     * cancelled. */
     struct job_view view = job_sum_view(reading, job);
     bool is_settled = job_sum_is_purged(reading, job) && listing->has_consumers && is_confirmed(listing, job);
     view.is_unsettled = view.state != NODE_JOB_CANCELLED && !is_settled;
@@ -167,32 +183,33 @@ static void end_round(struct request *req, struct delete_job_listing *listing, u
     list->below = examined < listing->count ? listing->candidates[examined - 1].place : listing->horizon;
 
     bool is_page_done = !list->has_more || listing->listed == list->limit;
-    bool is_spent = listing->rounds == ROUNDS_MAX || listing->examined >= EXAMINED_MAX;
+    bool has_reached_work_limit = listing->rounds == ROUNDS_MAX || listing->examined >= EXAMINED_MAX;
     bool has_failed = list->unknown != NULL;
-    if (is_page_done || is_spent || has_failed)
+    if (is_page_done || has_reached_work_limit || has_failed)
         job_list_continue(req, list);
     else
         request_yield(req, begin_round);
 }
 
 /* Runs when the parts of the candidates have been read. Adds jobs to the page until it is full. */
-static void jobs_read(struct request *req)
+static void on_parts_read(struct request *req)
 {
     struct delete_job_listing *listing = req->state;
     uint32_t examined = 0;
-    if (listing->reading.unread > 0)
-        note_unknown(req, listing, listing->reading.fault.why.text);
+    if (listing->reading.unread_slots > 0)
+        note_incomplete(req, listing, listing->reading.failed_call.why.text);
 
     while (examined < listing->count && listing->listed < listing->list->limit)
-        offer(req, listing, &listing->reading.sums[examined++]);
+        list_job_if_selected(req, listing, &listing->reading.sums[examined++]);
     end_round(req, listing, examined);
 }
 
-static void candidates_found(struct request *req)
+/* Runs when step 1 has ended. Begins step 2, which reads the candidates' parts from all slots. */
+static void on_candidates_found(struct request *req)
 {
     struct delete_job_listing *listing = req->state;
     if (listing->count == 0) {
-        end_round(req, listing, 0);
+        end_round(req, listing, /* examined */ 0);
         return;
     }
 
@@ -202,9 +219,10 @@ static void candidates_found(struct request *req)
     listing->reading.count = listing->count;
 
     req->timed_from_ms = clock_mono_ms();
-    job_parts_read(req, jobs_read);
+    job_parts_read(req, on_parts_read);
 }
 
+/* Begins a round with step 1: asks all slots, or only slot 0, for candidates below list->below. */
 static void begin_round(struct request *req)
 {
     struct delete_job_listing *listing = req->state;
@@ -214,10 +232,10 @@ static void begin_round(struct request *req)
 
     const struct slot_scan scan = {.end = needs_all_slots ? node_slot_count(http_node(req->http)) : 1,
                                    .consistency = NODE_LINEARIZABLE,
-                                   .left = 1,
-                                   .ask = ask,
-                                   .visit = visit,
-                                   .finish = candidates_found,
+                                   .left = 1, /* never counted down, so all these slots are visited */
+                                   .ask = build_candidates_query,
+                                   .visit = add_slot_candidates,
+                                   .finish = on_candidates_found,
                                    .takes_errors = true,
                                    .is_unbounded = true};
     req->timed_from_ms = clock_mono_ms();
@@ -226,20 +244,23 @@ static void begin_round(struct request *req)
 
 /* ---- the start -------------------------------------------------------------------------------- */
 
-static void consumers_read(struct request *req)
+/* Runs when the consumers have been read from slot 0, and begins the first round. If that read has failed, the list
+ * goes on without them, and says that it may be incomplete. */
+static void on_consumers_read(struct request *req)
 {
     struct delete_job_listing *listing = req->state;
     struct why why = req->call.why;
     struct msg_answer answer;
-    listing->has_consumers = req->call.err == OK && request_answer(req, &req->call, 0, &answer, &why) == OK;
+    listing->has_consumers = req->call.err == OK && request_answer(req, &req->call, /* query */ 0, &answer, &why) == OK;
     if (listing->has_consumers)
         listing->consumers = answer.consumers;
     else
-        note_unknown(req, listing, why.text);
+        note_incomplete(req, listing, why.text);
     begin_round(req);
 }
 
-/* Returns which of the slots' lists contains every job that the filter selects. */
+/* Returns which of the lists of jobs that slots keep has every job that the filter selects. That list may contain
+ * other jobs too. A job has failed if some slot lacks it, so failed jobs are among the PARTIAL ones. */
 static enum msg_jobs_list source_for(const struct job_list *list)
 {
     if (list->filter == JOB_FILTER_OPEN)
@@ -265,5 +286,7 @@ void delete_jobs_list(struct request *req, struct job_list *list)
     listing->reading.consumers = &listing->consumers;
     listing->list = list;
     listing->source = source_for(list);
-    confirmations_ask(req, consumers_read);
+
+    /* The consumers are read first, because each job's confirmation depends on them. */
+    confirmations_ask(req, on_consumers_read);
 }

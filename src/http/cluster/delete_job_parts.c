@@ -1,5 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads each slot's part of delete jobs, and adds the parts up (delete_job_parts.h). */
+/* Reads each slot's part of delete jobs, and adds the parts up (delete_job_parts.h).
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log and leader. A delete job deletes the messages that
+ * a selector (struct selection) matches: those of some users, channels or times. Each slot stores its own part of
+ * the job, and removes that record some time after the end: it expires. A part is finished when it is done or held;
+ * held means that a legal hold has kept some of its messages. It is purged when the bytes of its messages have left
+ * all files. A consumer is a named reader of changes, which confirms the deletes that it has processed. A job may
+ * also block a user from sending. A scan (slot_scan.h) reads the slots in groups; reading->scan.end is the number of
+ * slots. */
 #include "http/cluster/delete_job_parts.h"
 
 #include <inttypes.h>
@@ -25,10 +33,10 @@ const struct consumer_progress *job_parts_progress(struct job_reading *reading, 
     return progress;
 }
 
-/* Builds the query for one slot's parts (slot_scan.ask). */
-static void ask(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
+/* Called by the scan for each slot: builds the query for the slot's parts of the jobs in reading->ids. */
+static void build_parts_query(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
-    struct job_reading *reading = (struct job_reading *)scan;
+    struct job_reading *reading = (struct job_reading *)scan; /* the scan is its first member */
     (void)limit;
     *ret = (struct msg_query){
         .kind = MSG_QUERY_DELETE_JOBS,
@@ -53,17 +61,19 @@ uint32_t job_sum_slots(const struct job_sum *job)
 static void add_part(struct request *req, struct job_sum *job, const struct msg_delete_job *part)
 {
     assert(part->state < DELETE_JOB_STATES);
-    /* Keep the part that knows most in job->first. A part drops the selector's user and channel names when it ends,
-     * so prefer a running part. Once all have ended, only the slot of the job's channel id knows which consumers the
-     * job concerns. */
-    bool has_more_names = part->state == DELETE_JOB_RUNNING && job->parts[DELETE_JOB_RUNNING] == 0;
-    bool knows_consumers = job->first.is_elsewhere && !part->is_elsewhere;
-    if (job_sum_slots(job) == 0 || has_more_names || knows_consumers) {
-        job->first = *part;
-        job->first.recorded_channel_id = arena_copy(request_scratch(req), part->recorded_channel_id);
-        job->first.job = arena_copy(request_scratch(req), part->job);
-        fields_keep(request_scratch(req), delete_origin_fields(&job->first.origin));
-        fields_keep(request_scratch(req), selection_fields(&job->first.selection));
+    /* job->sample supplies what all parts have in common, so it should be the part that knows most. A part drops the
+     * selector's user and channel names when it ends, so prefer a running part. If the job names one channel, prefer
+     * the part in that channel's slot (not is_elsewhere): once all have ended, only it knows which consumers the job
+     * concerns. */
+    bool is_first_running = part->state == DELETE_JOB_RUNNING && job->parts[DELETE_JOB_RUNNING] == 0;
+    bool knows_consumers = job->sample.is_elsewhere && !part->is_elsewhere;
+    if (job_sum_slots(job) == 0 || is_first_running || knows_consumers) {
+        /* The part's strings are freed with the slot's answer, so copy them. */
+        job->sample = *part;
+        job->sample.recorded_channel_id = arena_copy(request_scratch(req), part->recorded_channel_id);
+        job->sample.job = arena_copy(request_scratch(req), part->job);
+        fields_keep(request_scratch(req), delete_origin_fields(&job->sample.origin));
+        fields_keep(request_scratch(req), selection_fields(&job->sample.selection));
     }
 
     job->parts[part->state]++;
@@ -81,7 +91,7 @@ static void add_part(struct request *req, struct job_sum *job, const struct msg_
 
 /* Returns whether the caller may see the job. A token that is limited to some channels sees only jobs that it has
  * started itself, within its channels, and that do not block a user. */
-static bool is_visible(struct request *req, const struct msg_delete_job *part)
+static bool may_caller_see(struct request *req, const struct msg_delete_job *part)
 {
     if (access_is_unlimited(req))
         return true;
@@ -89,21 +99,22 @@ static bool is_visible(struct request *req, const struct msg_delete_job *part)
     if (!bytes_is_equal(part->origin.operator_name, bytes_of_string(req->caller.name)) || part->blocks)
         return false;
 
-    /* A part that has ended has dropped its channel names, so they cannot be checked. */
+    /* A part that has ended has dropped ("withheld") its channel names, so they cannot be checked. */
     if ((part->selection.withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) != 0)
         return true;
-    return access_check_selection(req, &part->selection, NULL) == OK;
+    return access_check_selection(req, &part->selection, /* why */ NULL) == OK;
 }
 
-/* Adds one slot's parts to reading->sums (slot_scan.visit). A slot that cannot be read is only counted. */
-static enum err visit(struct request *req, struct slot_scan *scan, struct why *why)
+/* Called by the scan when a slot has answered: adds its parts to reading->sums. A slot that cannot be read is only
+ * counted. */
+static enum err add_slot_parts(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct job_reading *reading = (struct job_reading *)scan;
+    struct job_reading *reading = (struct job_reading *)scan; /* the scan is its first member */
     const struct node_call *call = slot_scan_call(scan);
     if (call->err != OK) {
-        if (reading->unread == 0)
-            reading->fault = *call;
-        reading->unread++;
+        if (reading->unread_slots == 0)
+            reading->failed_call = *call;
+        reading->unread_slots++;
         return OK;
     }
 
@@ -111,13 +122,14 @@ static enum err visit(struct request *req, struct slot_scan *scan, struct why *w
     struct arena arena;
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
-    /* The answer has the jobs that the slot knows, in the order of the ids. */
+    /* The answer has only the jobs that the slot knows, in the order of the ids. `found` is the index of the next
+     * one. */
     for (uint32_t i = 0, found = 0; err == OK && i < reading->count && found < answer.delete_jobs.count; i++) {
         const struct msg_delete_job *part = &answer.delete_jobs.items[found];
         if (!bytes_is_equal(part->job, reading->ids[i]))
             continue;
         found++;
-        if (!is_visible(req, part))
+        if (!may_caller_see(req, part))
             continue;
         add_part(req, &reading->sums[i], part);
         if (reading->on_part != NULL)
@@ -133,17 +145,18 @@ void job_parts_read(struct request *req, request_handler *next)
     struct job_reading *reading = req->state;
     assert(reading->count >= 1 && reading->count <= MSG_JOBS_PAGE_MAX);
     reading->req = req;
-    reading->unread = 0;
+    reading->unread_slots = 0;
 
-    /* A request that waits reads its job many times, and must not keep the names each time. */
+    /* Free the sums of the previous read, with their strings. A request that waits reads its job many times, and
+     * must not grow each time. */
     arena_done(request_scratch(req));
     reading->sums = arena_zero(request_scratch(req), reading->count * sizeof(*reading->sums));
 
     const struct slot_scan scan = {.end = node_slot_count(http_node(req->http)),
                                    .consistency = NODE_LINEARIZABLE,
-                                   .left = 1,
-                                   .ask = ask,
-                                   .visit = visit,
+                                   .left = 1, /* never counted down, so all slots are visited */
+                                   .ask = build_parts_query,
+                                   .visit = add_slot_parts,
                                    .finish = next,
                                    .takes_errors = true};
     slot_scan_restart(req, &reading->scan, scan);
@@ -157,47 +170,48 @@ static bool is_in_all_slots(const struct job_reading *reading, const struct job_
 }
 
 /* Returns whether the job is so old that slots may have removed their records of it. */
-static bool is_old(const struct job_reading *reading, const struct job_sum *job)
+static bool may_have_expired(const struct job_reading *reading, const struct job_sum *job)
 {
-    return job->has_old_part || job->first.began_ms < node_kept_from_ms(http_node(reading->req->http));
+    return job->has_old_part || job->sample.began_ms < node_kept_from_ms(http_node(reading->req->http));
 }
 
-/* Hides a job that has expired in some slots. Each slot removes its record of an old job at a slightly different
+/* A job that has expired in some slots is hidden. Each slot removes its record of an old job at a slightly different
  * time, and meanwhile the job would be shown as failed. */
 bool job_sum_exists(const struct job_reading *reading, const struct job_sum *job)
 {
     if (job_sum_slots(job) == 0)
         return false;
 
-    if (reading->unread > 0 || is_in_all_slots(reading, job)) /* no record is known to be missing */
+    if (reading->unread_slots > 0 || is_in_all_slots(reading, job)) /* no record is known to be missing */
         return true;
-    if (job->parts[DELETE_JOB_RUNNING] > 0 || job->first.blocks) /* a running or blocking part does not expire */
+    if (job->parts[DELETE_JOB_RUNNING] > 0 || job->sample.blocks) /* a running or blocking part does not expire */
         return true;
 
     /* The missing records of an old job have expired. A held job is still shown, because held parts expire later. */
-    return job->parts[DELETE_JOB_HELD] > 0 || !is_old(reading, job);
+    return job->parts[DELETE_JOB_HELD] > 0 || !may_have_expired(reading, job);
 }
 
-/* Returns whether the request that began the job in slot 0 may still be on its way to the other slots. */
+/* Returns whether the request that began the job may still be running. It begins the job in slot 0 first, so other
+ * slots may lack the job until that request has timed out. */
 static bool may_be_beginning(const struct job_reading *reading, const struct job_sum *job)
 {
     struct http_shared *http = reading->req->http;
-    return node_time_ms(http_node(http)) < job->first.began_ms + HTTP_TUNED(http, request_timeout_ms);
+    return node_time_ms(http_node(http)) < job->sample.began_ms + HTTP_TUNED(http, request_timeout_ms);
 }
 
 bool job_sum_is_unknown(const struct job_reading *reading, const struct job_sum *job)
 {
-    return reading->unread > 0 && job->parts[DELETE_JOB_RUNNING] == 0 && job->unapplied == 0;
+    return reading->unread_slots > 0 && job->parts[DELETE_JOB_RUNNING] == 0 && job->unapplied == 0;
 }
 
 enum node_job_state job_sum_state(const struct job_reading *reading, const struct job_sum *job)
 {
-    if (job->parts[DELETE_JOB_RUNNING] > 0 || reading->unread > 0)
+    if (job->parts[DELETE_JOB_RUNNING] > 0 || reading->unread_slots > 0)
         return NODE_JOB_RUNNING;
     if (job->parts[DELETE_JOB_CANCELLED] > 0)
         return NODE_JOB_CANCELLED;
 
-    if (job->parts[DELETE_JOB_HELD] > 0 && is_old(reading, job)) /* the other parts may have expired */
+    if (job->parts[DELETE_JOB_HELD] > 0 && may_have_expired(reading, job)) /* the other parts may have expired */
         return NODE_JOB_HELD;
     if (!is_in_all_slots(reading, job))
         return may_be_beginning(reading, job) ? NODE_JOB_RUNNING : NODE_JOB_FAILED;
@@ -209,7 +223,8 @@ enum node_job_state job_sum_state(const struct job_reading *reading, const struc
 
 bool job_sum_is_cancellable(const struct job_reading *reading, const struct job_sum *job)
 {
-    return job->parts[DELETE_JOB_RUNNING] > 0 || reading->unread > 0 || job_sum_state(reading, job) == NODE_JOB_FAILED;
+    return job->parts[DELETE_JOB_RUNNING] > 0 || reading->unread_slots > 0 ||
+           job_sum_state(reading, job) == NODE_JOB_FAILED;
 }
 
 bool job_sum_is_purged(const struct job_reading *reading, const struct job_sum *job)
@@ -231,13 +246,13 @@ const char *job_sum_describe_held(const struct job_reading *reading, const struc
 /* Returns a text that says why the job is incomplete, or NULL. There are three reasons: slots cannot be read, a
  * legal hold has stopped the job, or slots have no record of it. A record is missing if the request that began the
  * job did not reach the slot, or if the record has expired. */
-static const char *detail_of(const struct job_reading *reading, const struct job_sum *job)
+static const char *describe_incomplete(const struct job_reading *reading, const struct job_sum *job)
 {
-    char text[sizeof(reading->fault.why.text) + 128];
-    if (reading->unread > 0)
-        snprintf(text, sizeof(text), "%u %s slot %u: %s", reading->unread,
-                 reading->unread == 1 ? "slot cannot be read, namely" : "slots cannot be read, such as",
-                 reading->fault.slot, reading->fault.why.text);
+    char text[sizeof(reading->failed_call.why.text) + 128];
+    if (reading->unread_slots > 0)
+        snprintf(text, sizeof(text), "%u %s slot %u: %s", reading->unread_slots,
+                 reading->unread_slots == 1 ? "slot cannot be read, namely" : "slots cannot be read, such as",
+                 reading->failed_call.slot, reading->failed_call.why.text);
     else if (job_sum_state(reading, job) == NODE_JOB_HELD)
         return job_sum_describe_held(reading, job);
     else if (!is_in_all_slots(reading, job))
@@ -262,8 +277,8 @@ static json_t *users_json(const struct selection *selected)
     return list;
 }
 
-/* Returns a name as JSON. Returns JSON null if the name was removed when the job ended, and NULL, which omits the
- * member, if there never was one. */
+/* Returns a name of the selector as JSON. Returns JSON null if the name was removed when the job ended
+ * (is_withheld), and NULL, which omits the member, if there never was one. */
 static json_t *name_json(struct bytes name, bool is_withheld)
 {
     if (name.len > 0)
@@ -271,12 +286,13 @@ static json_t *name_json(struct bytes name, bool is_withheld)
     return is_withheld ? json_null() : NULL;
 }
 
-/* Returns the JSON members that only a delete job has: its selector, its counts and its origin. */
-static json_t *details_of(const struct job_sum *job)
+/* Returns the JSON members that only a delete job has: its selector, its counts, and its origin, which is the
+ * operator and reason that the client gave. A value of NULL omits its member. */
+static json_t *delete_details_json(const struct job_sum *job)
 {
-    const struct selection *selected = &job->first.selection;
+    const struct selection *selected = &job->sample.selection;
     bool has_users = selected->from_uid.len > 0 || (selected->withheld & SELECTION_FROM_UID) != 0;
-    struct fields given = delete_origin_given(&job->first.origin);
+    struct fields given = delete_origin_given(&job->sample.origin);
     json_t *ret = JTREE_OBJECT(
         {selection_count_users(selected) > 1 ? "from_uids" : "from_uid", has_users ? users_json(selected) : NULL},
         {"message_count", jtree_u64(job->messages)}, {"held_message_count", jtree_u64(job->held_messages)},
@@ -297,24 +313,25 @@ static json_t *details_of(const struct job_sum *job)
 struct job_view job_sum_view(const struct job_reading *reading, const struct job_sum *job)
 {
     enum node_job_state state = job_sum_state(reading, job);
-    json_t *details = details_of(job);
-    /* Clients take this member to mean "everything is gone", which is false for a held job. */
+    json_t *details = delete_details_json(job);
+    /* Clients take purged_everywhere to mean "everything is gone", which is false for a held job. */
     bool is_gone = state == NODE_JOB_DONE && job_sum_is_purged(reading, job);
     json_object_set_new(details, "purged_everywhere", json_boolean(is_gone));
 
-    /* A held job counts as finished in all slots, also in those whose record has expired. */
+    /* The progress is counted in slots that have finished, and whose replicas have all applied that. A held job
+     * counts as finished in all slots, also in those whose record has expired. */
     uint32_t finished = state == NODE_JOB_HELD ? reading->scan.end : job_sum_finished(job);
-    return (struct job_view){.id = arena_string(&reading->req->arena, job->first.job),
+    return (struct job_view){.id = arena_string(&reading->req->arena, job->sample.job),
                              .kind = "delete_messages",
                              .state = state,
                              .cancel = job_sum_is_cancellable(reading, job) ? JOB_CANCEL_ALLOWED : JOB_CANCEL_REFUSED,
-                             .slot = -1,
+                             .slot = JOB_ALL_SLOTS,
                              .done = finished - job->unapplied,
                              .total = reading->scan.end,
-                             .created_ms = job->first.began_ms,
-                             .started_ms = job->first.began_ms,
+                             .created_ms = job->sample.began_ms,
+                             .started_ms = job->sample.began_ms,
                              .ended_ms = state == NODE_JOB_RUNNING ? 0 : job->ended_ms,
-                             .detail = detail_of(reading, job),
+                             .detail = describe_incomplete(reading, job),
                              .details = details,
                              .items_count =
                                  state == NODE_JOB_RUNNING ? job->parts[DELETE_JOB_RUNNING] + job->unapplied : 0};

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads delete jobs from all slots. Each slot has its own *part* of a job, and the parts add up to what clients see.
- * Private to this directory. Thread: the request's. */
+/* Reads delete jobs from all slots. A delete job deletes the messages that a selector matches. Each slot has its own
+ * *part* of a job, and the parts add up to what clients see. Private to this directory. Thread: the request's. */
 #ifndef HTTP_DELETE_JOB_PARTS_H
 #define HTTP_DELETE_JOB_PARTS_H
 
@@ -11,7 +11,7 @@
 struct job_sum {
     /* A copy of one part, which supplies what all parts have in common. It is the first running part, or else the
      * first that is not is_elsewhere, or else any. Its strings are in request_scratch. */
-    struct msg_delete_job first;
+    struct msg_delete_job sample;
     uint32_t parts[DELETE_JOB_STATES]; /* the number of slots, by the state of their part */
     /* The number of finished parts that are not applied everywhere, not purged everywhere, and not confirmed. */
     uint32_t unapplied, unpurged, unconfirmed;
@@ -19,7 +19,8 @@ struct job_sum {
     bool has_old_part; /* msg_delete_job.is_old */
 };
 
-/* The state of job_parts_read. It must be the first member of req->state. The caller sets the fields up to `unread`. */
+/* The state of job_parts_read. It must be the first member of req->state. The caller sets the fields from `ids` to
+ * `on_part`. */
 struct job_reading {
     struct slot_scan scan;   /* must be the first member; job_parts_read sets it */
     const struct bytes *ids; /* 1 to MSG_JOBS_PAGE_MAX */
@@ -28,16 +29,18 @@ struct job_reading {
     /* Called for each part that the caller's token may see; may be NULL. The part is valid during the call. */
     void (*on_part)(struct job_reading *reading, const struct msg_delete_job *part);
 
-    uint32_t unread;        /* the slots that could not be read */
-    struct node_call fault; /* the call of the first such slot */
-    struct job_sum *sums;   /* in request_scratch, until the next job_parts_read; one for each id */
+    uint32_t unread_slots;        /* the slots that could not be read */
+    struct node_call failed_call; /* the call of the first such slot */
+    struct job_sum *sums;         /* in request_scratch, until the next job_parts_read; one for each id */
     struct request *req;
     struct consumer_progress *progress; /* in the arena; see job_parts_progress. May be NULL */
 };
 
-/* Reads the jobs with the ids in the struct job_reading at req->state, and then runs next. */
+/* Reads the jobs with the ids in the struct job_reading at req->state from all slots, sets its `sums`, and then runs
+ * next. A slot that cannot be read is no error; it counts in unread_slots. */
 void job_parts_read(struct request *req, request_handler *next);
-/* Returns the progress of reading->consumers in one slot, for a query. The next group of slots reuses its memory. */
+/* Returns, for each of reading->consumers, its filter and the log index that it has confirmed in this slot. A query
+ * for jobs needs that to tell which parts are confirmed. The next group of slots reuses the memory. */
 const struct consumer_progress *job_parts_progress(struct job_reading *reading, uint32_t slot);
 
 uint32_t job_sum_slots(const struct job_sum *job);    /* the number of slots that have the job */
@@ -48,6 +51,8 @@ bool job_sum_exists(const struct job_reading *reading, const struct job_sum *job
 /* Returns whether only the slots that cannot be read could tell if the job is done. Such a job is not shown, because it
  * may have been shown as done before. */
 bool job_sum_is_unknown(const struct job_reading *reading, const struct job_sum *job);
+/* Returns the state that clients see. A job is done only when all replicas of all slots have applied its end. It has
+ * failed if it did not begin in all slots. */
 enum node_job_state job_sum_state(const struct job_reading *reading, const struct job_sum *job);
 /* Returns whether the job can be cancelled. That includes a job that has begun in only some slots: cancelling takes
  * it off the list of open jobs. */
@@ -57,7 +62,7 @@ bool job_sum_is_purged(const struct job_reading *reading, const struct job_sum *
 /* Returns a text that says what a legal hold has kept of the job's messages, and what the client can do. The text is
  * in the request's arena. */
 const char *job_sum_describe_held(const struct job_reading *reading, const struct job_sum *job);
-/* Returns the job without items. The caller owns view.details. */
+/* Returns the job as clients see it, without items. The caller owns view.details. */
 struct job_view job_sum_view(const struct job_reading *reading, const struct job_sum *job);
 
 #endif

@@ -1,6 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Begins, shows, certifies and cancels one delete job (delete_jobs.h, job_view.h). Polls if the client waits for the
- * purge or for consumers. */
+ * purge or for consumers.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log and leader. A delete job deletes the messages that
+ * a selector matches; each slot has its own part of it, and a struct job_sum adds the parts up. A part is purged
+ * when the bytes of its messages have left all files of all nodes; the job then gets a signed certificate of
+ * erasure. A part is open until all replicas have applied its end or, if the client waits for the purge, have purged
+ * it. A consumer is a named reader of changes, which confirms the deletes that it has processed. A job is held if a
+ * legal hold has kept some of its messages. reading.scan.end is the number of slots.
+ *
+ * A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node)
+ * and names the next handler. Setting req->timed_from_ms restarts the request's timeout. To show a job, the handlers
+ * run in this order: on_job_read, on_consumers_read, on_replicas_answered if there are open parts, and
+ * reply_with_job. */
 #include "http/cluster/delete_jobs.h"
 
 #include <stdio.h>
@@ -18,47 +30,52 @@ enum { SHOWN_SLOTS_MAX = 64, FIRST_PAUSE_MS = 50, LONGEST_PAUSE_MS = 500 };
 
 /* ---- beginning a job -------------------------------------------------------------------------- */
 
+/* The state of delete_jobs_begin, in req->state. */
 struct beginning {
     struct job_reading reading; /* must be the first member */
     struct command command;
     delete_job_begun *next;
-    void *outer; /* req->state of the caller */
+    void *caller_state; /* req->state of the caller */
     bool is_repeated;
 };
 
-static void end_beginning(struct request *req)
+/* Ends delete_jobs_begin: gives req->state back to its caller, and runs the caller's next handler. */
+static void return_to_caller(struct request *req)
 {
     const struct beginning *beginning = req->state;
-    req->state = beginning->outer;
+    req->state = beginning->caller_state;
     beginning->next(req, beginning->is_repeated);
 }
 
-/* Handles the result of DELETE_JOB_SPREAD, and ignores an error. Slot 0 then keeps its hint that the job may be
- * incomplete. Lists check that hint against all slots, so the client need not know. */
-static void spread_noted(struct request *req)
+/* Runs when slot 0 has answered DELETE_JOB_SPREAD, and ignores an error. After an error, slot 0 still lists the job
+ * as one that some slot may lack. That is harmless, because a list of jobs checks it against all slots. */
+static void on_spread_recorded(struct request *req)
 {
     node_call_free_result(&req->call);
-    end_beginning(req);
+    return_to_caller(req);
 }
 
 /* Sends a command to slot 0, with a full request timeout of its own. */
 static void send_to_slot_0(struct request *req, const struct command *command, request_handler *next)
 {
     req->timed_from_ms = clock_mono_ms();
-    request_prepare_command(req, &req->call, 0, command_encode(command));
+    request_prepare_command(req, &req->call, /* slot */ 0, command_encode(command));
     request_wait_calls(req, &req->call, 1, next);
 }
 
-/* Tells slot 0 that all slots have the job. */
-static void begun_everywhere(struct request *req)
+/* Runs when all slots have begun the job. Records that in slot 0 (DELETE_JOB_SPREAD), which until then lists the job
+ * as one that some slot may lack. */
+static void on_begun_everywhere(struct request *req)
 {
     const struct beginning *beginning = req->state;
     const struct command spread = {.kind = COMMAND_DELETE_JOB,
                                    .delete_job = {.step = DELETE_JOB_SPREAD, .job = beginning->command.delete_job.job}};
-    send_to_slot_0(req, &spread, spread_noted);
+    send_to_slot_0(req, &spread, on_spread_recorded);
 }
 
-static void begun_in_slot_0(struct request *req)
+/* Runs when slot 0 has answered the command that begins the job. Unless it has refused, sends the command to the
+ * other slots. */
+static void on_begun_in_slot_0(struct request *req)
 {
     struct beginning *beginning = req->state;
     if (slot_commands_check_busy(&req->call) != OK) {
@@ -69,7 +86,7 @@ static void begun_in_slot_0(struct request *req)
     /* The other slots get the start time from slot 0, so that all parts of the job have the same one. */
     beginning->command.delete_job.began_ms = req->call.result->job.began_ms;
     node_call_free_result(&req->call);
-    slot_commands_send(req, &beginning->command, 1, begun_everywhere);
+    slot_commands_send(req, &beginning->command, /* first_slot */ 1, on_begun_everywhere);
 }
 
 /* Sends the command to slot 0. The memory for the other slots is reserved first, so that a request that lacks it is
@@ -80,19 +97,19 @@ static void begin_in_slot_0(struct request *req)
     struct why why = {.err = OK};
     enum err err = slot_commands_reserve(req, &beginning->command, &why);
     if (err == OK)
-        send_to_slot_0(req, &beginning->command, begun_in_slot_0);
+        send_to_slot_0(req, &beginning->command, on_begun_in_slot_0);
     else
         reply_problem(req, err, &why);
 }
 
-/* Begins the job unless all slots already have it. A retry should not write the selector's names into the Raft logs
- * again. */
+/* Runs when the job of a possible retry has been read. Begins the job unless all slots already have it: a retry
+ * should not write the user and channel names of the selector into the Raft logs again. */
 static void begin_unless_known(struct request *req)
 {
     struct beginning *beginning = req->state;
     beginning->is_repeated = job_sum_slots(&beginning->reading.sums[0]) > 0;
     if (job_sum_slots(&beginning->reading.sums[0]) == beginning->reading.scan.end)
-        end_beginning(req);
+        return_to_caller(req);
     else
         begin_in_slot_0(req);
 }
@@ -103,7 +120,7 @@ void delete_jobs_begin(struct request *req, const struct command *command, bool 
     *beginning = (struct beginning){.reading = {.ids = &beginning->command.delete_job.job, .count = 1},
                                     .command = *command,
                                     .next = next,
-                                    .outer = req->state};
+                                    .caller_state = req->state};
     req->state = beginning;
 
     if (may_be_known)
@@ -114,6 +131,7 @@ void delete_jobs_begin(struct request *req, const struct command *command, bool 
 
 /* ---- reading one job -------------------------------------------------------------------------- */
 
+/* What the client waits for: nothing, the purge on all nodes, or the confirmation by all consumers. */
 enum job_wait { WAIT_NONE, WAIT_PURGED, WAIT_CONFIRMED };
 
 /* The part of a slot that has not ended yet, or that not all replicas have applied or purged. */
@@ -125,22 +143,24 @@ struct open_part {
     enum purge_scope scope;
 };
 
+/* The state of a request for one job, in req->state. */
 struct one_job {
-    struct job_reading reading; /* must be the first member */
-    struct open_part open[SHOWN_SLOTS_MAX];
+    struct job_reading reading;             /* must be the first member */
+    struct open_part open[SHOWN_SLOTS_MAX]; /* further open parts are left out */
     uint32_t open_count;
     uint64_t *indexes; /* in the arena; for each slot, the last log index that consumers must confirm */
     struct confirmations confirmations;
     bool wants_certificate; /* reply with the certificate, not with the job */
     enum job_wait wait;
     uint64_t until_ms, pause_ms; /* the end of the wait, and the pause before the next poll */
-    bool has_asked_replicas;
+    bool has_read_again;         /* see on_replicas_answered */
 };
 
-/* Records, for one slot's part, the log index that consumers must confirm, and whether the part is still open. */
+/* Called by job_parts_read for the part of each slot; reading->scan.at is that slot. Records the log index that
+ * consumers must confirm there, and adds the part to job->open if it is still open. */
 static void note_part(struct job_reading *reading, const struct msg_delete_job *part)
 {
-    struct one_job *job = (struct one_job *)reading;
+    struct one_job *job = (struct one_job *)reading; /* `reading` is its first member */
     job->indexes[reading->scan.at] = msg_job_index_to_confirm(part);
 
     bool is_reached = job->wait == WAIT_PURGED ? part->is_purged_everywhere : part->is_applied_everywhere;
@@ -159,7 +179,7 @@ static void note_part(struct job_reading *reading, const struct msg_delete_job *
 }
 
 /* Sets req->state to a new struct one_job for the job that the path names. */
-static struct one_job *prepare(struct request *req)
+static struct one_job *new_job_state(struct request *req)
 {
     struct one_job *job = req->state = arena_zero(&req->arena, sizeof(*job));
     job->reading = (struct job_reading){.ids = &req->name, .count = 1, .on_part = note_part};
@@ -167,29 +187,30 @@ static struct one_job *prepare(struct request *req)
     return job;
 }
 
+/* Returns the totals of the job's parts. Only one job is read, so there is only one sum. */
 static const struct job_sum *sum_of(const struct one_job *job)
 {
     return &job->reading.sums[0];
 }
 
 /* If the job was not found, replies with an error and returns true. */
-static bool is_missing(struct request *req, const struct one_job *job)
+static bool reply_if_missing(struct request *req, const struct one_job *job)
 {
     if (job_sum_exists(&job->reading, sum_of(job)))
         return false;
 
     /* A slot that could not be read may have the job. */
-    if (job->reading.unread > 0) {
-        reply_call_error(req, &job->reading.fault);
+    if (job->reading.unread_slots > 0) {
+        reply_call_error(req, &job->reading.failed_call);
         return true;
     }
 
     struct why why;
-    uint32_t slots = job->reading.scan.end, left = job_sum_slots(sum_of(job));
-    if (left > 0)
+    uint32_t slots = job->reading.scan.end, slots_with_job = job_sum_slots(sum_of(job));
+    if (slots_with_job > 0)
         why_set(&why, ERR_NOT_FOUND,
                 "job '%.*s' has expired in %u of %u slots; if you still need a certificate, begin a new job",
-                (int)req->name.len, (const char *)req->name.data, slots - left, slots);
+                (int)req->name.len, (const char *)req->name.data, slots - slots_with_job, slots);
     else
         why_set(&why, ERR_NOT_FOUND, "there is no job '%.*s'; the records of old ones expire", (int)req->name.len,
                 (const char *)req->name.data);
@@ -197,13 +218,14 @@ static bool is_missing(struct request *req, const struct one_job *job)
     return true;
 }
 
-/* Fills job->confirmations with the consumers that the job concerns, and whether each has confirmed it. */
-static enum err take_confirmations(struct request *req, struct one_job *job, struct why *why)
+/* Fills job->confirmations with the consumers that the job concerns, and whether each has confirmed it. Call it
+ * after confirmations_ask has read the consumers. */
+static enum err update_confirmations(struct request *req, struct one_job *job, struct why *why)
 {
     const struct job_sum *sum = sum_of(job);
     uint32_t slots = job->reading.scan.end;
     bool may_delete_more = sum->parts[DELETE_JOB_RUNNING] > 0 || job_sum_slots(sum) < slots;
-    const struct confirmable deletes = {.selection = msg_job_channels(&sum->first),
+    const struct confirmable deletes = {.selection = msg_job_channels(&sum->sample),
                                         .indexes = job->indexes,
                                         .slots_count = slots,
                                         .is_incomplete = may_delete_more};
@@ -212,8 +234,9 @@ static enum err take_confirmations(struct request *req, struct one_job *job, str
 
 /* ---- showing ---------------------------------------------------------------------------------- */
 
-/* Fills items with one item for the slot, and one for each replica that says whether it has applied the job's
- * deletes so far. Returns the number of items. */
+/* Describes an open part for the reply: fills `items` with one item for the slot, and one for each replica that says
+ * whether it has applied the job's deletes so far. `call` is the finished REPLICAS call for that slot. Returns the
+ * number of items. */
 static uint32_t fill_items(const struct open_part *part, const struct node_call *call, struct node_job_item *items)
 {
     uint32_t count = 1;
@@ -225,7 +248,7 @@ static uint32_t fill_items(const struct open_part *part, const struct node_call 
 
     for (uint32_t i = 0; i < call->admin->items_count; i++) {
         const struct node_admin_item *replica = &call->admin->items[i];
-        bool is_pending = replica->unheard || replica->applied < part->index;
+        bool is_pending = replica->unheard || replica->applied < part->index; /* unheard: it never answered */
         struct node_job_item *item = &items[count++];
         *item = (struct node_job_item){
             .slot = part->slot, .node = replica->node, .result = is_pending ? "pending" : "applied"};
@@ -235,8 +258,8 @@ static uint32_t fill_items(const struct open_part *part, const struct node_call 
     return count;
 }
 
-/* Lists the nodes that have not purged a part, as in "node 2 (node_down), node 3 (iterator)". req->calls has the
- * answers for job->open. */
+/* Appends the nodes that have not purged an open part, with the reasons, as in "node 2 (node_down), node 3
+ * (iterator)". req->calls has the finished REPLICAS call for each of job->open. */
 static void list_unpurged(struct request *req, const struct one_job *job, struct buf *out)
 {
     struct node_set listed = {0};
@@ -249,30 +272,32 @@ static void list_unpurged(struct request *req, const struct one_job *job, struct
             const struct node_admin_item *replica = &call->admin->items[k];
 
             /* The set grows only for a new node, so each node is listed once. */
-            uint32_t count = listed.count;
+            uint32_t listed_before = listed.count;
             if (replica->purged[job->open[i].scope] < job->open[i].index)
                 node_set_add(&listed, (uint32_t)replica->node);
-            if (listed.count > count)
-                buf_printf(out, "%snode %u (%s)", count == 0 ? "" : ", ", (unsigned)replica->node,
+            if (listed.count > listed_before)
+                buf_printf(out, "%snode %u (%s)", listed_before == 0 ? "" : ", ", (unsigned)replica->node,
                            replica->skipped_reason[0] != '\0' ? replica->skipped_reason : "not purged yet");
         }
     }
 }
 
-/* Returns what the purge of a job waits for, or NULL if no node is known. The text is in the arena. */
+/* Returns a text such as "waits for node 2 (node_down)", in the request's arena. Returns NULL if no node is known to
+ * lack the purge. */
 static const char *describe_unpurged(struct request *req, const struct one_job *job)
 {
     struct buf text = BUF_INIT;
     buf_append_string(&text, "waits for ");
-    size_t empty = text.len;
+    size_t prefix_len = text.len;
     list_unpurged(req, job, &text);
 
-    const char *ret = text.len == empty ? NULL : arena_string(&req->arena, buf_bytes(&text));
+    const char *ret = text.len == prefix_len ? NULL : arena_string(&req->arena, buf_bytes(&text));
     buf_done(&text);
     return ret;
 }
 
-static void free_answers(struct request *req, const struct one_job *job)
+/* Frees the results of the REPLICAS calls, of which req->calls has one for each open part. */
+static void free_replica_answers(struct request *req, const struct one_job *job)
 {
     for (uint32_t i = 0; i < job->open_count; i++)
         node_call_free_result(&req->calls[i]);
@@ -284,17 +309,18 @@ static bool is_refused_for_hold(const struct one_job *job)
     return job->wants_certificate && job_sum_state(&job->reading, sum_of(job)) == NODE_JOB_HELD;
 }
 
-/* Replies with the certificate, or says why there is none yet. req->calls has the answers for job->open. */
-static void certify(struct request *req, const struct one_job *job)
+/* Replies with the certificate, or says why there is none. req->calls has the finished REPLICAS call for each of
+ * job->open; their results are freed here. */
+static void reply_with_certificate(struct request *req, const struct one_job *job)
 {
     const struct job_sum *sum = sum_of(job);
     enum node_job_state state = job_sum_state(&job->reading, sum);
-    const char *waits = describe_unpurged(req, job);
+    const char *unpurged_text = describe_unpurged(req, job);
     struct why why;
-    free_answers(req, job);
+    free_replica_answers(req, job);
 
-    if (job->reading.unread > 0) {
-        reply_call_error(req, &job->reading.fault);
+    if (job->reading.unread_slots > 0) {
+        reply_call_error(req, &job->reading.failed_call);
         return;
     }
     if (is_refused_for_hold(job)) {
@@ -303,7 +329,7 @@ static void certify(struct request *req, const struct one_job *job)
         return;
     }
     if (job_sum_is_purged(&job->reading, sum)) {
-        certificate_reply(req, NULL, &job->confirmations);
+        certificate_reply(req, /* record: a job has none */ NULL, &job->confirmations);
         return;
     }
 
@@ -314,28 +340,29 @@ static void certify(struct request *req, const struct one_job *job)
     else if (job_sum_finished(sum) < job->reading.scan.end)
         why_set(&why, ERR_CONFLICT, "the job is still deleting");
     else
-        why_set(&why, ERR_CONFLICT, "the purge %s", waits == NULL ? "is not recorded yet" : waits);
+        why_set(&why, ERR_CONFLICT, "the purge %s", unpurged_text == NULL ? "is not recorded yet" : unpurged_text);
     reply_problem(req, ERR_CONFLICT, &why);
 }
 
-/* Replies with the job. req->calls has the answers for job->open. */
-static void show(struct request *req, const struct one_job *job)
+/* Sends the final reply: the job, or its certificate if the client has asked for that. req->calls has the finished
+ * REPLICAS call for each of job->open; their results are freed here. */
+static void reply_with_job(struct request *req, const struct one_job *job)
 {
     if (job->wants_certificate) {
-        certify(req, job);
+        reply_with_certificate(req, job);
         return;
     }
     if (job_sum_is_unknown(&job->reading, sum_of(job))) {
-        free_answers(req, job);
-        reply_call_error(req, &job->reading.fault);
+        free_replica_answers(req, job);
+        reply_call_error(req, &job->reading.failed_call);
         return;
     }
 
-    /* A running job gets items for each open part that is not applied everywhere. Parts beyond SHOWN_SLOTS_MAX are
-     * only counted, as left out. */
+    /* A running job gets items for each open part that is not applied everywhere: one for the slot, and one for each
+     * replica. All such parts first count as left out, so that those beyond SHOWN_SLOTS_MAX stay in that count. */
     struct job_view view = job_sum_view(&job->reading, sum_of(job));
-    size_t most = job->open_count * (1 + ARRAY_LEN(req->calls->admin->items));
-    struct node_job_item *items = arena_alloc(&req->arena, most * sizeof(*items));
+    size_t items_max = job->open_count * (1 + ARRAY_LEN(req->calls->admin->items));
+    struct node_job_item *items = arena_alloc(&req->arena, items_max * sizeof(*items));
     view.items_left_out = view.items_count;
     for (uint32_t i = 0; i < job->open_count && view.state == NODE_JOB_RUNNING; i++) {
         if (!job->open[i].is_applied_everywhere) {
@@ -349,11 +376,11 @@ static void show(struct request *req, const struct one_job *job)
         view.detail = describe_unpurged(req, job);
     json_object_update_new(view.details, confirmations_json(&job->confirmations));
 
-    free_answers(req, job);
+    free_replica_answers(req, job);
     job_reply(req, &view);
 }
 
-static void job_read(struct request *req);
+static void on_job_read(struct request *req);
 
 /* Reads the job from all slots again, with a full request timeout. */
 static void read_again(struct request *req)
@@ -361,12 +388,13 @@ static void read_again(struct request *req)
     struct one_job *job = req->state;
     job->open_count = 0;
     req->timed_from_ms = clock_mono_ms();
-    job_parts_read(req, job_read);
+    job_parts_read(req, on_job_read);
 }
 
-/* Returns whether the answers in req->calls show that every replica has applied, or purged, every open part. The
- * leaders of the slots have then recorded that. */
-static bool have_all_reached(const struct request *req, const struct one_job *job)
+/* Returns whether the REPLICAS calls in req->calls show that every open part has ended, and that every replica has
+ * taken the next step with it: has applied it or, if that was known already, has purged it. The leaders of the slots
+ * have then recorded that. */
+static bool have_replicas_caught_up(const struct request *req, const struct one_job *job)
 {
     for (uint32_t i = 0; i < job->open_count; i++) {
         const struct node_call *call = &req->calls[i];
@@ -384,22 +412,24 @@ static bool have_all_reached(const struct request *req, const struct one_job *jo
     return true;
 }
 
-static void replicas_answered(struct request *req)
+/* Runs when the REPLICAS calls for the open parts have ended. Replies, unless they show that the job as it was read
+ * is outdated. */
+static void on_replicas_answered(struct request *req)
 {
     struct one_job *job = req->state;
-    if (job->has_asked_replicas || !have_all_reached(req, job)) {
-        show(req, job);
+    if (job->has_read_again || !have_replicas_caught_up(req, job)) {
+        reply_with_job(req, job);
         return;
     }
 
     /* The job was read before the leaders recorded that all replicas have caught up. Read it again, but only once. */
-    job->has_asked_replicas = true;
-    free_answers(req, job);
+    job->has_read_again = true;
+    free_replica_answers(req, job);
     read_again(req);
 }
 
 /* Returns whether the client waits for a state that the job has not reached, and may still reach. */
-static bool is_awaited(const struct one_job *job)
+static bool should_keep_waiting(const struct one_job *job)
 {
     enum node_job_state state = job_sum_state(&job->reading, sum_of(job));
     if (state == NODE_JOB_FAILED || is_refused_for_hold(job))
@@ -412,7 +442,7 @@ static bool is_awaited(const struct one_job *job)
 
 /* Runs when the job and the consumers have been read. Polls again if the client still waits, and otherwise goes on
  * to the reply. */
-static void consumers_read(struct request *req)
+static void on_consumers_read(struct request *req)
 {
     struct one_job *job = req->state;
     uint64_t now_ms = clock_mono_ms();
@@ -420,12 +450,12 @@ static void consumers_read(struct request *req)
 
     struct why why = {.err = OK};
     /* Only a certificate needs the consumers. After an error, a reply with the job has confirmed_everywhere: null. */
-    if (take_confirmations(req, job, &why) != OK && job->wants_certificate) {
+    if (update_confirmations(req, job, &why) != OK && job->wants_certificate) {
         reply_problem(req, why.err, &why);
         return;
     }
 
-    if (is_awaited(job) && now_ms < job->until_ms && !http_is_stopping(req->http)) {
+    if (should_keep_waiting(job) && now_ms < job->until_ms && !http_is_stopping(req->http)) {
         uint64_t pause_ms = job->pause_ms;
         job->pause_ms = MIN(2 * pause_ms, LONGEST_PAUSE_MS); /* back off: each poll reads all slots */
         request_wait_until(req, MIN(now_ms + pause_ms, job->until_ms), read_again);
@@ -433,7 +463,7 @@ static void consumers_read(struct request *req)
     }
 
     if (job->open_count == 0) {
-        show(req, job);
+        reply_with_job(req, job);
         return;
     }
 
@@ -441,19 +471,21 @@ static void consumers_read(struct request *req)
     struct node_call *calls = arena_alloc(&req->arena, job->open_count * sizeof(*calls));
     for (uint32_t i = 0; i < job->open_count; i++) {
         request_prepare_call(req, &calls[i], NODE_CALL_REPLICAS, job->open[i].slot);
-        calls[i].replicas.delete_index = job->open[i].has_ended ? job->open[i].index : 0;
+        calls[i].replicas.delete_index =
+            job->open[i].has_ended ? job->open[i].index : 0; /* if not 0, the result is recorded */
     }
-    request_wait_calls(req, calls, job->open_count, replicas_answered);
+    request_wait_calls(req, calls, job->open_count, on_replicas_answered);
 }
 
-static void job_read(struct request *req)
+/* Runs when the job's parts have been read from all slots. If the job exists, goes on to read the consumers. */
+static void on_job_read(struct request *req)
 {
-    if (!is_missing(req, req->state))
-        confirmations_ask(req, consumers_read);
+    if (!reply_if_missing(req, req->state))
+        confirmations_ask(req, on_consumers_read);
 }
 
-/* Parses the query parameters wait_for and wait. */
-static enum err read_wait(struct request *req, struct one_job *job, struct why *why)
+/* Parses the query parameters wait_for (the state to wait for) and wait (for how long). */
+static enum err parse_wait(struct request *req, struct one_job *job, struct why *why)
 {
     struct bytes text;
     if (!query_find(&req->query, "wait_for", &text))
@@ -466,51 +498,55 @@ static enum err read_wait(struct request *req, struct one_job *job, struct why *
         return why_set(why, ERR_BAD_PARAMETER, "'wait_for' must be 'purged' or 'confirmed'");
 
     job->pause_ms = FIRST_PAUSE_MS;
-    return confirmations_read_wait(req, true, &job->until_ms, why);
+    return confirmations_read_wait(req, /* needs_state */ true, &job->until_ms, why);
 }
 
 void delete_jobs_show(struct request *req, uint64_t number)
 {
     struct why why = {.err = OK};
-    (void)number;
-    enum err err = read_wait(req, prepare(req), &why);
+    (void)number; /* the id of a delete job has no number; req->name is the id */
+    enum err err = parse_wait(req, new_job_state(req), &why);
     if (err == OK)
-        job_parts_read(req, job_read);
+        job_parts_read(req, on_job_read);
     else
         reply_problem(req, err, &why);
 }
 
+/* GET /v1/jobs/{job_id}/certificate: reads the job, waits for its purge if the client asks for that, and replies
+ * with the certificate of erasure. */
 void job_certificate_run(struct request *req)
 {
     struct why why = {.err = OK};
-    struct one_job *job = prepare(req);
+    struct one_job *job = new_job_state(req);
     job->wants_certificate = true;
     job->wait = WAIT_PURGED;
     job->pause_ms = FIRST_PAUSE_MS;
 
-    enum err err = confirmations_read_wait(req, false, &job->until_ms, &why);
+    enum err err = confirmations_read_wait(req, /* needs_state */ false, &job->until_ms, &why);
     if (err == OK && req->name.len > DELETE_TEXT_MAX_BYTES)
         err = why_set(&why, ERR_NOT_FOUND, "no job has an id of %zu bytes", req->name.len);
 
     if (err == OK)
-        job_parts_read(req, job_read);
+        job_parts_read(req, on_job_read);
     else
         reply_problem(req, err, &why);
 }
 
 /* ---- cancelling ------------------------------------------------------------------------------- */
 
-/* Reads the job again, so that the reply shows it as cancelled. */
-static void cancelled(struct request *req)
+/* Runs when all slots have cancelled the job. Reads the job again, so that the reply shows its new state. */
+static void on_cancelled(struct request *req)
 {
-    prepare(req);
-    job_parts_read(req, job_read);
+    new_job_state(req);
+    job_parts_read(req, on_job_read);
 }
 
-static void cancel(struct request *req)
+/* Runs when the job to cancel has been read. Sends the command to cancel it to all slots, or replies with the reason
+ * why that is not possible. */
+static void cancel_if_possible(struct request *req)
 {
     const struct one_job *job = req->state;
-    if (is_missing(req, job))
+    if (reply_if_missing(req, job))
         return;
 
     enum node_job_state state = job_sum_state(&job->reading, sum_of(job));
@@ -527,12 +563,12 @@ static void cancel(struct request *req)
     command->kind = COMMAND_DELETE_JOB;
     command->delete_job.step = DELETE_JOB_CANCEL;
     command->delete_job.job = req->name;
-    slot_commands_send(req, command, 0, cancelled);
+    slot_commands_send(req, command, /* first_slot */ 0, on_cancelled);
 }
 
 void delete_jobs_cancel(struct request *req, uint64_t number)
 {
-    (void)number;
-    prepare(req);
-    job_parts_read(req, cancel);
+    (void)number; /* the id of a delete job has no number; req->name is the id */
+    new_job_state(req);
+    job_parts_read(req, cancel_if_possible);
 }

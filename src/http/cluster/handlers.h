@@ -5,6 +5,8 @@
 
 #include "http/request/request.h"
 
+enum { CLUSTER_NODE_ID_MAX = UINT16_MAX }; /* the highest node id that a request may name */
+
 /* cluster.c */
 request_handler cluster_run, slots_run, slot_run, slot_local_run;
 request_handler transfer_leader_run;

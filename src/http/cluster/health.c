@@ -1,5 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes for probes and tools: /livez, /readyz with its list of checks, /version and /openapi.json. */
+/* The routes for probes and tools: /livez, /readyz with its list of checks, /version and /openapi.json.
+ *
+ * Terms: A check is one condition of readiness (enum node_ready_check); the client can exclude checks.
+ * /readyz?maintenance=1 also asks whether this node is safe to stop: it must be able to start again, which the main
+ * thread finds out (the restart check), and no slot may need it for its majority. A slot is a shard of the channels,
+ * with its own Raft log and leader.
+ *
+ * A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node)
+ * and names the next handler. req->accepts is the media type that the client wants. */
 #include <stdio.h>
 
 #include "certificate/certificate.h"
@@ -11,6 +19,7 @@
 #include "sys/clock.h"
 #include "openapi_json.h" /* made from api/openapi.yaml */
 
+/* GET /livez: always succeeds, and so shows only that the process answers requests. */
 void livez_run(struct request *req)
 {
     if (req->accepts == MEDIA_JSON)
@@ -38,7 +47,7 @@ static size_t find_check(struct bytes name)
 }
 
 /* Parses the query parameter `exclude`, a comma-separated list of names, and marks these checks as excluded. */
-static enum err read_excluded(struct request *req, struct ready_check *checks, struct why *why)
+static enum err parse_excluded(struct request *req, struct ready_check *checks, struct why *why)
 {
     struct bytes text;
     if (!query_find(&req->query, "exclude", &text))
@@ -60,7 +69,8 @@ static enum err read_excluded(struct request *req, struct ready_check *checks, s
     return OK;
 }
 
-/* Sets the result of each check. The node also counts as stopping while only its HTTP server has begun to stop. */
+/* Sets the result of each check. If the HTTP server has begun to stop, it first sets cluster->draining, so that the
+ * check "stopping" fails even though the node itself still runs. */
 static void fill_checks(struct request *req, struct node_cluster *cluster, struct ready_check *checks)
 {
     struct node_ready_result results[NODE_READY_CHECKS];
@@ -73,7 +83,7 @@ static void fill_checks(struct request *req, struct node_cluster *cluster, struc
 /* Returns the warnings of /readyz: problems that do not keep the node from serving requests. */
 static json_t *warnings_json(const struct node_cluster *cluster)
 {
-    char texts[4][NODE_NOTICE_MAX_BYTES] = {"", "", "", ""};
+    char texts[4][NODE_NOTICE_MAX_BYTES] = {"", "", "", ""}; /* one for each warning; "": it does not apply */
 
     if (cluster->slots_read_only > 0)
         snprintf(texts[0], sizeof(texts[0]),
@@ -100,6 +110,7 @@ static json_t *warnings_json(const struct node_cluster *cluster)
     return warnings;
 }
 
+/* Returns the first check that has failed and is not excluded, or NULL if the node is ready. */
 static const struct ready_check *first_failed(const struct ready_check *checks)
 {
     for (size_t i = 0; i < NODE_READY_CHECKS; i++)
@@ -127,6 +138,7 @@ static const char *describe_check(const struct ready_check *check)
     return check->result.err == OK ? "ok" : check->result.text;
 }
 
+/* Appends one line for each check, such as "[+]store ok". A check that has failed has "-" and its reason. */
 static void write_checks_text(struct buf *out, const struct ready_check *checks)
 {
     for (size_t i = 0; i < NODE_READY_CHECKS; i++)
@@ -134,8 +146,8 @@ static void write_checks_text(struct buf *out, const struct ready_check *checks)
                    describe_check(&checks[i]));
 }
 
-/* Replies with 200, as JSON or as text. */
-static void write_ready(struct request *req, const struct node_cluster *cluster, const struct ready_check *checks,
+/* Replies that the node is ready, with its warnings. JSON always has the checks; text has them only if is_verbose. */
+static void reply_ready(struct request *req, const struct node_cluster *cluster, const struct ready_check *checks,
                         bool is_verbose)
 {
     json_t *warnings = warnings_json(cluster);
@@ -150,7 +162,7 @@ static void write_ready(struct request *req, const struct node_cluster *cluster,
         write_checks_text(&req->out, checks);
     buf_append_string(&req->out, is_verbose ? "readyz check passed\n" : "ok\n");
 
-    /* Degraded slots alone are not worth a warning in the short form. */
+    /* The short form shows the warnings only if there is more than a missing or lagging replica. */
     bool is_serious = cluster->slots_read_only > 0 || cluster->slots_full > 0 || cluster->slots_uncopyable > 0;
     if (is_verbose || is_serious)
         JTREE_EACH (warning, warnings)
@@ -161,7 +173,7 @@ static void write_ready(struct request *req, const struct node_cluster *cluster,
 }
 
 /* Replies with the error of the check that has failed, and with the results of all checks. */
-static void write_unready(struct request *req, const struct ready_check *failed, const struct ready_check *checks)
+static void reply_unready(struct request *req, const struct ready_check *failed, const struct ready_check *checks)
 {
     struct why why;
     why_set(&why, failed->result.err, "%s", failed->result.text);
@@ -177,14 +189,15 @@ static void readyz_when_safe(struct request *req);
 enum { RESTART_POLL_MS = 50, RESTART_WAIT_MS = 10000 };
 
 struct restart_wait {
-    uint64_t number; /* see struct restart_check */
-    uint64_t end_ms;
+    uint64_t number; /* this request's number in struct restart_check */
+    uint64_t end_ms; /* when the request gives up */
 };
 
 /* Replies that this node could not start again. The route needs no token, but the reason names files and can quote
  * them. So only an admin gets the reason. */
-static void refuse_restart(struct request *req, const struct why *reason)
+static void reply_cannot_restart(struct request *req, const struct why *reason)
 {
+    /* Without a file of tokens, every caller counts as an admin. */
     bool is_admin = req->http->access->path == NULL || (access_token_roles(req) & ROLE_ADMIN) != 0;
     struct why why;
     why_set(&why, ERR_CONFLICT, "this node could not start again: %s", is_admin ? reason->text : "see its log");
@@ -198,7 +211,7 @@ static void await_restart_check(struct request *req)
     const struct restart_wait *wait = req->state;
     struct restart_check *check = &req->http->restart_check;
     mutex_lock(&check->lock);
-    bool has_ended = check->ended >= wait->number;
+    bool has_ended = check->ended >= wait->number; /* a check that began after this request has ended */
     struct why why = check->result;
     mutex_unlock(&check->lock);
 
@@ -206,7 +219,7 @@ static void await_restart_check(struct request *req)
     if (has_ended && why.err == OK) {
         slots_check_stop(req, readyz_when_safe); /* last, because its result is the first to become outdated */
     } else if (has_ended) {
-        refuse_restart(req, &why);
+        reply_cannot_restart(req, &why);
     } else if (now_ms < wait->end_ms && !http_is_stopping(req->http)) {
         request_wait_until(req, now_ms + RESTART_POLL_MS, await_restart_check);
     } else {
@@ -216,11 +229,12 @@ static void await_restart_check(struct request *req)
 }
 
 /* Begins to check whether this node is safe to stop. It is if it could start again, and no slot needs it. */
-static void check_stop(struct request *req)
+static void begin_stop_check(struct request *req)
 {
     struct restart_wait *wait = req->state = arena_alloc(&req->arena, sizeof(*wait));
     wait->end_ms = clock_mono_ms() + RESTART_WAIT_MS;
 
+    /* Ask for a restart check. The main thread polls `asked`. */
     struct restart_check *check = &req->http->restart_check;
     mutex_lock(&check->lock);
     wait->number = ++check->asked;
@@ -230,8 +244,8 @@ static void check_stop(struct request *req)
 
 /* ---- the reply of readyz -------------------------------------------------------------------------- */
 
-/* Answers GET /readyz. With `maintenance` it runs twice: first to begin check_stop, and then with is_safe if that check
- * has passed. */
+/* Answers GET /readyz. With the parameter `maintenance` it runs twice: first to call begin_stop_check, and again,
+ * with is_safe, if that has found the node safe to stop. */
 static void readyz_answer(struct request *req, bool is_safe)
 {
     struct why why = {.err = OK};
@@ -243,7 +257,7 @@ static void readyz_answer(struct request *req, bool is_safe)
     if (err == OK)
         err = query_bool(&req->query, "maintenance", &maintenance, &why);
     if (err == OK)
-        err = read_excluded(req, checks, &why);
+        err = parse_excluded(req, checks, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -256,24 +270,27 @@ static void readyz_answer(struct request *req, bool is_safe)
 
     const struct ready_check *failed = first_failed(checks);
     if (failed != NULL)
-        write_unready(req, failed, checks);
+        reply_unready(req, failed, checks);
     else if (maintenance && !is_safe)
-        check_stop(req);
+        begin_stop_check(req);
     else
-        write_ready(req, cluster, checks, is_verbose);
+        reply_ready(req, cluster, checks, is_verbose);
 }
 
+/* Runs when the node was found safe to stop. Evaluates the checks again, and replies. */
 static void readyz_when_safe(struct request *req)
 {
-    readyz_answer(req, true);
+    readyz_answer(req, /* is_safe */ true);
 }
 
 void readyz_run(struct request *req)
 {
-    readyz_answer(req, false);
+    readyz_answer(req, /* is_safe */ false);
 }
 
 /* ---- version and openapi.json ---------------------------------------------------------------- */
+
+/* GET /version. certificate_key is the public key that verifies this node's part of a certificate of erasure. */
 void version_run(struct request *req)
 {
     uint8_t key[CERTIFICATE_KEY_BYTES];

@@ -9,14 +9,17 @@
 
 struct reports;
 
+enum { JOB_ALL_SLOTS = -1 }; /* in place of a slot number, for a job that is not about one slot */
+
 /* A job as it is shown to clients. Pointers are borrowed, except details. */
 struct job_view {
     const char *id, *kind;
     enum node_job_state state;
+    /* Whether clients may cancel the job. The default is UNTIL_ENDED: while it is queued or running. */
     enum { JOB_CANCEL_UNTIL_ENDED, JOB_CANCEL_ALLOWED, JOB_CANCEL_REFUSED } cancel;
     bool is_unsettled;    /* it counts as open whatever its state: a delete job that is not purged or not confirmed */
     node_id node;         /* the node that runs the job; 0: it belongs to the whole cluster */
-    int64_t slot;         /* -1: all slots */
+    int64_t slot;         /* or JOB_ALL_SLOTS */
     uint64_t done, total; /* the progress is done / total; total > 0 */
     uint64_t eta_ms;      /* 0: unknown */
     uint64_t created_ms, started_ms, ended_ms; /* wall clock; 0: not yet */
@@ -41,14 +44,15 @@ struct job_list {
     uint32_t limit;
     struct msg_job_place below; /* where the page begins; afterwards, with has_more, where the next one does */
     bool has_more;
-    uint64_t scope; /* of the cursor */
+    uint64_t scope; /* identifies this list in its cursors, so that a cursor of another list is refused */
 };
 
-/* Finishes the request with a job and its items. Frees job->details, as job_list_add does. */
+/* Replies with the job and its items. Frees job->details. */
 void job_reply(struct request *req, const struct job_view *job);
-/* Adds a job to the reply if the list's filter selects it. Returns whether the job was added. */
+/* Adds a job to the reply if the list's filter selects it. Frees job->details in either case. Returns whether the
+ * job was added. */
 bool job_list_add(struct request *req, const struct job_list *list, const struct job_view *job);
-/* Runs the next provider, or finishes the request. */
+/* Has the next provider add its jobs to the list. After the last provider, completes the JSON and sends the reply. */
 void job_list_continue(struct request *req, struct job_list *list);
 
 /* Shows or cancels the job req->name, and replies with job_reply or a problem. number is the node id or the revision

@@ -1,6 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The routes below /v1/jobs. A job is work that takes longer than a request. The form of a job's id selects its
- * provider (job_view.h), which finds the job; this file checks the role and writes the JSON. */
+ * provider (job_view.h), which finds the job; this file checks the role and writes the JSON.
+ *
+ * Terms: A provider is the code that shows, cancels and lists the jobs of one kind: deletes, changes of the
+ * cluster's members, or work on one node. An item is one result within a job: that of a slot (a shard of the
+ * channels), of one node in a slot, or of a family (a kind of rows in the store). A job is open while it is queued
+ * or running, and a delete job also until it is purged and confirmed. In JTREE_OBJECT, a value of NULL omits its
+ * member. */
 #include "http/cluster/jobs.h"
 
 #include <string.h>
@@ -22,13 +28,14 @@ struct provider {
     job_lister *list;
 };
 
-/* In the order in which jobs are listed. DELETES comes before OPERATIONS (membership changes), because
- * listing those waits until the request's timeout if slot 0 has no leader. */
-enum { DELETES, OPERATIONS, NODE, PROVIDERS };
+/* In the order in which jobs are listed. The deletes come before the operations (membership changes), because
+ * listing the operations waits until the request's timeout if slot 0 has no leader. */
+enum { PROVIDER_DELETES, PROVIDER_OPERATIONS, PROVIDER_NODE, PROVIDERS };
 static const struct provider providers[PROVIDERS] = {
-    [DELETES] = {false, delete_jobs_show, delete_jobs_cancel, delete_jobs_list},
-    [OPERATIONS] = {true, node_operations_show, node_operations_cancel, node_operations_list},
-    [NODE] = {true, node_jobs_show, node_jobs_cancel, node_jobs_list}};
+    [PROVIDER_DELETES] = {/* needs_admin */ false, delete_jobs_show, delete_jobs_cancel, delete_jobs_list},
+    [PROVIDER_OPERATIONS] = {/* needs_admin */ true, node_operations_show, node_operations_cancel,
+                             node_operations_list},
+    [PROVIDER_NODE] = {/* needs_admin */ true, node_jobs_show, node_jobs_cancel, node_jobs_list}};
 
 /* Returns the rest of id after the prefix; empty if id does not have the prefix. */
 static struct bytes after_prefix(struct bytes id, const char *prefix)
@@ -38,27 +45,29 @@ static struct bytes after_prefix(struct bytes id, const char *prefix)
     return has_prefix ? bytes_of(id.data + len, id.len - len) : BYTES_NONE;
 }
 
+/* Returns whether id is "delete-" followed by DELETE_JOBS_DIGITS hex digits in lower case. */
 static bool is_delete_job_id(struct bytes id)
 {
+    static const char digits[] = "0123456789abcdef";
     struct bytes hex = after_prefix(id, DELETE_JOBS_PREFIX);
     if (hex.len != DELETE_JOBS_DIGITS)
         return false;
 
     for (size_t i = 0; i < hex.len; i++)
-        if (memchr("0123456789abcdef", hex.data[i], 16) == NULL)
+        if (memchr(digits, hex.data[i], strlen(digits)) == NULL)
             return false;
     return true;
 }
 
 /* Returns the provider for an id of the form "delete-<hex digits>", "members-<revision>" or
- * "<node>-<start>-<number>". Any other id goes to the NODE provider, which reports that there is no such job.
+ * "<node>-<start>-<number>". Any other id goes to PROVIDER_NODE, which reports that there is no such job.
  * *ret_number gets the revision or the node in the id, or 0. */
-static const struct provider *parse_id(struct bytes id, uint64_t *ret_number)
+static const struct provider *provider_of_id(struct bytes id, uint64_t *ret_number)
 {
     *ret_number = node_job_owner(id);
     if (number_parse(after_prefix(id, NODE_OPERATION_PREFIX), UINT64_MAX, ret_number))
-        return &providers[OPERATIONS];
-    return &providers[is_delete_job_id(id) ? DELETES : NODE];
+        return &providers[PROVIDER_OPERATIONS];
+    return &providers[is_delete_job_id(id) ? PROVIDER_DELETES : PROVIDER_NODE];
 }
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
@@ -75,7 +84,7 @@ static json_t *summary_json(const struct job_view *job)
         {"id", jtree_text(job->id)}, {"kind", jtree_text(job->kind)},
         {"state", jtree_text(node_job_state_slug(job->state))}, {"node", jtree_nonzero(job->node)},
         {"slot", jtree_known(job->slot >= 0, (uint64_t)job->slot)},
-        {"progress", jtree_real((double)thousandths / 1000, 3)}, {"eta_ms", jtree_nonzero(job->eta_ms)},
+        {"progress", jtree_real((double)thousandths / 1000, /* decimals */ 3)}, {"eta_ms", jtree_nonzero(job->eta_ms)},
         {"cancellable", json_boolean(is_cancellable)}, {"created_at", jtree_nonzero(job->created_ms)},
         {"started_at", jtree_nonzero(job->started_ms)}, {"ended_at", jtree_nonzero(job->ended_ms)},
         {"detail", has_detail ? jtree_text(job->detail) : NULL}, {"item_count", jtree_u64(job->items_count)});
@@ -84,8 +93,9 @@ static json_t *summary_json(const struct job_view *job)
     return json;
 }
 
-/* Returns the JSON of the item at *at, including the per-node items of the same slot that follow it, and advances
- * *at past them. An item about a family of rows has no slot and no nodes. */
+/* Returns one element of a job's "items", and advances *at past the entries of job->items that it has used. An entry
+ * with node 0 is the result of a whole slot or family. The entries for the nodes of the same slot follow it, and
+ * become its "nodes". A family has no slot and no nodes. */
 static json_t *item_json(const struct job_view *job, uint32_t *at)
 {
     const struct node_job_item *item = &job->items[*at];
@@ -95,11 +105,12 @@ static json_t *item_json(const struct job_view *job, uint32_t *at)
 
     json_t *nodes = json_array();
     for (; *at < job->items_len; ++*at) {
-        const struct node_job_item *part = &job->items[*at];
-        if (part->slot != item->slot || part->node == 0)
+        const struct node_job_item *node_item = &job->items[*at];
+        if (node_item->slot != item->slot || node_item->node == 0)
             break;
-        json_array_append_new(nodes, JTREE_OBJECT({"node", jtree_u64(part->node)}, {"result", jtree_text(part->result)},
-                                                  {"reason", jtree_nonempty(part->reason)}));
+        json_array_append_new(nodes, JTREE_OBJECT({"node", jtree_u64(node_item->node)},
+                                                  {"result", jtree_text(node_item->result)},
+                                                  {"reason", jtree_nonempty(node_item->reason)}));
     }
 
     return JTREE_OBJECT({"slot", jtree_known(!is_family, item->slot)},
@@ -116,7 +127,7 @@ void job_reply(struct request *req, const struct job_view *job)
     json_t *json = summary_json(job);
     json_object_set_new(json, "left_out_count", jtree_u64(job->items_left_out));
     jtree_append_take(&req->out, json);
-    req->out.len--; /* removes the closing brace */
+    req->out.len--; /* removes the closing brace, so that "items" can be added to the object */
 
     buf_append_string(&req->out, ",\"items\":[");
     for (uint32_t at = 0; at < job->items_len;)
@@ -170,7 +181,8 @@ void job_list_continue(struct request *req, struct job_list *list)
     reply_send(req, 200, MEDIA_JSON);
 }
 
-static enum err read_filter(struct bytes text, struct job_list *list, struct why *why)
+/* Sets the list's filter from the query parameter `state`, which is "open" or the name of a state. */
+static enum err parse_state_filter(struct bytes text, struct job_list *list, struct why *why)
 {
     if (bytes_is_equal(text, bytes_of_string("open"))) {
         list->filter = JOB_FILTER_OPEN;
@@ -186,40 +198,43 @@ static enum err read_filter(struct bytes text, struct job_list *list, struct why
 }
 
 /* Parses the query parameters of GET /v1/jobs, and chooses the providers to ask. */
-static enum err read_list(struct request *req, struct job_list *list, struct why *why)
+static enum err parse_list_query(struct request *req, struct job_list *list, struct why *why)
 {
-    struct bytes state = BYTES_NONE, text;
+    struct bytes state = BYTES_NONE, cursor_text;
     struct cursor cursor;
     uint64_t limit = HTTP_LIST_DEFAULT_ITEMS;
     enum err err = query_number(&req->query, "limit", 1, HTTP_LIST_MAX_ITEMS, &limit, why);
     if (err == OK && query_find(&req->query, "state", &state))
-        err = read_filter(state, list, why);
+        err = parse_state_filter(state, list, why);
 
+    /* The defaults: begin above all jobs, and ask only the provider of deletes. A cursor is valid only for the same
+     * `state`. */
     list->limit = (uint32_t)limit;
     list->scope = cursor_scope("jobs", (struct channel){0}, state);
     list->below = (struct msg_job_place){UINT64_MAX, UINT64_MAX};
-    list->end = DELETES + 1;
+    list->end = PROVIDER_DELETES + 1;
     if (err != OK)
         return err;
 
     /* Only an admin sees the jobs of the other providers, and they are all on the first page. */
-    if (!query_find(&req->query, "cursor", &text)) {
-        if (access_check_role(req, ROLE_ADMIN, NULL) == OK)
+    if (!query_find(&req->query, "cursor", &cursor_text)) {
+        if (access_check_role(req, ROLE_ADMIN, /* why */ NULL) == OK)
             list->end = PROVIDERS;
         return OK;
     }
 
-    err = cursor_parse(text, list->scope, &req->arena, &cursor, why);
+    err = cursor_parse(cursor_text, list->scope, &req->arena, &cursor, why);
     if (err == OK)
         list->below = (struct msg_job_place){cursor.numbers[0], cursor.numbers[1]};
     return err;
 }
 
+/* GET /v1/jobs: begins the JSON of the list, to which each provider then adds its jobs. */
 void jobs_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct job_list *list = arena_zero(&req->arena, sizeof(*list));
-    enum err err = read_list(req, list, &why);
+    enum err err = parse_list_query(req, list, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -232,18 +247,20 @@ void jobs_run(struct request *req)
 /* ---- one job --------------------------------------------------------------------------------- */
 
 /* Shows or cancels the job that the path names, if the caller's role allows it. */
-static void run_provider(struct request *req, bool cancels)
+static void show_or_cancel(struct request *req, bool cancels)
 {
     struct why why = {.err = OK};
     const struct jvalue *body = NULL; /* must be an object or absent; no members are defined */
     uint64_t number = 0;
-    const struct provider *provider = parse_id(req->name, &number);
+    const struct provider *provider = provider_of_id(req->name, &number);
 
     enum err err = cancels ? json_fields_parse(req, &body, &why) : OK;
     if (err == OK && provider->needs_admin)
         err = access_check_role(req, ROLE_ADMIN, &why);
+
+    /* Only the provider of deletes can wait for a job. */
     bool wants_wait = query_has(&req->query, "wait") || query_has(&req->query, "wait_for");
-    if (err == OK && wants_wait && provider != &providers[DELETES])
+    if (err == OK && wants_wait && provider != &providers[PROVIDER_DELETES])
         err = why_set(&why, ERR_BAD_PARAMETER, "'wait' and 'wait_for' are only allowed for jobs that delete messages");
 
     if (err != OK)
@@ -254,14 +271,16 @@ static void run_provider(struct request *req, bool cancels)
         provider->show(req, number);
 }
 
+/* GET /v1/jobs/{job_id} */
 void job_run(struct request *req)
 {
-    run_provider(req, false);
+    show_or_cancel(req, /* cancels */ false);
 }
 
+/* POST /v1/jobs/{job_id}:cancel */
 void job_cancel_run(struct request *req)
 {
-    run_provider(req, true);
+    show_or_cancel(req, /* cancels */ true);
 }
 
 void jobs_set_location(struct request *req, const char *id)

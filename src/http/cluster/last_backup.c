@@ -1,12 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* POST /v1/admin/backup:confirm: a client reports that it has saved a complete backup. No node can know that
- * by itself: the slots may come from different nodes, and the client may fail to write them. */
+ * by itself: the slots may come from different nodes, and the client may fail to write them.
+ *
+ * The node records the time of the report, and the reply waits until that time is on disk. A full backup counts as
+ * NODE_BACKUP_FULL and as NODE_BACKUP_ANY, a differential one only as the latter. */
 #include "http/cluster/handlers.h"
 #include "http/request/access.h"
 #include "http/request/json_fields.h"
 #include "http/request/reply.h"
 
-/* Replies with 204 once the time of the backup, req->number, is on disk. Until then, polls with the handler `again`. */
+/* Replies with 204 if the time of the backup, which is in req->number, is on disk. Otherwise runs `again` after a
+ * short delay, and gives up with an error after two seconds. */
 static void reply_when_stored(struct request *req, enum node_backup_kind kind, void (*again)(struct request *req))
 {
     if (node_last_backup_ms(http_node(req->http), kind) >= req->number) {
@@ -18,18 +22,21 @@ static void reply_when_stored(struct request *req, enum node_backup_kind kind, v
     }
 }
 
-static void await_any(struct request *req)
+/* This function and the next are the `again` of reply_when_stored. There is one for each kind, because a handler
+ * gets no other argument than the request. */
+static void await_any_backup_stored(struct request *req)
 {
-    reply_when_stored(req, NODE_BACKUP_ANY, await_any);
+    reply_when_stored(req, NODE_BACKUP_ANY, await_any_backup_stored);
 }
 
-static void await_full(struct request *req)
+static void await_full_backup_stored(struct request *req)
 {
-    reply_when_stored(req, NODE_BACKUP_FULL, await_full);
+    reply_when_stored(req, NODE_BACKUP_FULL, await_full_backup_stored);
 }
 
-/* Checks that the cluster_id in the body is that of this cluster. */
-static enum err check_identity(struct request *req, const struct jvalue *body, struct why *why)
+/* Checks that the cluster_id in the body is that of this cluster, so that the backup of another cluster does not
+ * count. A node that its cluster rejects, or that has none, cannot check that. */
+static enum err check_cluster_id(struct request *req, const struct jvalue *body, struct why *why)
 {
     struct bytes identity = BYTES_NONE;
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
@@ -55,14 +62,14 @@ void backup_confirm_run(struct request *req)
     const struct jvalue *body = NULL;
     bool is_full = false;
 
-    /* Only a token that can get a backup may say that it has one. */
+    /* Only a token that can get a backup may say that it has one, and that needs the role read in addition to admin. */
     enum err err = access_check_role(req, ROLE_READ, &why);
     if (err == OK)
         err = json_fields_parse(req, &body, &why);
     if (err == OK)
         err = json_fields_bool(body, "full", &is_full, &why);
     if (err == OK)
-        err = check_identity(req, body, &why);
+        err = check_cluster_id(req, body, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -70,7 +77,7 @@ void backup_confirm_run(struct request *req)
 
     req->number = node_record_backup(http_node(req->http), is_full ? NODE_BACKUP_FULL : NODE_BACKUP_ANY);
     if (is_full)
-        await_full(req);
+        await_full_backup_stored(req);
     else
-        await_any(req);
+        await_any_backup_stored(req);
 }

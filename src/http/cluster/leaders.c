@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* POST /v1/admin/leaders:balance spreads the leaders evenly over the nodes. node_plan_leaders makes the plan. Unless
- * the request is a dry run, the transfers are then made, at most HTTP_OPERATION_SLOTS_AT_ONCE at a time. */
+ * the request is a dry run, the transfers are then made, at most HTTP_OPERATION_SLOTS_AT_ONCE at a time.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log and leader. A move is the transfer of one slot's
+ * leadership to another node. A request runs as a chain of handlers. Each one replies, or waits for calls
+ * (asynchronous operations of the node) and names the next handler. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -15,6 +19,7 @@ struct result {
     struct why why;
 };
 
+/* The state of the request, in req->state. */
 struct balance {
     bool is_dry_run;
     struct node_leader_plan plan;
@@ -22,6 +27,7 @@ struct balance {
     uint32_t started;       /* number of moves that were started */
 };
 
+/* Returns move number `at` of the plan as JSON, with its error if it has failed. A dry run omits "done". */
 static json_t *move_json(const struct balance *balance, uint32_t at)
 {
     const struct node_leader_move *move = &balance->plan.moves[at];
@@ -32,7 +38,8 @@ static json_t *move_json(const struct balance *balance, uint32_t at)
     return result->err == OK ? json : reply_add_problem(json, result->err, &result->why);
 }
 
-static void finish(struct request *req)
+/* Replies with the moves, and with the number of slots that each node leads before and after them. */
+static void reply_with_moves(struct request *req)
 {
     const struct balance *balance = req->state;
     json_t *moves = json_array(), *before = json_object(), *after = json_object();
@@ -53,7 +60,7 @@ static void finish(struct request *req)
 }
 
 /* Takes a move that has failed out of the plan's counts: the old leader keeps the slot. */
-static void count_failed(struct node_leader_plan *plan, const struct node_leader_move *move)
+static void uncount_failed_move(struct node_leader_plan *plan, const struct node_leader_move *move)
 {
     for (uint32_t i = 0; i < plan->nodes_count; i++) {
         struct node_leader_count *count = &plan->nodes[i];
@@ -64,27 +71,28 @@ static void count_failed(struct node_leader_plan *plan, const struct node_leader
     }
 }
 
-static void move_some(struct request *req);
+static void start_batch(struct request *req);
 
-/* Records the results of the last batch of moves, and then starts the next batch or replies. */
-static void some_moved(struct request *req)
+/* Runs when the calls of a batch of moves have ended. Records their results, and then starts the next batch or
+ * replies. */
+static void on_batch_done(struct request *req)
 {
     struct balance *balance = req->state;
     for (uint32_t i = 0; i < req->calls_count; i++) {
-        uint32_t at = balance->started - req->calls_count + i;
+        uint32_t at = balance->started - req->calls_count + i; /* the batch has the moves that were started last */
         balance->results[at] = (struct result){req->calls[i].err, req->calls[i].why};
         if (req->calls[i].err != OK)
-            count_failed(&balance->plan, &balance->plan.moves[at]);
+            uncount_failed_move(&balance->plan, &balance->plan.moves[at]);
     }
 
     if (balance->started == balance->plan.moves_count)
-        finish(req);
+        reply_with_moves(req);
     else
-        move_some(req);
+        start_batch(req);
 }
 
 /* Starts the next batch of moves. */
-static void move_some(struct request *req)
+static void start_batch(struct request *req)
 {
     struct balance *balance = req->state;
     uint32_t count = balance->plan.moves_count - balance->started;
@@ -99,7 +107,7 @@ static void move_some(struct request *req)
     }
 
     balance->started += count;
-    request_wait_calls(req, calls, count, some_moved);
+    request_wait_calls(req, calls, count, on_batch_done);
 }
 
 void leaders_balance_run(struct request *req)
@@ -121,7 +129,7 @@ void leaders_balance_run(struct request *req)
     balance->results = arena_zero(&req->arena, (plan->moves_count + 1) * sizeof(struct result));
 
     if (balance->is_dry_run || plan->moves_count == 0)
-        finish(req);
+        reply_with_moves(req);
     else
-        move_some(req);
+        start_batch(req);
 }

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* GET /metrics: the metrics of the node and of the HTTP server. Counters exist from the start, with the value 0. A
- * gauge whose value is unknown is left out. No label contains the name of a channel. */
+ * gauge whose value is unknown is left out. No label contains the name of a channel.
+ *
+ * The reply is in the text format of Prometheus. `prefix` is the configured beginning of the metrics' names, and a
+ * series is one line with a value. A slot is a shard of the channels, with its own Raft log and leader. A replica is
+ * the copy of a slot on one node, and its digest is a hash of its data. */
 #include "http/cluster/metrics.h"
 
 #include <inttypes.h>
@@ -10,6 +14,8 @@
 #include "http/request/stats.h"
 #include "sys/log.h"
 #include "sys/process.h"
+
+enum { FIRST_BUCKET_US = 16 }; /* the upper bound of bucket 0 of a struct node_histogram */
 
 void metrics_head(struct buf *buf, const char *prefix, const char *name, const char *type, const char *help)
 {
@@ -23,26 +29,29 @@ void metrics_write(struct buf *buf, const char *prefix, const char *name, const 
     buf_printf(buf, "%s%s %" PRIu64 "\n", prefix, name, value);
 }
 
+/* Writes a histogram of durations, in seconds. */
 static void write_histogram(struct buf *buf, const char *prefix, const char *name, const char *help,
                             const struct node_histogram *histogram)
 {
-    uint64_t sum = 0;
+    uint64_t count = 0;
     metrics_head(buf, prefix, name, "histogram", help);
 
-    /* Prometheus buckets are cumulative. Bucket i has the durations up to 16 * 2^i microseconds, and the last one
-     * has all longer ones. */
+    /* Prometheus buckets are cumulative. The upper bound doubles from each bucket to the next, and the last bucket
+     * has none. */
     for (int i = 0; i < NODE_HISTOGRAM_BUCKETS - 1; i++) {
-        sum += histogram->buckets[i];
-        buf_printf(buf, "%s%s_bucket{le=\"%g\"} %" PRIu64 "\n", prefix, name, (double)((uint64_t)16 << i) / 1e6, sum);
+        count += histogram->buckets[i];
+        buf_printf(buf, "%s%s_bucket{le=\"%g\"} %" PRIu64 "\n", prefix, name,
+                   (double)((uint64_t)FIRST_BUCKET_US << i) / 1e6, count);
     }
 
-    sum += histogram->buckets[NODE_HISTOGRAM_BUCKETS - 1];
-    buf_printf(buf, "%s%s_bucket{le=\"+Inf\"} %" PRIu64 "\n%s%s_sum %.6f\n%s%s_count %" PRIu64 "\n", prefix, name, sum,
-               prefix, name, (double)histogram->sum_us / 1e6, prefix, name, sum);
+    count += histogram->buckets[NODE_HISTOGRAM_BUCKETS - 1];
+    buf_printf(buf, "%s%s_bucket{le=\"+Inf\"} %" PRIu64 "\n%s%s_sum %.6f\n%s%s_count %" PRIu64 "\n", prefix, name,
+               count, prefix, name, (double)histogram->sum_us / 1e6, prefix, name, count);
 }
 
-/* Writes the counters, gauges and histograms that the tables of node/metrics.h list. */
-static void write_node(struct buf *out, const char *prefix, const struct node_metrics *metrics)
+/* Writes the counters, gauges and histograms that the tables of node/metrics.h list. Each table is a macro that
+ * expands X once for each of its metrics. */
+static void write_node_metrics(struct buf *out, const char *prefix, const struct node_metrics *metrics)
 {
 #define X(field, name, help) metrics_write(out, prefix, name, "counter", help, metrics->field);
     NODE_COUNTERS(X)
@@ -61,6 +70,8 @@ static void write_node(struct buf *out, const char *prefix, const struct node_me
     metrics_write_overdue(out, prefix, metrics);
 }
 
+/* Writes how often this node, as a leader, has brought a replica up to date: by the way in which it did so, and by
+ * the reason why that was needed. */
 static void write_catchups(struct buf *out, const char *prefix, const struct node_metrics *metrics)
 {
     metrics_head(out, prefix, "catchup_total", "counter",
@@ -92,17 +103,18 @@ static void write_process(struct buf *out)
     for (size_t i = 0; i < ARRAY_LEN(gauges); i++) {
         if (gauges[i].value == 0)
             continue;
-        metrics_write(out, "", gauges[i].name, "gauge", gauges[i].help, gauges[i].value);
+        metrics_write(out, /* prefix */ "", gauges[i].name, "gauge", gauges[i].help, gauges[i].value);
     }
 
-    metrics_head(out, "", "process_cpu_seconds_total", "counter", "CPU time of all threads.");
+    metrics_head(out, /* prefix */ "", "process_cpu_seconds_total", "counter", "CPU time of all threads.");
     buf_printf(out, "process_cpu_seconds_total %" PRIu64 ".%06" PRIu64 "\n", process.cpu_us / 1000000,
                process.cpu_us % 1000000);
 }
 
-/* Writes a counter that has one series for each result of a comparison. */
-static void write_results(struct buf *out, const char *prefix, const char *name, const char *help, uint64_t ok,
-                          uint64_t diverged, uint64_t unchecked)
+/* Writes a counter of comparisons between replicas, with one series for each result: equal, different, or not
+ * compared. */
+static void write_comparison_counter(struct buf *out, const char *prefix, const char *name, const char *help,
+                                     uint64_t ok, uint64_t diverged, uint64_t unchecked)
 {
     metrics_head(out, prefix, name, "counter", help);
     buf_printf(out, "%s%s{result=\"ok\"} %" PRIu64 "\n", prefix, name, ok);
@@ -110,13 +122,16 @@ static void write_results(struct buf *out, const char *prefix, const char *name,
     buf_printf(out, "%s%s{result=\"unchecked\"} %" PRIu64 "\n", prefix, name, unchecked);
 }
 
-static void write_checks(struct buf *out, const char *prefix, const struct node_metrics *metrics)
+/* Writes the results of both ways in which replicas are compared: by their current digests, and by checks that read
+ * all rows. */
+static void write_comparisons(struct buf *out, const char *prefix, const struct node_metrics *metrics)
 {
-    write_results(out, prefix, "replica_comparisons_total", "Comparisons of a replica's digest with that of this node.",
-                  metrics->digests_equal_total, metrics->digests_different_total, metrics->digests_unknown_total);
-    write_results(out, prefix, "slot_checks_total",
-                  "Consistency checks of slots led by this node, in which all rows are read.", metrics->checks_ok_total,
-                  metrics->checks_diverged_total, metrics->checks_unchecked_total);
+    write_comparison_counter(out, prefix, "replica_comparisons_total",
+                             "Comparisons of a replica's digest with that of this node.", metrics->digests_equal_total,
+                             metrics->digests_different_total, metrics->digests_unknown_total);
+    write_comparison_counter(out, prefix, "slot_checks_total",
+                             "Consistency checks of slots led by this node, in which all rows are read.",
+                             metrics->checks_ok_total, metrics->checks_diverged_total, metrics->checks_unchecked_total);
 }
 
 /* Writes when the TLS certificates expire. peers_s is that time for the connections between nodes; 0: they have no
@@ -144,9 +159,10 @@ void metrics_run(struct request *req)
 
     metrics_head(out, prefix, "build_info", "gauge", "Version of the server. The value is always 1.");
     buf_printf(out, "%sbuild_info{version=\"%s\"} 1\n", prefix, LETHE_VERSION);
-    write_node(out, prefix, metrics);
-    /* If the metrics need a read from the disk, start again on a disk-read thread. The handler does not begin there,
-     * because a slow disk can block all of those threads. */
+    write_node_metrics(out, prefix, metrics);
+    /* If the metrics of the slots need a read from the disk, discard the output, and run this function again on a
+     * thread that may wait for the disk. It does not begin there, because a slow disk can block all of those
+     * threads. */
     if (!metrics_write_slots(req, prefix)) {
         buf_clear(out);
         req->is_long = true;
@@ -156,7 +172,7 @@ void metrics_run(struct request *req)
 
     metrics_write_alarms(req, prefix);
     write_catchups(out, prefix, metrics);
-    write_checks(out, prefix, metrics);
+    write_comparisons(out, prefix, metrics);
 
     metrics_write(out, prefix, "http_connections", "gauge", "Open client connections.", req->http->connections_count);
     metrics_write(out, prefix, "http_readers", "gauge", "Syncs that wait, and streams.", req->http->readers_count);

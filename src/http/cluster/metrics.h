@@ -11,12 +11,14 @@ void metrics_head(struct buf *buf, const char *prefix, const char *name, const c
 void metrics_write(struct buf *buf, const char *prefix, const char *name, const char *type, const char *help,
                    uint64_t value);
 
-/* metrics_requests.c: HTTP requests */
+/* metrics_requests.c: writes the counts, errors and latencies of HTTP requests to req->out. */
 void metrics_write_requests(struct request *req, const char *prefix);
 
 /* alarms.c */
 struct node_metrics;
+/* Writes how late each kind of background work is. */
 void metrics_write_overdue(struct buf *out, const char *prefix, const struct node_metrics *metrics);
+/* Writes to req->out, for each kind of alarm, whether this node has raised it. */
 void metrics_write_alarms(struct request *req, const char *prefix);
 
 /* Returns whether the alarm slow_disk is raised. Metrics and views of slots then omit values that are not in memory,

@@ -1,11 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The part of GET /metrics about HTTP requests: counts and latencies, summed over all event loops. */
+/* The part of GET /metrics about HTTP requests: counts and latencies, summed over all event loops.
+ *
+ * The output is in the text format of Prometheus. `prefix` is the configured beginning of the metrics' names, and a
+ * series is one line with a value. An operation is what a route does with messages: send, read, delete or other. */
 #include <inttypes.h>
 
 #include "http/cluster/metrics.h"
 #include "http/request/reply.h"
 
-static uint64_t get(const atomic_uint_fast64_t *value)
+/* Reads an atomic counter. The casts only drop the const. */
+static uint64_t load_counter(const atomic_uint_fast64_t *value)
 {
     return atomic_load_explicit((atomic_uint_fast64_t *)(uintptr_t)value, memory_order_relaxed);
 }
@@ -18,7 +22,7 @@ static void write_route(const struct stats_route *route, struct stats_labels lab
                         struct buf *buf)
 {
     for (int digit = 1; digit <= STATS_CLASSES; digit++) {
-        uint64_t count = get(&route->by_class[digit - 1]);
+        uint64_t count = load_counter(&route->by_class[digit - 1]);
         /* The classes 2xx, 4xx and 5xx have a series from the start, because rate() in Prometheus misses the first
          * value of a series. */
         if (count == 0 && (digit == 1 || digit == 3))
@@ -28,6 +32,8 @@ static void write_route(const struct stats_route *route, struct stats_labels lab
     }
 }
 
+/* Writes the series of the latency histogram for one operation, in seconds. The caller has written the HELP and TYPE
+ * lines. */
 static void write_latency(const struct stats_latency *latency, const char *operation, const char *prefix,
                           struct buf *buf)
 {
@@ -35,32 +41,36 @@ static void write_latency(const struct stats_latency *latency, const char *opera
 
     /* Prometheus buckets are cumulative. The last one has no upper bound. */
     for (int i = 0; i < STATS_BUCKETS; i++) {
-        count += get(&latency->buckets[i]);
+        count += load_counter(&latency->buckets[i]);
         buf_printf(buf, "%shttp_request_seconds_bucket{operation=\"%s\",le=\"%g\"} %" PRIu64 "\n", prefix, operation,
                    stats_bounds_us[i] / 1e6, count);
     }
 
-    count += get(&latency->buckets[STATS_BUCKETS]);
+    count += load_counter(&latency->buckets[STATS_BUCKETS]);
     buf_printf(buf, "%shttp_request_seconds_bucket{operation=\"%s\",le=\"+Inf\"} %" PRIu64 "\n", prefix, operation,
                count);
     buf_printf(buf, "%shttp_request_seconds_sum{operation=\"%s\"} %.6f\n", prefix, operation,
-               (double)get(&latency->sum_us) / 1e6);
+               (double)load_counter(&latency->sum_us) / 1e6);
     buf_printf(buf, "%shttp_request_seconds_count{operation=\"%s\"} %" PRIu64 "\n", prefix, operation, count);
 }
 
+/* Writes one series for each error that clients can get with a status of 500 or above. Errors that clients see only
+ * as ERR_INTERNAL (reply_public_error) are counted under that one. */
 static void write_errors(const struct http_stats *stats, const char *prefix, struct buf *buf)
 {
     metrics_head(buf, prefix, "http_errors_total", "counter", "Replies with a status of 500 or above, by error code.");
     for (enum err err = OK + 1; err < ERR_COUNT; err++)
         if (reply_status_of(err) >= 500 && reply_public_error(err) == err)
             buf_printf(buf, "%shttp_errors_total{error=\"%s\"} %" PRIu64 "\n", prefix, err_slug(err),
-                       get(&stats->failed[err]));
+                       load_counter(&stats->failed[err]));
 }
 
 void metrics_write_requests(struct request *req, const char *prefix)
 {
     struct buf *buf = &req->out;
     struct http_stats *stats = arena_zero(&req->arena, sizeof(*stats));
+
+    /* Each event loop has counters of its own. */
     for (uint32_t i = 0; i < req->http->options.threads; i++)
         stats_sum(stats, &req->http->stats[i]);
 
@@ -75,9 +85,11 @@ void metrics_write_requests(struct request *req, const char *prefix)
     metrics_head(
         buf, prefix, "http_request_seconds", "histogram",
         "Duration of sends, reads and deletes, until the client has read the reply. Syncs that wait are left out.");
-    for (int i = STATS_SEND; i < STATS_OPERATIONS; i++)
+    for (int i = STATS_SEND; i < STATS_OPERATIONS; i++) /* STATS_OTHER is not measured */
         write_latency(&stats->latencies[i], operation_names[i], prefix, buf);
-#define X(field, name, help) metrics_write(buf, prefix, name, "counter", help, get(&stats->field));
+
+/* The counters without labels. HTTP_COUNTERS expands X once for each. */
+#define X(field, name, help) metrics_write(buf, prefix, name, "counter", help, load_counter(&stats->field));
     HTTP_COUNTERS(X)
 #undef X
 }

@@ -1,6 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The part of GET /metrics about slots and replicas. Each node reports its own Raft logs. Only the leader of a slot
- * reports its replicas, so a sum over all nodes counts each replica once. */
+ * reports its replicas, so a sum over all nodes counts each replica once.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log and leader. A replica is the copy of a slot on one
+ * node; a voter counts for the majority, and a learner does not. The delete log has a record of each delete in a
+ * slot. A delete is pending for a replica that has not applied it yet. The counts of a slot (has_counts) are the
+ * values that come from the store, and so may need the disk. `prefix` is the configured beginning of the metrics'
+ * names, and a series is one line with a value. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -40,9 +46,10 @@ struct pending {
 
 /* The totals over all slots. */
 struct sums {
+    /* Numbers of slots; write_slot_totals explains each. */
     uint64_t led, without_leader, at_risk, amnesia, quarantined, undecided;
-    uint64_t lagging;
-    uint64_t states[NODE_DOWN + 1], checked[NODE_DIVERGED + 1];
+    uint64_t lagging;                                           /* replicas for which is_lagging holds */
+    uint64_t states[NODE_DOWN + 1], checked[NODE_DIVERGED + 1]; /* replicas by state, and by last comparison */
     struct pending pending[NODE_MEMBERS_MAX];
     uint32_t pending_count;
     uint64_t deletes_left; /* how many more delete records this request may read */
@@ -59,7 +66,7 @@ static const char *const checked_names[] = {
     [NODE_UNCHECKED] = "unchecked", [NODE_CHECKED_OK] = "ok", [NODE_DIVERGED] = "diverged"};
 
 /* Returns the entry for a node in sums->pending, and adds it if it is new. Returns NULL if the array is full. */
-static struct pending *pending_of(struct sums *sums, node_id node)
+static struct pending *find_or_add_pending(struct sums *sums, node_id node)
 {
     for (uint32_t i = 0; i < sums->pending_count; i++)
         if (sums->pending[i].node == node)
@@ -72,12 +79,13 @@ static struct pending *pending_of(struct sums *sums, node_id node)
     return pending;
 }
 
-/* Counts in sums the deletes that a replica has not applied yet. Does not read the store if the replica is up to date
- * or the delete log is empty. */
-static void add_pending(struct node *node, const struct node_slot *slot, const struct node_replica *replica,
-                        struct sums *sums)
+/* Adds the deletes of this slot that the replica has not applied yet to the total of its node. It reads them from
+ * this node's delete log, unless the replica is up to date, that log is empty, or the request has used up its
+ * allowance of records (deletes_left). */
+static void add_pending_deletes(struct node *node, const struct node_slot *slot, const struct node_replica *replica,
+                                struct sums *sums)
 {
-    struct pending *pending = pending_of(sums, replica->node);
+    struct pending *pending = find_or_add_pending(sums, replica->node);
     if (pending == NULL || replica->applied_index >= slot->applied_index)
         return;
 
@@ -87,7 +95,7 @@ static void add_pending(struct node *node, const struct node_slot *slot, const s
 
     uint64_t count = 0, oldest_ms = 0;
     enum err err = node_count_deletes(node, slot->slot, replica->applied_index, sums->deletes_left, sums->may_wait,
-                                      &count, &oldest_ms, NULL);
+                                      &count, &oldest_ms, /* why */ NULL);
     if (err != OK) {
         sums->is_incomplete |= err == ERR_WOULD_WAIT;
         pending->is_unknown = true; /* the metrics of this replica are left out */
@@ -100,13 +108,14 @@ static void add_pending(struct node *node, const struct node_slot *slot, const s
         pending->oldest_ms = oldest_ms;
 }
 
+/* Returns whether the replica counts as too far behind its leader, for the metric replica_lag_count. */
 static bool is_lagging(const struct node *node, const struct node_replica *replica)
 {
-    /* A new replica begins empty, and a cluster that grows has such replicas for hours. */
+    /* A learner is a new replica, which begins empty. A cluster that grows has such replicas for hours. */
     if (replica->learner)
         return false;
 
-    /* This leader has never heard from the replica, so its lag is unknown. */
+    /* This leader has never heard from the replica, so its lag is unknown. It counts only if it is known to be down. */
     if (replica->unheard)
         return replica->state == NODE_DOWN;
 
@@ -114,7 +123,7 @@ static bool is_lagging(const struct node *node, const struct node_replica *repli
 }
 
 /* Adds a slot that this node leads, and its other replicas, to the sums. */
-static void add_led(struct request *req, const struct node_slot *slot, struct sums *sums)
+static void add_led_slot(struct request *req, const struct node_slot *slot, struct sums *sums)
 {
     struct node *node = http_node(req->http);
     uint32_t voters = 0, alive = 0;
@@ -131,7 +140,7 @@ static void add_led(struct request *req, const struct node_slot *slot, struct su
         sums->states[replica->state]++;
         sums->checked[replica->checked]++;
         sums->lagging += is_lagging(node, replica);
-        add_pending(node, slot, replica, sums);
+        add_pending_deletes(node, slot, replica, sums);
     }
     /* A slot is at risk if a voter is down, and one more would cost it the majority. Slots with one or two voters
      * can never lose any, and are not counted. */
@@ -140,13 +149,14 @@ static void add_led(struct request *req, const struct node_slot *slot, struct su
         sums->at_risk++;
 }
 
+/* Adds one slot to the sums. A slot whose leadership is being transferred (in_handover) counts as having a leader. */
 static void add_slot(struct request *req, const struct node_slot *slot, struct sums *sums)
 {
     sums->without_leader += slot->leader == 0 && !slot->in_handover;
     sums->amnesia += slot->amnesia;
     sums->quarantined += slot->quarantined;
     if (slot->leader == node_self(http_node(req->http)))
-        add_led(req, slot, sums);
+        add_led_slot(req, slot, sums);
 }
 
 static void write_gauge(struct buf *out, const char *prefix, const char *name, const char *help, uint64_t value)
@@ -154,7 +164,8 @@ static void write_gauge(struct buf *out, const char *prefix, const char *name, c
     metrics_write(out, prefix, name, "gauge", help, value);
 }
 
-static void write_replicas(struct buf *out, const char *prefix, const struct sums *sums)
+/* Writes the totals of the other nodes' replicas in the slots that this node leads. */
+static void write_replica_totals(struct buf *out, const char *prefix, const struct sums *sums)
 {
     metrics_head(out, prefix, "replicas", "gauge",
                  "Follower replicas of slots led by this node, by replication state.");
@@ -173,13 +184,13 @@ static void write_replicas(struct buf *out, const char *prefix, const struct sum
 }
 
 /* Writes, for each node, whether it is up and which deletes it has not applied yet. */
-static void write_pending(struct request *req, const char *prefix, struct sums *sums)
+static void write_node_gauges(struct request *req, const char *prefix, struct sums *sums)
 {
     struct buf *out = &req->out;
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
     node_get_cluster(http_node(req->http), cluster);
     for (uint32_t i = 0; i < cluster->peers_count; i++)
-        (void)pending_of(sums, cluster->peers[i].id); /* adds the node, so that it is reported with 0 */
+        (void)find_or_add_pending(sums, cluster->peers[i].id); /* adds the node, so that it is reported with 0 */
     uint64_t now_ms = node_time_ms(http_node(req->http));
 
     metrics_head(out, prefix, "peer_up", "gauge", "1 if this node has heard from the other node recently.");
@@ -206,7 +217,7 @@ static void write_pending(struct request *req, const char *prefix, struct sums *
     }
 }
 
-static void write_sums(struct buf *out, const char *prefix, const struct sums *sums, uint32_t slots)
+static void write_slot_totals(struct buf *out, const char *prefix, const struct sums *sums, uint32_t slots)
 {
     write_gauge(out, prefix, "slots", "Slots in the cluster.", slots);
     write_gauge(out, prefix, "slots_led", "Slots led by this node.", sums->led);
@@ -225,6 +236,8 @@ static void write_sums(struct buf *out, const char *prefix, const struct sums *s
                 sums->undecided);
 }
 
+/* Writes one gauge of the table slot_gauges, with a series for each slot of which this node has a replica and knows
+ * the value. `all` has the state of every slot. */
 static void write_slot_gauge(struct buf *out, const char *prefix, const struct slot_gauge *gauge,
                              const struct node_slot *all, uint32_t slots)
 {
@@ -280,8 +293,8 @@ bool metrics_write_slots(struct request *req, const char *prefix)
         }
     }
 
-    write_sums(out, prefix, sums, slots);
-    write_replicas(out, prefix, sums);
-    write_pending(req, prefix, sums);
+    write_slot_totals(out, prefix, sums, slots);
+    write_replica_totals(out, prefix, sums);
+    write_node_gauges(req, prefix, sums);
     return true;
 }

@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The provider (job_view.h) for jobs that run on one node: consistency checks and compactions. Also has the routes
- * that start them. A job belongs to the node in its id; other nodes forward requests for it. */
+/* Shows, cancels and lists the jobs that run on one node (job_view.h): consistency checks and compactions. Also has
+ * the routes that start them.
+ *
+ * Terms: The owner of a job is the node that runs it, and whose id begins the job's id; other nodes forward requests
+ * for the job to it. A report is what a node says about itself, including its jobs (reports.h). A request runs as a
+ * chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node) and names the next
+ * handler. */
 #include "http/cluster/handlers.h"
 #include "http/cluster/job_view.h"
 #include "http/cluster/jobs.h"
@@ -8,6 +13,7 @@
 #include "http/request/json_fields.h"
 #include "http/request/reply.h"
 
+/* Returns a node's job in the form that clients see, without its items. The view borrows the job's strings. */
 static struct job_view view_of(node_id owner, const struct node_job *job)
 {
     return (struct job_view){.id = job->id,
@@ -25,7 +31,7 @@ static struct job_view view_of(node_id owner, const struct node_job *job)
                              .items_count = job->items_count};
 }
 
-static void show(struct request *req, node_id owner, const struct node_job *job)
+static void reply_with_job(struct request *req, node_id owner, const struct node_job *job)
 {
     struct job_view view = view_of(owner, job);
     view.items = job->items;
@@ -36,7 +42,9 @@ static void show(struct request *req, node_id owner, const struct node_job *job)
 
 /* ---- jobs of other nodes --------------------------------------------------------------------- */
 
-static bool is_elsewhere(const struct request *req, node_id node)
+/* Returns whether `node` is a node other than this one. 0 stands for an id that names no node; this node then
+ * answers. */
+static bool is_other_node(const struct request *req, node_id node)
 {
     return node != 0 && node != node_self(http_node(req->http));
 }
@@ -44,11 +52,12 @@ static bool is_elsewhere(const struct request *req, node_id node)
 void jobs_prepare_ask(struct request *req, struct node_call *call, node_id node, enum node_job_ask what,
                       struct bytes text)
 {
-    request_prepare_call(req, call, NODE_CALL_JOB, 0);
+    request_prepare_call(req, call, NODE_CALL_JOB, /* slot */ 0);
     call->job.node = node;
     call->command = node_job_ask_encode(what, text);
 }
 
+/* Sends a request about a job to its owner, and runs next when the answer or an error is in req->call. */
 static void ask_owner(struct request *req, node_id owner, enum node_job_ask what, struct bytes text,
                       request_handler *next)
 {
@@ -67,8 +76,8 @@ static bool take_answer(struct request *req, struct bytes *ret_answer)
     return true;
 }
 
-/* Replies with the job that another node has returned. */
-static void owner_showed(struct request *req)
+/* Runs when the owner has answered a request to show or cancel a job. Replies with the job that it has returned. */
+static void on_owner_showed(struct request *req)
 {
     struct why why = {.err = OK};
     struct bytes answer;
@@ -77,7 +86,7 @@ static void owner_showed(struct request *req)
         return;
 
     if (node_job_answer_decode(answer, &req->arena, &job)) {
-        show(req, req->call.job.node, &job);
+        reply_with_job(req, req->call.job.node, &job);
         return;
     }
 
@@ -86,7 +95,8 @@ static void owner_showed(struct request *req)
     reply_problem(req, ERR_NOT_SUPPORTED, &why);
 }
 
-static void owner_began(struct request *req)
+/* Runs when another node has answered a request to start a job. The answer is the id of the new job. */
+static void on_owner_began(struct request *req)
 {
     struct bytes id;
     if (take_answer(req, &id))
@@ -97,10 +107,10 @@ bool jobs_begin_elsewhere(struct request *req, const struct jvalue *body, enum n
                           enum err *ret_err, struct why *why)
 {
     uint64_t node = node_self(http_node(req->http));
-    *ret_err = json_fields_number(body, "node", 1, UINT16_MAX, &node, NULL, why);
-    if (*ret_err != OK || !is_elsewhere(req, (node_id)node))
+    *ret_err = json_fields_number(body, "node", 1, CLUSTER_NODE_ID_MAX, &node, /* ret_has */ NULL, why);
+    if (*ret_err != OK || !is_other_node(req, (node_id)node))
         return false;
-    ask_owner(req, (node_id)node, what, text, owner_began);
+    ask_owner(req, (node_id)node, what, text, on_owner_began);
     return true;
 }
 
@@ -112,38 +122,38 @@ void node_jobs_show(struct request *req, uint64_t owner)
     struct node *node = http_node(req->http);
     struct node_job job;
 
-    if (is_elsewhere(req, owner))
-        ask_owner(req, owner, NODE_JOB_ASK_GET, req->name, owner_showed);
+    if (is_other_node(req, owner))
+        ask_owner(req, owner, NODE_JOB_ASK_GET, req->name, on_owner_showed);
     else if (node_get_job(node, req->name, &req->arena, &job, &why) != OK)
         reply_problem(req, why.err, &why);
     else
-        show(req, node_self(node), &job);
+        reply_with_job(req, node_self(node), &job);
 }
 
 void node_jobs_cancel(struct request *req, uint64_t owner)
 {
     struct why why = {.err = OK};
 
-    if (is_elsewhere(req, owner))
-        ask_owner(req, owner, NODE_JOB_ASK_CANCEL, req->name, owner_showed);
+    if (is_other_node(req, owner))
+        ask_owner(req, owner, NODE_JOB_ASK_CANCEL, req->name, on_owner_showed);
     else if (node_cancel_job(http_node(req->http), req->name, &why) != OK)
         reply_problem(req, why.err, &why);
     else
         node_jobs_show(req, owner);
 }
 
-/* Adds the jobs in the reports of all nodes to the list. */
+/* Runs when the reports of all nodes have been collected. Adds their jobs to the list, and goes on with the list. */
 static void list_reported(struct request *req, const struct reports *reports)
 {
     struct job_list *list = reports->arg;
     list->reports = reports;
     for (uint32_t at = 0; at < reports->count; at++) {
-        const struct reported *one = &reports->nodes[at];
-        if (one->failure != NULL)
+        const struct reported *reported = &reports->nodes[at];
+        if (reported->failure != NULL)
             continue;
 
-        for (uint32_t i = 0; i < one->report.jobs_count; i++) {
-            struct job_view view = view_of(one->node, &one->report.jobs[i]);
+        for (uint32_t i = 0; i < reported->report.jobs_count; i++) {
+            struct job_view view = view_of(reported->node, &reported->report.jobs[i]);
             job_list_add(req, list, &view);
         }
     }
@@ -157,6 +167,7 @@ void node_jobs_list(struct request *req, struct job_list *list)
 
 /* ---- starting jobs --------------------------------------------------------------------------- */
 
+/* POST /v1/admin/checks: starts a job that compares the replicas of one slot, or of all slots. */
 void check_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -170,7 +181,7 @@ void check_run(struct request *req)
     if (err == OK)
         err = json_fields_number(body, "slot", 0, HTTP_MAX_INTEGER, &slot, &is_one_slot, &why);
     if (err == OK)
-        err = node_start_check(node, is_one_slot ? (int64_t)slot : -1, id, &why);
+        err = node_start_check(node, is_one_slot ? (int64_t)slot : JOB_ALL_SLOTS, id, &why);
 
     if (err != OK)
         reply_problem(req, err, &why);
@@ -178,6 +189,8 @@ void check_run(struct request *req)
         jobs_accept(req, id);
 }
 
+/* POST /v1/admin/compactions: starts a job that rewrites the files of a node's store, so that deleted data takes no
+ * space. The body may name the node, and one family (a kind of rows); the defaults are this node and all families. */
 void compaction_run(struct request *req)
 {
     struct why why = {.err = OK};

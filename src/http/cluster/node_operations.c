@@ -1,7 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The provider (job_view.h) for membership changes ("operations"), which are shown as jobs named
- * "members-<revision>". The member table stores the current operation and a few earlier ones, so any node can report
- * them, even after a restart. */
+/* Shows, cancels and lists the changes of the cluster's members as jobs (job_view.h).
+ *
+ * Terms: An operation is one such change, for example adding a node. The member table lists the nodes, and stores
+ * the latest operation and a few earlier ones, so any node can report them, even after a restart. An operation is
+ * identified by a revision (version number) of that table, and its job is named "members-<revision>". The placement
+ * (struct node_placement) is the answer of the leader of slot 0 about the table, and includes the operations. A
+ * request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node)
+ * and names the next handler. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,6 +22,7 @@ const char *node_operations_id(struct request *req, uint64_t revision)
     return id;
 }
 
+/* Returns the `kind` of the operation's job, as clients see it. */
 static const char *kind_of(const struct node_operation *operation)
 {
     switch ((enum node_member_what)operation->what) {
@@ -40,7 +46,7 @@ static const char *kind_of(const struct node_operation *operation)
 
 /* Returns a text about a node that is down and may hold up the operation, or NULL if all nodes are up. If several
  * are down, it prefers the node that the operation is about. */
-static const char *wait_of(struct request *req, const struct node_operation *operation)
+static const char *describe_down_node(struct request *req, const struct node_operation *operation)
 {
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
     node_get_cluster(http_node(req->http), cluster);
@@ -64,15 +70,18 @@ static const char *wait_of(struct request *req, const struct node_operation *ope
     return arena_string(&req->arena, bytes_of_string(text));
 }
 
+/* Returns the operation in the form in which clients see a job. The caller owns view.details. */
 static struct job_view view_of(struct request *req, const struct node_operation *operation)
 {
     bool has_member = operation->what != NODE_MEMBER_PLAN;
     bool is_done = operation->state == NODE_OPERATION_DONE;
+
+    /* Begin with the view of an operation that has ended. A value of NULL omits its JSON member. */
     struct job_view view = {
         .id = node_operations_id(req, operation->revision),
         .kind = kind_of(operation),
         .state = is_done ? NODE_JOB_DONE : NODE_JOB_CANCELLED,
-        .slot = -1,
+        .slot = JOB_ALL_SLOTS,
         .done = is_done,
         .total = 1,
         .created_ms = operation->started_ms,
@@ -87,7 +96,7 @@ static struct job_view view_of(struct request *req, const struct node_operation 
      * that the others will be as fast. */
     uint64_t now_ms = node_time_ms(http_node(req->http));
     view.state = NODE_JOB_RUNNING;
-    view.detail = wait_of(req, operation);
+    view.detail = describe_down_node(req, operation);
     view.done = operation->moves_settled;
     view.total = operation->moves > 0 ? operation->moves : 1;
     if (view.done > 0 && now_ms > view.started_ms)
@@ -95,18 +104,19 @@ static struct job_view view_of(struct request *req, const struct node_operation 
     return view;
 }
 
-/* Decodes the placement in the answer of a call. Returns NULL if the call has failed, or its answer is invalid. */
-static struct node_placement *decode(const struct node_call *call)
+/* Decodes the placement in the answer of a call; the caller frees it. Returns NULL if the call has failed, or its
+ * answer is invalid. */
+static struct node_placement *decode_placement(const struct node_call *call)
 {
     if (call->err != OK || call->answer == NULL)
         return NULL;
     return node_placement_decode(blob_bytes(call->answer));
 }
 
-/* Like decode, but frees the answer, and turns an invalid answer into an error of the call. */
-static struct node_placement *take(struct node_call *call)
+/* Like decode_placement, but frees the answer, and turns an invalid answer into an error of the call. */
+static struct node_placement *take_placement(struct node_call *call)
 {
-    struct node_placement *placement = decode(call);
+    struct node_placement *placement = decode_placement(call);
     if (call->err == OK && placement == NULL)
         call->err = why_set(&call->why, ERR_OUTCOME_UNKNOWN, "the answer of the leader of slot 0 cannot be read");
     node_call_free_result(call);
@@ -115,7 +125,7 @@ static struct node_placement *take(struct node_call *call)
 
 struct node_placement *node_operations_take(struct request *req)
 {
-    struct node_placement *placement = take(&req->call);
+    struct node_placement *placement = take_placement(&req->call);
     if (placement == NULL)
         reply_call_error(req, &req->call);
     return placement;
@@ -123,7 +133,7 @@ struct node_placement *node_operations_take(struct request *req)
 
 uint64_t node_operations_revision(const struct request *req)
 {
-    struct node_placement *placement = decode(&req->call);
+    struct node_placement *placement = decode_placement(&req->call);
     uint64_t revision = placement == NULL ? 0 : placement->revision;
     free(placement);
     return revision;
@@ -144,8 +154,8 @@ static const struct node_operation *operation_at(const struct node_placement *pl
     return &placement->earlier[placement->earlier_count - 1 - at];
 }
 
-/* Replies with the operation whose revision is req->number. */
-static void show(struct request *req)
+/* Runs when req->call has returned the placement. Replies with the operation whose revision is req->number. */
+static void reply_with_operation(struct request *req)
 {
     struct node_placement *placement = node_operations_take(req);
     const struct node_operation *operation;
@@ -170,32 +180,35 @@ static void show(struct request *req)
 
 void node_operations_ask(struct request *req, request_handler *next)
 {
-    request_prepare_call(req, &req->call, NODE_CALL_PLACEMENT, 0);
+    request_prepare_call(req, &req->call, NODE_CALL_PLACEMENT, /* slot */ 0);
     request_wait_calls(req, &req->call, 1, next);
 }
 
 void node_operations_show(struct request *req, uint64_t revision)
 {
     req->number = revision;
-    node_operations_ask(req, show);
+    node_operations_ask(req, reply_with_operation);
 }
 
 void node_operations_cancel(struct request *req, uint64_t revision)
 {
+    /* Every change needs a valid node id, so this one has this node's. */
     const struct node_member_change change = {
         .what = NODE_MEMBER_CANCEL, .id = node_self(http_node(req->http)), .revision = revision};
 
-    request_prepare_call(req, &req->call, NODE_CALL_MEMBER, 0);
+    request_prepare_call(req, &req->call, NODE_CALL_MEMBER, /* slot */ 0);
     req->call.command = node_member_encode(&change);
     req->number = revision;
-    request_wait_calls(req, &req->call, 1, show);
+    request_wait_calls(req, &req->call, 1, reply_with_operation);
 }
 
-/* Adds the operations to the list of jobs. If slot 0 has no leader they are unknown, and the reply says so. */
+/* Runs when req->call has returned the placement. Adds its operations to the list of jobs, and goes on with the
+ * list. If the call has failed, for example because slot 0 has no leader, the reply says that the list is
+ * incomplete. */
 static void add_to_list(struct request *req)
 {
     struct job_list *list = req->state;
-    struct node_placement *placement = take(&req->call);
+    struct node_placement *placement = take_placement(&req->call);
     const struct node_operation *operation;
     if (placement == NULL)
         list->unknown = req->call.why.text;

@@ -12,7 +12,7 @@
 /* Returns the job id of a membership change (an operation): "members-" and its revision of the member table. The
  * string is in the request's arena. */
 const char *node_operations_id(struct request *req, uint64_t revision);
-/* Starts a PLACEMENT call, and runs next when it has ended. */
+/* Asks the leader of slot 0 for the placement, and runs next when the answer or an error is in req->call. */
 void node_operations_ask(struct request *req, request_handler *next);
 /* Returns the placement that a finished PLACEMENT or MEMBER call (req->call) has answered. The caller frees it with
  * free(). Replies with a problem and returns NULL if the call has failed or its answer is invalid. */

@@ -1,6 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes that add, drain and remove nodes, and that show or replan the placement of slots. A change is
- * stored and answered with 202. It is complete when the placement reports all slots as settled. */
+/* The routes that add, drain and remove nodes, and that show or replan the placement of slots. A change is stored
+ * and answered with 202. It is complete when the placement reports all slots as settled.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log and leader. The member table lists the nodes and
+ * the slots that each one should hold; the leader of slot 0 changes it, and each change raises its revision. The
+ * placement is that assignment, with the progress towards it. A slot is settled when its replicas are where the
+ * table says. An operation is a change that has been started; clients see it as a job. To drain a node is to move
+ * its leaderships, and if possible its replicas, to other nodes. A request runs as a chain of handlers. Each one
+ * replies, or waits for calls (asynchronous operations of the node) and names the next handler. */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -23,7 +30,7 @@ static const char *state_name(const struct node_placed *node)
     }
 }
 
-static json_t *placed_json(const struct node_placed *node)
+static json_t *placed_node_json(const struct node_placed *node)
 {
     return JTREE_OBJECT({"id", jtree_u64(node->id)}, {"name", jtree_text(node->name)},
                         {"state", jtree_text(state_name(node))}, {"zone", jtree_text(node->zone)},
@@ -31,11 +38,13 @@ static json_t *placed_json(const struct node_placed *node)
                         {"new_slot_count", jtree_u64(node->slots_after)});
 }
 
+/* Returns the placement as JSON: its totals, each node, and the slots that a change moves. `job` is the id of the
+ * latest operation, or NULL. */
 static json_t *placement_json(const struct node_placement *placement, const char *job)
 {
     json_t *nodes = json_array(), *moves = json_array();
     for (uint32_t i = 0; i < placement->nodes_count; i++)
-        json_array_append_new(nodes, placed_json(&placement->nodes[i]));
+        json_array_append_new(nodes, placed_node_json(&placement->nodes[i]));
     for (uint32_t i = 0; i < placement->moves_count; i++) {
         const struct node_move *move = &placement->moves[i];
         json_array_append_new(moves, JTREE_OBJECT({"slot", jtree_u64(move->slot)},
@@ -51,7 +60,7 @@ static json_t *placement_json(const struct node_placement *placement, const char
 }
 
 /* Replies with the placement that req->call has returned. A 202 also points to the job, if that is still running. */
-static void answer(struct request *req, int status)
+static void reply_with_placement(struct request *req, int status)
 {
     struct node_placement *placement = node_operations_take(req);
     if (placement == NULL)
@@ -66,34 +75,35 @@ static void answer(struct request *req, int status)
     free(placement);
 }
 
-static void planned(struct request *req)
+/* Runs when a call that changes nothing has ended: a read of the placement, or a dry run. */
+static void on_placement_answered(struct request *req)
 {
-    answer(req, 200);
+    reply_with_placement(req, 200);
 }
 
-/* Replies to a change of the members. First waits a moment until this node's member table has the change, so that
- * the client's next request sees it. */
-static void changed(struct request *req)
+/* Runs when the leader of slot 0 has answered a change of the members, and replies. First waits a moment until this
+ * node's member table has the change, so that the client's next request sees it. */
+static void on_change_answered(struct request *req)
 {
     struct node_cluster *cluster = req->state;
     node_get_cluster(http_node(req->http), cluster);
     bool is_behind = req->call.err == OK && cluster->revision < node_operations_revision(req);
-    if (is_behind && request_wait_seen(req, changed))
+    if (is_behind && request_wait_seen(req, on_change_answered))
         return;
-    answer(req, 202);
+    reply_with_placement(req, 202);
 }
 
 /* Sends a change of the members to the leader of slot 0. */
-static void request_change(struct request *req, const struct node_member_change *change)
+static void send_change(struct request *req, const struct node_member_change *change)
 {
-    request_prepare_call(req, &req->call, NODE_CALL_MEMBER, 0);
+    request_prepare_call(req, &req->call, NODE_CALL_MEMBER, /* slot */ 0);
     req->call.command = node_member_encode(change);
-    req->state = arena_alloc(&req->arena, sizeof(struct node_cluster));
-    request_wait_calls(req, &req->call, 1, change->dry_run ? planned : changed);
+    req->state = arena_alloc(&req->arena, sizeof(struct node_cluster)); /* a buffer for on_change_answered */
+    request_wait_calls(req, &req->call, 1, change->dry_run ? on_placement_answered : on_change_answered);
 }
 
 /* Parses the body of a request to add a node. */
-static enum err read_add(struct request *req, struct node_member_change *change, struct why *why)
+static enum err parse_new_node(struct request *req, struct node_member_change *change, struct why *why)
 {
     const struct jvalue *body = NULL;
     uint64_t replaces = 0;
@@ -104,7 +114,7 @@ static enum err read_add(struct request *req, struct node_member_change *change,
     if (err == OK && !name_is_valid(bytes_of_string(change->name)))
         err = why_set(why, ERR_BAD_PARAMETER, "'name' is needed: the 'node.name' of the new node, " NAME_RULE);
     if (err == OK)
-        err = json_fields_number(body, "replaces", 1, UINT16_MAX, &replaces, NULL, why);
+        err = json_fields_number(body, "replaces", 1, CLUSTER_NODE_ID_MAX, &replaces, /* ret_has */ NULL, why);
 
     if (err == OK)
         err = json_fields_text(body, "address", change->address, sizeof(change->address), why);
@@ -121,19 +131,20 @@ static enum err read_add(struct request *req, struct node_member_change *change,
     return err;
 }
 
+/* POST /v1/admin/nodes: adds a node to the cluster, possibly in place of another. */
 void nodes_add_run(struct request *req)
 {
     struct node_member_change change = {.what = NODE_MEMBER_ADD};
     struct why why = {.err = OK};
-    enum err err = read_add(req, &change, &why);
+    enum err err = parse_new_node(req, &change, &why);
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        request_change(req, &change);
+        send_change(req, &change);
 }
 
 /* Parses and starts a change other than adding a node. req->number is the id of the node that it concerns. */
-static void change_one(struct request *req, enum node_member_what what)
+static void parse_and_send_change(struct request *req, enum node_member_what what)
 {
     struct node_member_change change = {.what = what, .id = (node_id)req->number};
     struct why why = {.err = OK};
@@ -142,52 +153,56 @@ static void change_one(struct request *req, enum node_member_what what)
 
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK && what == NODE_MEMBER_PLAN)
-        err = json_fields_number(body, "replica_count", 1, RAFT_MEMBERS_MAX, &replica_count, NULL, &why);
+        err = json_fields_number(body, "replica_count", 1, RAFT_MEMBERS_MAX, &replica_count, /* ret_has */ NULL, &why);
     change.replica_count = (uint8_t)replica_count;
 
+    /* dry_run may be in the body or in the query. The query wins. */
     if (err == OK)
         err = json_fields_bool(body, "dry_run", &change.dry_run, &why);
     if (err == OK && query_has(&req->query, "dry_run"))
         err = query_bool(&req->query, "dry_run", &change.dry_run, &why);
-    if (err == OK && (req->number == 0 || req->number > UINT16_MAX))
+    if (err == OK && (req->number == 0 || req->number > CLUSTER_NODE_ID_MAX))
         err = why_set(&why, ERR_NOT_FOUND, "there is no node %" PRIu64, req->number);
 
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        request_change(req, &change);
+        send_change(req, &change);
 }
 
 void nodes_drain_run(struct request *req)
 {
-    change_one(req, NODE_MEMBER_DRAIN);
+    parse_and_send_change(req, NODE_MEMBER_DRAIN);
 }
 
 void nodes_undrain_run(struct request *req)
 {
-    change_one(req, NODE_MEMBER_UNDRAIN);
+    parse_and_send_change(req, NODE_MEMBER_UNDRAIN);
 }
 
 void nodes_remove_run(struct request *req)
 {
-    change_one(req, NODE_MEMBER_REMOVE);
+    parse_and_send_change(req, NODE_MEMBER_REMOVE);
 }
 
+/* GET /v1/admin/placement */
 void placement_run(struct request *req)
 {
-    node_operations_ask(req, planned);
+    node_operations_ask(req, on_placement_answered);
 }
 
-/* This handler and the next concern no single node, but every change must have a valid node id. They use this
- * node's. */
+/* POST /v1/admin/upgrade:finalize: raises the feature level of the cluster, which then refuses older builds. */
 void upgrade_finalize_run(struct request *req)
 {
-    req->number = node_self(http_node(req->http));
-    change_one(req, NODE_MEMBER_FINALIZE);
+    req->number =
+        node_self(http_node(req->http)); /* every change needs a valid node id, but this one is about no node */
+    parse_and_send_change(req, NODE_MEMBER_FINALIZE);
 }
 
+/* POST /v1/admin/placement: assigns the slots to the nodes again, possibly with another number of replicas. */
 void placement_plan_run(struct request *req)
 {
-    req->number = node_self(http_node(req->http));
-    change_one(req, NODE_MEMBER_PLAN);
+    req->number =
+        node_self(http_node(req->http)); /* every change needs a valid node id, but this one is about no node */
+    parse_and_send_change(req, NODE_MEMBER_PLAN);
 }

@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements reports.h. */
+/* Collects the reports of all nodes (reports.h), so that this node can answer for the whole cluster. A report has
+ * what only one node knows: its readiness, key, alarms and jobs.
+ *
+ * A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node)
+ * and names the next handler. */
 #include "http/cluster/reports.h"
 
 #include <stdio.h>
@@ -7,13 +11,16 @@
 #include "http/cluster/jobs.h"
 #include "sys/clock.h"
 
+/* The state of reports_collect, in req->state. */
 struct collection {
     struct reports reports;
     reports_handler *next;
 };
 
-/* Returns why the peer is not asked, or NULL if it is. */
-static const char *obstacle_of(struct request *req, const struct node_cluster *cluster, const struct node_peer *peer)
+/* Returns why the node `peer` cannot be asked for its report, or NULL if it can. The text lives as long as the
+ * request. */
+static const char *reason_not_to_ask(struct request *req, const struct node_cluster *cluster,
+                                     const struct node_peer *peer)
 {
     if (cluster->is_stalled) /* a call would have to wait for the node loop */
         return "not asked, because the node that replies is stalled";
@@ -40,7 +47,9 @@ static void take_answer(struct request *req, struct node_call *call, struct repo
     node_call_free_result(call);
 }
 
-static void answered(struct request *req)
+/* Runs when all calls for reports have ended. Stores each answer with the node that was asked, and runs the caller's
+ * handler. */
+static void on_reports_answered(struct request *req)
 {
     struct collection *collection = req->state;
     struct reports *reports = &collection->reports;
@@ -61,7 +70,8 @@ void reports_collect(struct request *req, reports_handler *next, void *arg)
     struct reported *nodes = arena_zero(&req->arena, cluster->peers_count * sizeof(*nodes));
     struct node_call *calls = arena_alloc(&req->arena, cluster->peers_count * sizeof(*calls));
     uint32_t asked = 0;
-    *collection = (struct collection){{cluster, nodes, cluster->peers_count, arg}, next};
+    *collection = (struct collection){
+        .reports = {.cluster = cluster, .nodes = nodes, .count = cluster->peers_count, .arg = arg}, .next = next};
 
     /* Prepare a call for each node that can be reached. This node's own report needs none. */
     for (uint32_t i = 0; i < cluster->peers_count; i++) {
@@ -72,29 +82,29 @@ void reports_collect(struct request *req, reports_handler *next, void *arg)
             continue;
         }
 
-        nodes[i].failure = obstacle_of(req, cluster, peer);
+        nodes[i].failure = reason_not_to_ask(req, cluster, peer);
         if (nodes[i].failure != NULL)
             continue;
 
         jobs_prepare_ask(req, &calls[asked], peer->id, NODE_JOB_ASK_REPORT, BYTES_NONE);
-        /* Not the request's deadline, which earlier calls may have used up. */
+        /* Replace the request's deadline, which earlier calls may have used up. */
         calls[asked++].deadline_ms = clock_mono_ms() + REPORTS_WAIT_MS;
     }
 
     if (asked == 0)
         next(req, &collection->reports);
     else
-        request_wait_calls(req, calls, asked, answered);
+        request_wait_calls(req, calls, asked, on_reports_answered);
 }
 
 json_t *reports_unreachable_json(const struct reports *reports)
 {
     json_t *list = json_array();
     for (uint32_t i = 0; i < reports->count; i++) {
-        const struct reported *one = &reports->nodes[i];
-        if (one->failure != NULL)
-            json_array_append_new(list,
-                                  JTREE_OBJECT({"node", jtree_u64(one->node)}, {"detail", jtree_text(one->failure)}));
+        const struct reported *reported = &reports->nodes[i];
+        if (reported->failure != NULL)
+            json_array_append_new(
+                list, JTREE_OBJECT({"node", jtree_u64(reported->node)}, {"detail", jtree_text(reported->failure)}));
     }
     return list;
 }

@@ -1,7 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Admin routes that compact Raft logs or remove old records from delete logs ("collect"), in one slot or in all, a few
  * slots at a time. If a slot fails, the others continue, and `failed` in the reply lists it with its error. Also the
- * routes that force a full copy of a slot and that show the configuration. */
+ * routes that force a full copy of a slot and that show the configuration.
+ *
+ * Terms: A slot is a shard of the channels, with its own Raft log and leader. To compact a Raft log is to remove its
+ * applied entries. The delete log has a record of each delete in a slot; its floor is the log index up to which
+ * records were removed. A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous
+ * operations of the node) and names the next handler. */
 #include <stdlib.h>
 
 #include "http/request/json_fields.h"
@@ -19,20 +24,21 @@ struct fault {
 /* The state of a request that compacts or collects. */
 struct slot_operation {
     enum node_call_kind kind;
-    void (*write)(struct buf *out, uint32_t slot, const struct node_admin *admin);
-    uint64_t through_index, keep; /* for COMPACT */
-    bool force_floor;             /* for COLLECT */
+    void (*write)(struct buf *out, uint32_t slot, const struct node_admin *admin); /* appends a slot's result */
+    uint64_t through_index, keep;                                                  /* for COMPACT */
+    bool force_floor;                                                              /* for COLLECT */
     bool is_one_slot;
-    uint32_t at, end;
+    uint32_t at, end;     /* the slots from `at` to end - 1 have not been started */
     struct fault *faults; /* in arena */
     uint32_t faults_count;
 };
 
+/* Appends the result of compacting one slot's Raft log to "items": one JSON object for each node of the slot. */
 static void write_compacted(struct buf *out, uint32_t slot, const struct node_admin *admin)
 {
     for (uint32_t i = 0; i < admin->items_count; i++) {
         const struct node_admin_item *item = &admin->items[i];
-        bool has_answered = item->first_before != 0;
+        bool has_answered = item->first_before != 0; /* 0: the node did not answer */
         jtree_append_take(out, JTREE_OBJECT({"slot", jtree_u64(slot)}, {"node", jtree_u64(item->node)},
                                             {"first_index_before", jtree_known(has_answered, item->first_before)},
                                             {"first_index_after", jtree_known(has_answered, item->first_after)},
@@ -41,6 +47,8 @@ static void write_compacted(struct buf *out, uint32_t slot, const struct node_ad
     }
 }
 
+/* Appends the result of collecting one slot's delete log to "items". held_by lists the nodes that have not applied
+ * all old records. */
 static void write_collected(struct buf *out, uint32_t slot, const struct node_admin *admin)
 {
     jtree_append_take(out, JTREE_OBJECT({"slot", jtree_u64(slot)}, {"floor_before", jtree_u64(admin->floor_before)},
@@ -49,13 +57,14 @@ static void write_collected(struct buf *out, uint32_t slot, const struct node_ad
                                         {"held_by", jtree_u64s(admin->held_by, admin->held_by_count)}));
 }
 
-static void finish(struct request *req)
+/* Closes the array "items" that start_operation has begun, adds the slots that have failed, and replies. */
+static void finish_operation(struct request *req)
 {
-    const struct slot_operation *order = req->state;
+    const struct slot_operation *operation = req->state;
     struct buf *out = &req->out;
     buf_append_string(out, "],\"failed\":[");
-    for (uint32_t i = 0; i < order->faults_count; i++) {
-        const struct fault *fault = &order->faults[i];
+    for (uint32_t i = 0; i < operation->faults_count; i++) {
+        const struct fault *fault = &operation->faults[i];
         json_t *json = JTREE_OBJECT({"slot", jtree_u64(fault->slot)});
         jtree_append_take(out, reply_add_problem(json, fault->err, &fault->why));
     }
@@ -63,119 +72,127 @@ static void finish(struct request *req)
     reply_send(req, 200, MEDIA_JSON);
 }
 
-static void order_some(struct request *req);
+static void start_batch(struct request *req);
 
-/* Writes the results of the last batch of slots, and then starts the next batch or replies. */
-static void some_done(struct request *req)
+/* Runs when the calls of a batch of slots have ended. Writes their results, and then starts the next batch or
+ * replies. If the request is for one slot, that slot's error becomes the error of the request. */
+static void on_batch_done(struct request *req)
 {
-    struct slot_operation *order = req->state;
-    if (order->is_one_slot && reply_calls_error(req))
+    struct slot_operation *operation = req->state;
+    if (operation->is_one_slot && reply_calls_error(req))
         return;
 
     for (uint32_t i = 0; i < req->calls_count; i++) {
         struct node_call *call = &req->calls[i];
         if (call->err != OK) {
-            order->faults[order->faults_count++] =
+            operation->faults[operation->faults_count++] =
                 (struct fault){.slot = call->slot, .err = call->err, .why = call->why};
             continue;
         }
         assert(call->admin != NULL);
-        order->write(&req->out, call->slot, call->admin);
+        operation->write(&req->out, call->slot, call->admin);
         free(call->admin);
     }
 
-    if (order->at == order->end)
-        finish(req);
+    if (operation->at == operation->end)
+        finish_operation(req);
     else
-        order_some(req);
+        start_batch(req);
 }
 
 /* Starts the calls for the next batch of slots. */
-static void order_some(struct request *req)
+static void start_batch(struct request *req)
 {
-    struct slot_operation *order = req->state;
-    uint32_t count = order->end - order->at;
+    struct slot_operation *operation = req->state;
+    uint32_t count = operation->end - operation->at;
     if (count > HTTP_OPERATION_SLOTS_AT_ONCE)
         count = HTTP_OPERATION_SLOTS_AT_ONCE;
 
     struct node_call *calls = arena_alloc(&req->arena, count * sizeof(*calls));
     for (uint32_t i = 0; i < count; i++) {
-        request_prepare_call(req, &calls[i], order->kind, order->at + i);
-        if (order->kind == NODE_CALL_COMPACT) {
-            calls[i].compact.through_index = order->through_index;
-            calls[i].compact.keep = order->keep;
+        request_prepare_call(req, &calls[i], operation->kind, operation->at + i);
+        if (operation->kind == NODE_CALL_COMPACT) {
+            calls[i].compact.through_index = operation->through_index;
+            calls[i].compact.keep = operation->keep;
         } else {
-            calls[i].collect.force_floor = order->force_floor;
+            calls[i].collect.force_floor = operation->force_floor;
         }
     }
 
-    order->at += count;
-    request_wait_calls(req, calls, count, some_done);
+    operation->at += count;
+    request_wait_calls(req, calls, count, on_batch_done);
 }
 
 /* Starts the operation in all slots, or with is_one_slot only in slot order->at. */
-static void start(struct request *req, struct slot_operation *order)
+static void start_operation(struct request *req, struct slot_operation *operation)
 {
     uint32_t slots = node_slot_count(http_node(req->http));
-    order->end = order->is_one_slot ? order->at + 1 : slots;
-    order->faults = arena_alloc(&req->arena, (order->end - order->at) * sizeof(*order->faults));
+    operation->end = operation->is_one_slot ? operation->at + 1 : slots;
+    operation->faults = arena_alloc(&req->arena, (operation->end - operation->at) * sizeof(*operation->faults));
 
-    req->state = order;
+    req->state = operation;
     buf_append_string(&req->out, "{\"items\":[");
-    order_some(req);
+    start_batch(req);
 }
 
+/* POST /v1/admin/log:compact: removes applied entries from the Raft log of one slot, or of all. `through_index` is
+ * the last entry to remove, and `keep` the number of newest entries that stay in any case. */
 void compact_log_run(struct request *req)
 {
     struct why why = {.err = OK};
     const struct jvalue *body = NULL;
-    struct slot_operation *order = arena_zero(&req->arena, sizeof(*order));
-    order->kind = NODE_CALL_COMPACT;
-    order->write = write_compacted;
+    struct slot_operation *operation = arena_zero(&req->arena, sizeof(*operation));
+    operation->kind = NODE_CALL_COMPACT;
+    operation->write = write_compacted;
 
     uint64_t slot = 0, slots = node_slot_count(http_node(req->http));
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
-        err = json_fields_number(body, "through_index", 1, HTTP_MAX_INTEGER, &order->through_index, NULL, &why);
+        err = json_fields_number(body, "through_index", 1, HTTP_MAX_INTEGER, &operation->through_index,
+                                 /* ret_has */ NULL, &why);
     if (err == OK)
-        err = json_fields_number(body, "keep", 0, HTTP_MAX_INTEGER, &order->keep, NULL, &why);
+        err = json_fields_number(body, "keep", 0, HTTP_MAX_INTEGER, &operation->keep, /* ret_has */ NULL, &why);
     if (err == OK)
-        err = json_fields_number(body, "slot", 0, slots - 1, &slot, &order->is_one_slot, &why);
-    if (err == OK && order->through_index != 0 && !order->is_one_slot)
+        err = json_fields_number(body, "slot", 0, slots - 1, &slot, &operation->is_one_slot, &why);
+    if (err == OK && operation->through_index != 0 && !operation->is_one_slot)
         err = why_set(&why, ERR_BAD_PARAMETER, "'through_index' needs 'slot': each slot has its own log");
-    order->at = (uint32_t)slot;
+    operation->at = (uint32_t)slot;
 
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        start(req, order);
+        start_operation(req, operation);
 }
 
+/* POST /v1/admin/delete-log:collect: removes old records from the delete log of one slot, or of all. With
+ * `force_floor`, it also removes records that some nodes have not applied. */
 void collect_delete_log_run(struct request *req)
 {
     struct why why = {.err = OK};
     const struct jvalue *body = NULL;
     uint32_t slots = node_slot_count(http_node(req->http));
-    struct slot_operation *order = arena_zero(&req->arena, sizeof(*order));
-    order->kind = NODE_CALL_COLLECT;
-    order->write = write_collected;
+    struct slot_operation *operation = arena_zero(&req->arena, sizeof(*operation));
+    operation->kind = NODE_CALL_COLLECT;
+    operation->write = write_collected;
 
     uint64_t slot = 0;
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
-        err = json_fields_bool(body, "force_floor", &order->force_floor, &why);
+        err = json_fields_bool(body, "force_floor", &operation->force_floor, &why);
     if (err == OK)
-        err = json_fields_number(body, "slot", 0, slots - 1, &slot, &order->is_one_slot, &why);
-    order->at = (uint32_t)slot;
+        err = json_fields_number(body, "slot", 0, slots - 1, &slot, &operation->is_one_slot, &why);
+    operation->at = (uint32_t)slot;
 
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        start(req, order);
+        start_operation(req, operation);
 }
 
 /* ---- full copy of a slot --------------------------------------------------------------------- */
-static void full_sync_done(struct request *req)
+
+/* Runs when the request for a full copy was accepted or has failed. It does not wait for the copy, hence the 202. */
+static void on_full_sync_answered(struct request *req)
 {
     if (reply_calls_error(req))
         return;
@@ -184,6 +201,7 @@ static void full_sync_done(struct request *req)
                                  {"accepted", json_true()}));
 }
 
+/* POST /v1/admin/slots/{slot}:full-sync: has the replica on `node` replaced by a full copy of the slot. */
 void full_sync_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -193,7 +211,7 @@ void full_sync_run(struct request *req)
 
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
-        err = json_fields_number(body, "node", 1, UINT16_MAX, &to, &has_node, &why);
+        err = json_fields_number(body, "node", 1, CLUSTER_NODE_ID_MAX, &to, &has_node, &why);
     if (err == OK && !has_node)
         err = why_set(&why, ERR_BAD_PARAMETER, "'node' is needed");
     if (err != OK) {
@@ -203,23 +221,25 @@ void full_sync_run(struct request *req)
 
     request_prepare_call(req, &req->call, NODE_CALL_FULL_SYNC, req->slot);
     req->call.full_sync.node = (node_id)to;
-    request_wait_calls(req, &req->call, 1, full_sync_done);
+    request_wait_calls(req, &req->call, 1, on_full_sync_answered);
 }
 
 /* ---- configuration ----------------------------------------------------------------------------------- */
+
+/* GET /v1/admin/config: replies with each option of this node, its value, and where that value comes from. */
 void config_run(struct request *req)
 {
     json_t *values = json_array();
 
-    /* A reload replaces the values, and frees the old ones. */
+    /* Hold the lock, because a reload replaces the values and frees the old ones. */
     mutex_lock(&req->http->config_lock);
     for (uint32_t i = 0; i < req->http->options.config_count; i++) {
         const struct http_config_value *value = &req->http->options.config[i];
-        json_t *later = value->after_restart == NULL ? NULL : jtree_text(value->after_restart);
+        json_t *after_restart = value->after_restart == NULL ? NULL : jtree_text(value->after_restart);
         json_array_append_new(values, JTREE_OBJECT({"key", jtree_text(value->key)}, {"value", jtree_text(value->value)},
                                                    {"source", jtree_text(value->source)},
                                                    {"reloadable", json_boolean(value->is_reloadable)},
-                                                   {"after_restart", later}));
+                                                   {"after_restart", after_restart}));
     }
     mutex_unlock(&req->http->config_lock);
 
