@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Sends the requests of lethectl's commands, turns failures into messages and exit codes, and writes the output.
- * command.h describes the functions. */
+ * command.h describes the functions.
+ *
+ * An int result is an exit code (enum ctl_exit). The server returns a long list in pages. Each page has a cursor, an
+ * opaque string with which the next page is requested. */
 #include "base/utf8.h"
 #include "client/json.h"
 #include "client/url.h"
@@ -14,6 +17,7 @@
 #include <string.h>
 #include <unistd.h>
 
+/* Prints on stderr, with control characters escaped, so that text from a server cannot control the terminal. */
 static void vprint_stderr(const char *format, va_list args)
 {
     char *text;
@@ -47,6 +51,17 @@ int ctl_fail(int code, const char *format, ...)
     return code;
 }
 
+void ctl_notice(const char *format, ...)
+{
+    va_list args;
+
+    fputs("lethectl: ", stderr);
+    va_start(args, format);
+    vprint_stderr(format, args);
+    va_end(args);
+    fputc('\n', stderr);
+}
+
 int ctl_code_of_error(enum err err)
 {
     if (err == OK)
@@ -67,15 +82,15 @@ int ctl_code_of_status(int status)
     return CTL_REFUSED;
 }
 
-/* Prints the errors of all servers that were tried, one per line. */
-static void print_faults(struct client_reply *reply, const struct why *why)
+/* Prints the errors of all servers that were tried, one per line. If the reply lists none, prints `why`. */
+static void print_server_errors(struct client_reply *reply, const struct why *why)
 {
     const char *at = buf_string(&reply->faults);
     if (*at == '\0')
-        ctl_fail(CTL_OK, "%s", why->text);
+        ctl_notice("%s", why->text);
     while (*at != '\0') {
         size_t len = strcspn(at, "\n");
-        ctl_fail(CTL_OK, "%.*s", (int)len, at);
+        ctl_notice("%.*s", (int)len, at);
         at += len + (at[len] == '\n');
     }
 }
@@ -88,11 +103,11 @@ int ctl_call(struct ctl *ctl, const struct client_request *request, struct clien
 
     /* If no server has accepted the request, the error of each one is shown. */
     if (err != OK || reply->status == 503) {
-        print_faults(reply, &why);
+        print_server_errors(reply, &why);
     } else if (code != CTL_OK) {
         struct buf problem = BUF_INIT, text = BUF_INIT;
         client_print_problem(reply->status, buf_bytes(&reply->body), &problem);
-        ctl_print_explained(buf_string(&problem), &text);
+        ctl_append_explained(buf_string(&problem), &text);
         ctl_fail(code, "%s", buf_string(&text));
         buf_done(&problem);
         buf_done(&text);
@@ -103,8 +118,9 @@ int ctl_call(struct ctl *ctl, const struct client_request *request, struct clien
     return code;
 }
 
-/* Gets a JSON document, and parses it into *ret_tree, or into *ret_messages if ret_tree is NULL. */
-static int get(struct ctl *ctl, const char *path, json_t **ret_tree, struct jvalue **ret_messages)
+/* Gets a JSON document, and parses it into *ret_tree. If ret_tree is NULL, parses it into *ret_messages instead,
+ * with the parser that keeps the bytes of payloads. Prints errors. */
+static int get_and_parse(struct ctl *ctl, const char *path, json_t **ret_tree, struct jvalue **ret_messages)
 {
     struct client_reply reply;
     client_reply_init(&reply);
@@ -124,22 +140,22 @@ static int get(struct ctl *ctl, const char *path, json_t **ret_tree, struct jval
     return code;
 }
 
-int ctl_get(struct ctl *ctl, const char *path, json_t **ret_node)
+int ctl_get(struct ctl *ctl, const char *path, json_t **ret_json)
 {
-    return get(ctl, path, ret_node, NULL);
+    return get_and_parse(ctl, path, ret_json, NULL);
 }
 
-int ctl_get_messages(struct ctl *ctl, const char *path, struct jvalue **ret_node)
+int ctl_get_messages(struct ctl *ctl, const char *path, struct jvalue **ret_json)
 {
-    return get(ctl, path, NULL, ret_node);
+    return get_and_parse(ctl, path, NULL, ret_json);
 }
 
-int ctl_ask(struct ctl *ctl, const char *path, json_t **ret_node)
+int ctl_get_quietly(struct ctl *ctl, const char *path, json_t **ret_json)
 {
-    return ctl_ask_within(ctl, path, 0, ret_node);
+    return ctl_get_quietly_within(ctl, path, /* timeout_ms */ 0, ret_json);
 }
 
-int ctl_ask_within(struct ctl *ctl, const char *path, uint32_t timeout_ms, json_t **ret_node)
+int ctl_get_quietly_within(struct ctl *ctl, const char *path, uint32_t timeout_ms, json_t **ret_json)
 {
     struct client_reply reply;
     const struct client_request request = {
@@ -149,7 +165,7 @@ int ctl_ask_within(struct ctl *ctl, const char *path, uint32_t timeout_ms, json_
     int status = 0;
     if (client_call(ctl->client, &request, &reply, NULL) == OK) {
         status = reply.status;
-        if (status == 200 && jtree_parse(buf_bytes(&reply.body), ret_node, NULL) != OK)
+        if (status == 200 && jtree_parse(buf_bytes(&reply.body), ret_json, NULL) != OK)
             status = 0;
     }
 
@@ -157,7 +173,7 @@ int ctl_ask_within(struct ctl *ctl, const char *path, uint32_t timeout_ms, json_
     return status;
 }
 
-int ctl_check_reached(const json_t *root)
+int ctl_report_unreachable(const json_t *root)
 {
     int code = CTL_OK;
     JTREE_EACH (item, json_object_get(root, "unreachable"))
@@ -178,7 +194,7 @@ const char *ctl_node_problem(const json_t *cluster, const json_t *node)
 }
 
 int ctl_send(struct ctl *ctl, enum client_method method, const char *path, json_t *body, struct buf *ret_location,
-             json_t **ret_node)
+             json_t **ret_json)
 {
     struct client_reply reply;
     struct buf text = BUF_INIT;
@@ -192,11 +208,11 @@ int ctl_send(struct ctl *ctl, enum client_method method, const char *path, json_
 
     client_reply_init(&reply);
     int code = ctl_call(ctl, &request, &reply);
-    if (code == CTL_OK && jtree_parse(buf_bytes(&reply.body), ret_node, &why) != OK)
+    if (code == CTL_OK && jtree_parse(buf_bytes(&reply.body), ret_json, &why) != OK)
         code = ctl_fail(CTL_UNKNOWN, "%s: applied, but the reply is %s", reply.server, why.text);
 
     if (ret_location != NULL)
-        buf_append_bytes(ret_location, buf_bytes(&reply.next));
+        buf_append_bytes(ret_location, buf_bytes(&reply.next)); /* the header Location */
     client_reply_done(&reply);
     buf_done(&text);
     return code;
@@ -266,8 +282,9 @@ int ctl_write_tree(const struct ctl *ctl, const json_t *tree, const char *list)
     return code;
 }
 
-/* Writes a page of CSV, and leaves out its heading unless it is the first page. Returns the number of rows. */
-static uint64_t write_page(struct bytes page, bool is_first, int *ret_code)
+/* Writes a page of CSV to stdout, and leaves out its heading line unless it is the first page. Returns the number of
+ * rows, without the heading. *ret_code gets the exit code of the write. */
+static uint64_t write_csv_page(struct bytes page, bool is_first, int *ret_code)
 {
     uint64_t lines = 0;
     bool is_quoted = false; /* a quoted field of CSV may have line breaks */
@@ -277,41 +294,41 @@ static uint64_t write_page(struct bytes page, bool is_first, int *ret_code)
         else if (page.data[i] == '\n' && !is_quoted)
             lines++;
 
-    const uint8_t *end = memchr(page.data, '\n', page.len);
-    size_t heading = end != NULL ? (size_t)(end - page.data) + 1 : 0;
-    size_t skipped = is_first ? 0 : heading;
-    *ret_code = ctl_write(bytes_of(page.data + skipped, page.len - skipped));
-    return heading > 0 ? lines - 1 : lines;
+    const uint8_t *heading_end = memchr(page.data, '\n', page.len);
+    size_t heading_len = heading_end != NULL ? (size_t)(heading_end - page.data) + 1 : 0;
+    size_t skipped_len = is_first ? 0 : heading_len;
+    *ret_code = ctl_write(bytes_of(page.data + skipped_len, page.len - skipped_len));
+    return heading_len > 0 ? lines - 1 : lines;
 }
 
-/* Builds the path of the next page of a list in out, and returns it. `left` is the number of items still wanted. */
-static const char *page_path(const char *path, uint64_t left, const char *cursor, struct buf *out)
+/* Builds the path of the next page of a list in out, and returns it. An empty cursor means the first page. */
+static const char *make_page_path(const char *path, uint64_t items_left, const char *cursor, struct buf *out)
 {
     enum { PAGE_MAX = 1000 };
     buf_clear(out);
     buf_append_string(out, path);
-    client_url_append_query_u64(out, "limit", MIN(left, PAGE_MAX));
+    client_url_append_query_u64(out, "limit", MIN(items_left, PAGE_MAX));
     if (cursor[0] != '\0')
         client_url_append_query(out, "cursor", cursor);
     return buf_string(out);
 }
 
-int ctl_each(struct ctl *ctl, const char *path, const char *list, uint64_t limit,
-             int (*on_item)(const json_t *item, void *arg), void *arg, bool *ret_more)
+int ctl_each_list_item(struct ctl *ctl, const char *path, const char *list, uint64_t limit,
+                       int (*on_item)(const json_t *item, void *arg), void *arg, bool *ret_more)
 {
-    struct buf full = BUF_INIT, cursor = BUF_INIT;
-    uint64_t left = limit;
+    struct buf page_path_buf = BUF_INIT, cursor = BUF_INIT;
+    uint64_t items_left = limit;
     int code = CTL_OK;
     bool more = true;
 
-    while (code == CTL_OK && more && left > 0) {
+    while (code == CTL_OK && more && items_left > 0) {
         json_t *root = NULL;
-        code = ctl_get(ctl, page_path(path, left, buf_string(&cursor), &full), &root);
+        code = ctl_get(ctl, make_page_path(path, items_left, buf_string(&cursor), &page_path_buf), &root);
         JTREE_EACH (item, json_object_get(root, list)) {
-            if (code != CTL_OK || left == 0)
+            if (code != CTL_OK || items_left == 0)
                 break;
             code = on_item(item, arg);
-            left--;
+            items_left--;
         }
 
         buf_clear(&cursor);
@@ -320,40 +337,44 @@ int ctl_each(struct ctl *ctl, const char *path, const char *list, uint64_t limit
         json_decref(root);
     }
 
-    buf_done(&full);
+    buf_done(&page_path_buf);
     buf_done(&cursor);
     if (ret_more != NULL)
         *ret_more = more;
     return code;
 }
 
-static int write_csv(struct ctl *ctl, const char *path, uint64_t left)
+/* Gets the list at path as CSV, page by page, and writes at most items_left rows to stdout. */
+static int write_csv(struct ctl *ctl, const char *path, uint64_t items_left)
 {
-    struct buf full = BUF_INIT;
+    struct buf page_path_buf = BUF_INIT;
     struct client_reply reply;
     int code = CTL_OK;
     bool is_first = true;
     client_reply_init(&reply);
 
-    while (code == CTL_OK && left > 0 && (is_first || reply.next.len > 0)) {
-        const struct client_request request = {.method = CLIENT_GET,
-                                               .path = page_path(path, left, buf_string(&reply.next), &full),
-                                               .accept = "text/csv",
-                                               .may_repeat = true};
+    /* reply.next has the cursor of the next page, and is empty after the last one. */
+    while (code == CTL_OK && items_left > 0 && (is_first || reply.next.len > 0)) {
+        const struct client_request request = {
+            .method = CLIENT_GET,
+            .path = make_page_path(path, items_left, buf_string(&reply.next), &page_path_buf),
+            .accept = "text/csv",
+            .may_repeat = true};
         code = ctl_call(ctl, &request, &reply);
         if (code == CTL_OK) {
-            uint64_t count = write_page(buf_bytes(&reply.body), is_first, &code);
-            left -= MIN(count, left);
+            uint64_t count = write_csv_page(buf_bytes(&reply.body), is_first, &code);
+            items_left -= MIN(count, items_left);
         }
         is_first = false;
     }
 
     client_reply_done(&reply);
-    buf_done(&full);
+    buf_done(&page_path_buf);
     return code;
 }
 
-static int write_item(const json_t *item, void *arg)
+/* The callback of ctl_write_lines for -o ndjson: writes an item of the list to stdout as one line of JSON. */
+static int write_ndjson_item(const json_t *item, void *arg)
 {
     struct buf line = BUF_INIT;
     (void)arg;
@@ -365,5 +386,6 @@ static int write_item(const json_t *item, void *arg)
 int ctl_write_lines(struct ctl *ctl, const char *path, const char *list)
 {
     uint64_t limit = ctl->flags.has_limit ? ctl->flags.limit : UINT64_MAX;
-    return ctl->is_csv ? write_csv(ctl, path, limit) : ctl_each(ctl, path, list, limit, write_item, NULL, NULL);
+    return ctl->is_csv ? write_csv(ctl, path, limit)
+                       : ctl_each_list_item(ctl, path, list, limit, write_ndjson_item, NULL, NULL);
 }

@@ -51,8 +51,8 @@ struct ctl_flags {
 struct ctl {
     struct ctl_flags flags;
     struct client_access access;
-    struct client *client; /* owned */
-    const char *words[CTL_WORDS_MAX];
+    struct client *client;            /* owned */
+    const char *words[CTL_WORDS_MAX]; /* the arguments: the command line without the command's name and flags */
     size_t words_count;
     uint64_t node; /* the id of flags.node; 0: not given */
     bool is_json;  /* -o json or -o ndjson */
@@ -60,11 +60,11 @@ struct ctl {
 };
 
 struct ctl_command {
-    const char *name;      /* one or two words */
-    const char *arguments; /* for the usage line */
-    size_t words_min, words_max;
-    const char *flags; /* names of the accepted flags, with a space before and after each */
-    const char *help;  /* lists of commands show only the text before the first semicolon */
+    const char *name;            /* one or two words */
+    const char *arguments;       /* for the usage line */
+    size_t words_min, words_max; /* how many arguments it accepts */
+    const char *flags;           /* names of the accepted flags, with a space before and after each */
+    const char *help;            /* lists of commands show only the text before the first semicolon */
     int (*run)(struct ctl *ctl);
     bool has_csv; /* allows -o csv */
 };
@@ -79,9 +79,12 @@ struct ctl_group {
 extern const struct ctl_group ctl_groups[];
 extern const size_t ctl_groups_count;
 
-/* Returns the command whose name the words begin with, or NULL. *ret_taken gets the number of words in that name. */
-const struct ctl_command *ctl_find_command(int count, char *const *words, int *ret_taken);
+/* Returns the command whose name the words begin with, or NULL. *ret_name_words gets the length of that name, in
+ * words. */
+const struct ctl_command *ctl_find_command(int count, char *const *words, int *ret_name_words);
 
+/* Each of these runs the command of the same name, after its flags and the number of its arguments have been
+ * checked. The command's row in commands.c gives the meaning of each argument in ctl->words. */
 int ctl_run_status(struct ctl *ctl);
 int ctl_run_tail(struct ctl *ctl);
 int ctl_run_changes(struct ctl *ctl);
@@ -142,33 +145,36 @@ int ctl_run_full_sync(struct ctl *ctl);
 
 /* Prints on stderr. Terminal control characters are replaced by escape sequences. */
 void ctl_print_stderr(const char *format, ...) PRINTF_LIKE(1, 2);
-/* Prints "lethectl: ..." as a line on stderr, like ctl_print_stderr, and returns code. With the code CTL_OK, the
- * line is only a notice. */
+/* Prints "lethectl: ..." as a line on stderr, like ctl_print_stderr, and returns code. */
 int ctl_fail(int code, const char *format, ...) PRINTF_LIKE(2, 3);
+/* Prints a line like ctl_fail, for a warning or advice that does not decide the exit code. */
+void ctl_notice(const char *format, ...) PRINTF_LIKE(1, 2);
 /* Sends a request. Returns CTL_OK for a 2xx status. Otherwise prints the error, and returns its exit code. */
 int ctl_call(struct ctl *ctl, const struct client_request *request, struct client_reply *reply);
 /* The exit codes for an error of client_call and for the status of a reply. */
 int ctl_code_of_error(enum err err);
 int ctl_code_of_status(int status);
 /* Gets a JSON document, which the caller frees. Prints errors. */
-int ctl_get(struct ctl *ctl, const char *path, json_t **ret_node);
+int ctl_get(struct ctl *ctl, const char *path, json_t **ret_json);
 /* Like ctl_get, for a document with messages. It is parsed with client/json.h, which keeps the bytes of payloads. */
-int ctl_get_messages(struct ctl *ctl, const char *path, struct jvalue **ret_node);
-/* Like ctl_get, but prints no errors. Returns the HTTP status, or 0 if there was no valid reply. *ret_node is set
+int ctl_get_messages(struct ctl *ctl, const char *path, struct jvalue **ret_json);
+/* Like ctl_get, but prints no errors. Returns the HTTP status, or 0 if there was no valid reply. *ret_json is set
  * only with status 200. */
-int ctl_ask(struct ctl *ctl, const char *path, json_t **ret_node);
-/* Like ctl_ask, with another time limit for each server than --timeout. */
-int ctl_ask_within(struct ctl *ctl, const char *path, uint32_t timeout_ms, json_t **ret_node);
-/* Prints a line for each node that a reply lists as `unreachable`. Returns CTL_UNREACHABLE if there is one. */
-int ctl_check_reached(const json_t *root);
-/* Returns why a node is not ready or has sent no report, or NULL if it is ready. `cluster` is the reply to
- * CTL_CLUSTER_REPORTS, and `node` one of its nodes. The text is borrowed from them. */
+int ctl_get_quietly(struct ctl *ctl, const char *path, json_t **ret_json);
+/* Like ctl_get_quietly, but waits timeout_ms for each server. 0 means --timeout. */
+int ctl_get_quietly_within(struct ctl *ctl, const char *path, uint32_t timeout_ms, json_t **ret_json);
+/* Prints a line for each node that a reply lists as `unreachable`, and whose data it therefore lacks. Returns
+ * CTL_UNREACHABLE if there is one. */
+int ctl_report_unreachable(const json_t *root);
+/* Returns why a node is not ready or has sent no report, or NULL if it is ready. A report is what a node says about
+ * itself. `cluster` is the reply to CTL_CLUSTER_REPORTS, and `node` one of its nodes. The text is borrowed from
+ * them. */
 const char *ctl_node_problem(const json_t *cluster, const json_t *node);
 #define CTL_CLUSTER_REPORTS "/v1/cluster?reports=true"
-/* Sends a write with a JSON body (NULL: none), and never repeats it. Frees the body. The caller frees *ret_node, the
+/* Sends a write with a JSON body (NULL: none), and never repeats it. Frees the body. The caller frees *ret_json, the
  * JSON of the reply. *ret_location (may be NULL) gets the header Location. Prints errors. */
 int ctl_send(struct ctl *ctl, enum client_method method, const char *path, json_t *body, struct buf *ret_location,
-             json_t **ret_node);
+             json_t **ret_json);
 /* Writes bytes to stdout unchanged, except that control characters are escaped if stdout is a terminal. If the write
  * fails, prints an error and returns CTL_LOCAL. */
 int ctl_write(struct bytes bytes);
@@ -181,10 +187,10 @@ int ctl_write_json(const struct ctl *ctl, struct bytes json, const char *list);
 /* Like ctl_append_json and ctl_write_json, for a jansson tree. */
 void ctl_append_tree(const struct ctl *ctl, const json_t *tree, const char *list, struct buf *out);
 int ctl_write_tree(const struct ctl *ctl, const json_t *tree, const char *list);
-/* Gets a list page by page, and calls on_item for at most `limit` items. Stops if on_item returns an error.
- * *ret_more (may be NULL) is set to whether the list has more items. */
-int ctl_each(struct ctl *ctl, const char *path, const char *list, uint64_t limit,
-             int (*on_item)(const json_t *item, void *arg), void *arg, bool *ret_more);
+/* Gets `path` page by page, and calls on_item for at most `limit` items of the JSON array named `list`. Stops if
+ * on_item returns an error. *ret_more (may be NULL) is set to whether the list has more items. */
+int ctl_each_list_item(struct ctl *ctl, const char *path, const char *list, uint64_t limit,
+                       int (*on_item)(const json_t *item, void *arg), void *arg, bool *ret_more);
 /* Gets a list page by page in the format that -o selects (ndjson or csv), and writes each page as it arrives. Stops
  * after --limit items. */
 int ctl_write_lines(struct ctl *ctl, const char *path, const char *list);
@@ -208,7 +214,7 @@ MUST_USE enum err ctl_parse_range(const char *text, uint64_t *ret_start, uint64_
 void ctl_channel_path(const struct ctl_channel *channel, const char *suffix, struct buf *path);
 /* Builds a JSON selector from the flags --from-uid, --channel-type and so on. The caller frees it. Validation is
  * left to the server. Prints errors. */
-int ctl_selector(const struct ctl *ctl, json_t **ret_selector);
+int ctl_build_selector(const struct ctl *ctl, json_t **ret_selector);
 /* True for y and yes, in any case. */
 bool ctl_is_yes(const char *line);
 

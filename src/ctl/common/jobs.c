@@ -1,5 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts server-side jobs and shows their progress. Also has the commands `check` and `job ...`. */
+/* Starts jobs on the server and shows their progress. Also has the commands `check` and `job ...`.
+ *
+ * A job is work that the server continues after it has answered the request; lethectl polls the job's JSON. The
+ * "items" in that JSON are its results. Most jobs have one item for each slot (a shard of the channels), with the
+ * result of each node that holds a replica (a copy) of it. A check is the job that compares the replicas of each
+ * slot; a slot has "diverged" if they differ.
+ *
+ * An int result is an exit code (enum ctl_exit). */
 #include "ctl/common/jobs.h"
 
 #include "client/url.h"
@@ -10,9 +17,9 @@
 #include <inttypes.h>
 #include <string.h>
 
-enum { POLL_FIRST_MS = 100, POLL_MOST_MS = 1000 };
+enum { POLL_FIRST_MS = 100, POLL_MAX_MS = 1000 };
 
-static bool is_over(const json_t *job)
+static bool has_ended(const json_t *job)
 {
     const char *state = jtree_get_text(job, "state", "?");
     return strcmp(state, "queued") != 0 && strcmp(state, "running") != 0;
@@ -29,14 +36,14 @@ int ctl_job_percent(const json_t *job)
 
 /* Appends the nodes that a delete job is waiting for, with their reasons: "; waits for node 3 (it is down)". Nodes
  * that report no reason are still applying the deletes, and are left out. */
-static void print_blockers(const json_t *job, struct buf *out)
+static void append_blockers(const json_t *job, struct buf *out)
 {
     struct buf blockers = BUF_INIT;
     JTREE_EACH (item, json_object_get(job, "items")) {
         JTREE_EACH (node, json_object_get(item, "nodes")) {
             const char *reason = jtree_get_text(node, "reason", NULL);
             if (reason != NULL && strcmp(jtree_get_text(node, "result", ""), "pending") == 0)
-                ctl_list_node_reason(jtree_get_u64(node, "node", 0), reason, &blockers);
+                ctl_append_node_reason(jtree_get_u64(node, "node", 0), reason, &blockers);
         }
     }
 
@@ -47,11 +54,11 @@ static void print_blockers(const json_t *job, struct buf *out)
 
 /* Appends a line about a job, without a newline: its state, its progress, and what it waits for. With has_bar, the
  * progress is drawn as a bar. */
-static void print_job(const json_t *job, bool has_bar, struct buf *out)
+static void append_job(const json_t *job, bool has_bar, struct buf *out)
 {
     uint64_t eta_ms = jtree_get_u64(job, "eta_ms", 0);
     int percent = ctl_job_percent(job);
-    ctl_print_spaced(jtree_get_text(job, "kind", "job"), out);
+    ctl_append_spaced(jtree_get_text(job, "kind", "job"), out);
     buf_printf(out, " %s: %s", jtree_get_text(job, "id", "?"), jtree_get_text(job, "state", "?"));
 
     if (percent > 0 && has_bar) {
@@ -66,18 +73,18 @@ static void print_job(const json_t *job, bool has_bar, struct buf *out)
     if (jtree_get_u64(job, "held_message_count", 0) > 0)
         buf_printf(out, ", %" PRIu64 " kept by a legal hold", jtree_get_u64(job, "held_message_count", 0));
 
-    if (eta_ms > 0 && !is_over(job)) {
+    if (eta_ms > 0 && !has_ended(job)) {
         buf_append_string(out, ", ");
-        ctl_print_duration(eta_ms, out);
+        ctl_append_duration(eta_ms, out);
         buf_append_string(out, " left");
     }
 
     const char *detail = jtree_get_text(job, "detail", "");
-    if (detail[0] != '\0' && !is_over(job)) {
+    if (detail[0] != '\0' && !has_ended(job)) {
         buf_append_string(out, "; ");
-        ctl_print_explained(detail, out);
+        ctl_append_explained(detail, out);
     }
-    print_blockers(job, out);
+    append_blockers(job, out);
 }
 
 /* Returns the exit code for a job that has ended, and prints an error unless its state is "done". */
@@ -100,9 +107,11 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job)
     client_line_start(&line, ctl->flags.is_quiet);
 
     int code = ctl_get(ctl, path, &job);
-    while (code == CTL_OK && !is_over(job)) {
+    while (code == CTL_OK && !has_ended(job)) {
         struct buf text = BUF_INIT;
-        print_job(job, line.is_terminal, &text);
+        append_job(job, line.is_terminal, &text);
+
+        /* A change of the state is shown at once; other changes of the text wait for the next redraw. */
         client_line_set(&line, jtree_get_text(job, "state", "?"), buf_string(&text));
         buf_done(&text);
 
@@ -116,7 +125,7 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job)
 
         /* The pauses grow, so that the end of a short job is noticed soon, and a long job costs few requests. */
         ctl_sleep_ms(pause_ms);
-        pause_ms = MIN(pause_ms * 2, POLL_MOST_MS);
+        pause_ms = MIN(pause_ms * 2, POLL_MAX_MS);
         json_decref(job);
         job = NULL;
         code = ctl_get(ctl, path, &job);
@@ -130,11 +139,11 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job)
 }
 
 /* Prints the id of a job that has just started, or with -o json the whole reply. */
-static int print_started(struct ctl *ctl, const json_t *root)
+static int show_started(struct ctl *ctl, const json_t *root)
 {
     struct buf out = BUF_INIT;
     if (ctl->is_json)
-        return ctl_write_tree(ctl, root, NULL);
+        return ctl_write_tree(ctl, root, /* list */ NULL);
     buf_printf(&out, "%s\n", jtree_get_text(root, "id", "?"));
     return ctl_write_take(&out);
 }
@@ -146,14 +155,15 @@ int ctl_job_run(struct ctl *ctl, enum client_method method, const char *path, js
     int code = ctl_send(ctl, method, path, body, &location, &root);
 
     const char *salt = code == CTL_OK ? jtree_get_text(root, "salt", NULL) : NULL;
-    /* A delete job keeps the names that it selects only as a salted hash. The user needs the salt to show whose
-     * messages the job's certificate is about. Print it now, because the wait may be interrupted. */
-    bool prints_reply = ctl->is_json && ctl->flags.is_no_wait; /* the reply has the salt */
+    /* A delete job keeps the user and channel names that it selects only as a hash with a salt (random bytes). The
+     * user needs the salt to show whose messages the job's certificate of erasure is about. Print it now, because
+     * the wait may be interrupted. */
+    bool prints_reply = ctl->is_json && ctl->flags.is_no_wait; /* show_started then prints the salt with the reply */
     if (salt != NULL && !prints_reply)
-        ctl_fail(CTL_OK, "keep the salt %s: only with it can you show whom the job was for", salt);
+        ctl_notice("keep the salt %s: only with it can you show whom the job was for", salt);
 
     if (code == CTL_OK && ctl->flags.is_no_wait)
-        code = print_started(ctl, root);
+        code = show_started(ctl, root);
     else if (code == CTL_OK)
         code = ctl_job_follow(ctl, buf_string(&location), ret_job);
     if (salt != NULL && *ret_job != NULL)
@@ -174,13 +184,14 @@ int ctl_job_run(struct ctl *ctl, enum client_method method, const char *path, js
 /* A longer list of slots shows only those that are not ok, unless --wide is given. */
 enum { SHORT_LIST_SLOTS = 16 };
 
+/* Returns the result of a slot in a job, or of one node in such a slot. */
 static const char *result_of(const json_t *item)
 {
     return jtree_get_text(item, "result", "unchecked");
 }
 
 /* Appends the nodes that have not done their part: "node 3 diverged, node 2 unchecked (it is down)". */
-static void print_nodes(const json_t *nodes, struct buf *out)
+static void append_unfinished_nodes(const json_t *nodes, struct buf *out)
 {
     size_t start = out->len;
     JTREE_EACH (node, nodes) {
@@ -197,11 +208,11 @@ static void print_nodes(const json_t *nodes, struct buf *out)
         buf_append_string(out, "-");
 }
 
-static void add_slot(struct client_table *table, const json_t *item)
+static void add_slot_row(struct client_table *table, const json_t *item)
 {
     struct buf nodes = BUF_INIT, reason = BUF_INIT;
-    print_nodes(json_object_get(item, "nodes"), &nodes);
-    ctl_print_spaced(ctl_plain_reason(jtree_get_text(item, "reason", "-")), &reason);
+    append_unfinished_nodes(json_object_get(item, "nodes"), &nodes);
+    ctl_append_spaced(ctl_plain_reason(jtree_get_text(item, "reason", "-")), &reason);
 
     ctl_add_u64(table, item, "slot");
     client_table_addf(table, "%s", result_of(item));
@@ -213,16 +224,16 @@ static void add_slot(struct client_table *table, const json_t *item)
 }
 
 /* Appends a table of the items of a check or a delete job, if there are any to show. */
-static void print_slots(const json_t *items, bool is_wide, struct buf *out)
+static void append_slots(const json_t *items, bool is_wide, struct buf *out)
 {
-    static const char *const heads[] = {">SLOT", "RESULT", "NODES", "REASON"};
-    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    static const char *const headings[] = {">SLOT", "RESULT", "NODES", "REASON"};
+    struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     bool shows_all = is_wide || json_array_size(items) <= SHORT_LIST_SLOTS;
     bool has_rows = false;
 
     JTREE_EACH (item, items) {
         if (shows_all || strcmp(result_of(item), "ok") != 0) {
-            add_slot(table, item);
+            add_slot_row(table, item);
             has_rows = true;
         }
     }
@@ -232,11 +243,11 @@ static void print_slots(const json_t *items, bool is_wide, struct buf *out)
     client_table_free(table);
 }
 
-/* Appends a table of the items of a compaction. */
-static void print_families(const json_t *items, struct buf *out)
+/* Appends a table of the items of a compaction job. Each item is a family, one kind of stored data, with its sizes. */
+static void append_compaction(const json_t *items, struct buf *out)
 {
-    static const char *const heads[] = {"DATA", ">SIZE BEFORE", ">AFTER", "RESULT"};
-    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    static const char *const headings[] = {"DATA", ">SIZE BEFORE", ">AFTER", "RESULT"};
+    struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     char size[CLIENT_COUNT_SIZE];
 
     JTREE_EACH (item, items) {
@@ -252,6 +263,7 @@ static void print_families(const json_t *items, struct buf *out)
 
 /* ---- check ------------------------------------------------------------------------------------- */
 
+/* The number of slots with each result in a check. */
 struct verdicts {
     size_t ok, diverged, unchecked;
 };
@@ -270,34 +282,36 @@ static struct verdicts count_verdicts(const json_t *items)
     return ret;
 }
 
-static void print_check(const json_t *items, bool is_wide, struct buf *out)
+static void append_check(const json_t *items, bool is_wide, struct buf *out)
 {
-    struct verdicts seen = count_verdicts(items);
-    print_slots(items, is_wide, out);
+    struct verdicts verdicts = count_verdicts(items);
+    append_slots(items, is_wide, out);
     buf_printf(out, "%s: %zu equal on all replicas, %zu diverged, %zu not compared\n",
-               client_plural(json_array_size(items), "slot").text, seen.ok, seen.diverged, seen.unchecked);
+               client_plural(json_array_size(items), "slot").text, verdicts.ok, verdicts.diverged, verdicts.unchecked);
 }
 
 /* Prints the results of a check. Returns CTL_OK only if all its slots were compared, and are equal. */
 static int show_check(struct ctl *ctl, const json_t *job)
 {
     const json_t *items = json_object_get(job, "items");
-    struct verdicts seen = count_verdicts(items);
+    struct verdicts verdicts = count_verdicts(items);
     struct buf out = BUF_INIT;
     if (ctl->is_json)
-        ctl_append_tree(ctl, job, NULL, &out);
+        ctl_append_tree(ctl, job, /* list */ NULL, &out);
     else
-        print_check(items, ctl->flags.is_wide, &out);
+        append_check(items, ctl->flags.is_wide, &out);
     int code = ctl_write_take(&out);
     if (code != CTL_OK)
         return code;
 
-    if (seen.diverged > 0)
-        return ctl_fail(CTL_REFUSED, "%s diverged", client_plural(seen.diverged, "slot").text);
+    if (verdicts.diverged > 0)
+        return ctl_fail(CTL_REFUSED, "%s diverged", client_plural(verdicts.diverged, "slot").text);
+
+    /* The server may have left some results out of the job's items. These slots are not known to be equal. */
     uint64_t left_out = jtree_get_u64(job, "left_out_count", 0);
     if (left_out > 0)
-        ctl_fail(CTL_OK, "the list lacks %s: check these slots with --slot", client_plural(left_out, "result").text);
-    bool is_all_compared = seen.unchecked == 0 && seen.ok > 0 && left_out == 0;
+        ctl_notice("the list lacks %s: check these slots with --slot", client_plural(left_out, "result").text);
+    bool is_all_compared = verdicts.unchecked == 0 && verdicts.ok > 0 && left_out == 0;
     return is_all_compared ? CTL_OK : CTL_UNPROVEN;
 }
 
@@ -310,8 +324,8 @@ int ctl_run_check(struct ctl *ctl)
     /* A job that has failed can still have the results of some slots. */
     bool has_results = json_array_size(json_object_get(job, "items")) > 0;
     if (job != NULL && (code == CTL_OK || has_results)) {
-        int shown = show_check(ctl, job);
-        code = code == CTL_OK ? shown : code;
+        int show_code = show_check(ctl, job);
+        code = code == CTL_OK ? show_code : code;
     }
     json_decref(job);
     return code;
@@ -319,6 +333,7 @@ int ctl_run_check(struct ctl *ctl)
 
 /* ---- job ... ----------------------------------------------------------------------------------- */
 
+/* Appends the API path of the job that the first argument of the command names, followed by suffix. */
 static void job_id_path(const struct ctl *ctl, const char *suffix, struct buf *path)
 {
     buf_append_string(path, "/v1/jobs/");
@@ -326,40 +341,41 @@ static void job_id_path(const struct ctl *ctl, const char *suffix, struct buf *p
     buf_append_string(path, suffix);
 }
 
+/* Writes a job to stdout: its state and a table of its items, or its JSON. */
 static int show_job(struct ctl *ctl, const json_t *job)
 {
     struct buf out = BUF_INIT;
     if (ctl->is_json)
-        return ctl_write_tree(ctl, job, NULL);
+        return ctl_write_tree(ctl, job, /* list */ NULL);
 
-    print_job(job, false, &out);
+    append_job(job, /* has_bar */ false, &out);
     buf_append_string(&out, "\n");
-    ctl_print_consumers(job, &out);
+    ctl_append_consumers(job, &out);
 
     const json_t *items = json_object_get(job, "items");
     const char *kind = jtree_get_text(job, "kind", "");
     if (json_array_size(items) == 0)
         return ctl_write_take(&out);
     if (strcmp(kind, "check") == 0)
-        print_check(items, false, &out);
+        append_check(items, /* is_wide */ false, &out);
     else if (strcmp(kind, "compaction") == 0)
-        print_families(items, &out);
+        append_compaction(items, &out);
     else
-        print_slots(items, false, &out);
+        append_slots(items, /* is_wide */ false, &out);
     return ctl_write_take(&out);
 }
 
-static void add_job(struct client_table *table, const json_t *job)
+static void add_job_row(struct client_table *table, const json_t *job)
 {
-    struct buf kind = BUF_INIT, left = BUF_INIT, started = BUF_INIT;
+    struct buf kind = BUF_INIT, time_left = BUF_INIT, started = BUF_INIT;
     int percent = ctl_job_percent(job);
 
-    ctl_print_spaced(jtree_get_text(job, "kind", "-"), &kind);
-    if (jtree_get_u64(job, "eta_ms", 0) > 0 && !is_over(job))
-        ctl_print_duration(jtree_get_u64(job, "eta_ms", 0), &left);
+    ctl_append_spaced(jtree_get_text(job, "kind", "-"), &kind);
+    if (jtree_get_u64(job, "eta_ms", 0) > 0 && !has_ended(job))
+        ctl_append_duration(jtree_get_u64(job, "eta_ms", 0), &time_left);
     else
-        buf_append_string(&left, "-");
-    ctl_print_time(jtree_get_u64(job, "started_at", 0), &started);
+        buf_append_string(&time_left, "-");
+    ctl_append_time(jtree_get_u64(job, "started_at", 0), &started);
 
     ctl_add_text(table, job, "id");
     client_table_add(table, buf_bytes(&kind));
@@ -368,44 +384,47 @@ static void add_job(struct client_table *table, const json_t *job)
         client_table_addf(table, "%d %%", percent);
     else
         client_table_addf(table, "-");
-    client_table_add(table, buf_bytes(&left));
+    client_table_add(table, buf_bytes(&time_left));
     client_table_add(table, buf_bytes(&started));
 
     buf_done(&kind);
-    buf_done(&left);
+    buf_done(&time_left);
     buf_done(&started);
 }
 
-/* Appends the jobs of the list at path to `jobs`, page by page, until it has at least `limit`. */
-static int add_pages(struct ctl *ctl, const char *path, uint64_t limit, json_t *jobs)
+/* Appends the jobs of the list at path to `jobs`, page by page, until it has at least `limit`. Returns
+ * CTL_UNREACHABLE if the list may lack jobs, for example because a node did not answer. */
+static int get_job_pages(struct ctl *ctl, const char *path, uint64_t limit, json_t *jobs)
 {
-    struct buf next = BUF_INIT;
-    int code = CTL_OK, reached = CTL_OK;
-    buf_append_string(&next, path);
+    struct buf page_path = BUF_INIT;
+    int code = CTL_OK, unreachable_code = CTL_OK;
+    buf_append_string(&page_path, path);
 
-    while (code == CTL_OK && next.len > 0 && json_array_size(jobs) < limit) {
+    while (code == CTL_OK && page_path.len > 0 && json_array_size(jobs) < limit) {
         json_t *page = NULL;
-        code = ctl_get(ctl, buf_string(&next), &page);
+        code = ctl_get(ctl, buf_string(&page_path), &page);
         json_array_extend(jobs, json_object_get(page, "jobs"));
-        if (ctl_check_reached(page) != CTL_OK) /* the later pages do not depend on that node */
-            reached = CTL_UNREACHABLE;
+        if (ctl_report_unreachable(page) != CTL_OK) /* go on: the later pages do not depend on that node */
+            unreachable_code = CTL_UNREACHABLE;
 
-        buf_clear(&next);
+        buf_clear(&page_path);
         if (jtree_get_bool(page, "more", false)) {
-            buf_append_string(&next, path);
-            client_url_append_query(&next, "cursor", jtree_get_text(page, "next_cursor", ""));
+            buf_append_string(&page_path, path);
+            client_url_append_query(&page_path, "cursor", jtree_get_text(page, "next_cursor", ""));
         }
 
+        /* The member "unknown" says why the server could not list all jobs. */
         if (jtree_get_text(page, "unknown", NULL) != NULL)
             code = ctl_fail(CTL_UNREACHABLE, "the list may be incomplete: %s", jtree_get_text(page, "unknown", ""));
         json_decref(page);
     }
 
-    buf_done(&next);
-    return code != CTL_OK ? code : reached;
+    buf_done(&page_path);
+    return code != CTL_OK ? code : unreachable_code;
 }
 
-/* Reads the jobs that the flags select into *ret_root, which may be set even after an error. */
+/* Sets *ret_root to {"jobs": [...]}, with the jobs that the flags select. After an error, it is set only if some
+ * jobs were read. With --state, there is no limit by default. */
 static int read_jobs(struct ctl *ctl, json_t **ret_root)
 {
     enum { DEFAULT_LIMIT = 100 };
@@ -420,7 +439,7 @@ static int read_jobs(struct ctl *ctl, json_t **ret_root)
         limit = flags->limit;
 
     json_t *jobs = json_array();
-    int code = add_pages(ctl, buf_string(&path), limit, jobs);
+    int code = get_job_pages(ctl, buf_string(&path), limit, jobs);
 
     /* The last page may have brought more jobs than --limit allows. */
     while (flags->has_limit && json_array_size(jobs) > limit)
@@ -435,22 +454,22 @@ static int read_jobs(struct ctl *ctl, json_t **ret_root)
 
 int ctl_run_job_list(struct ctl *ctl)
 {
-    static const char *const heads[] = {"JOB", "KIND", "STATE", ">PROGRESS", ">LEFT", "STARTED"};
+    static const char *const headings[] = {"JOB", "KIND", "STATE", ">PROGRESS", ">LEFT", "STARTED"};
     json_t *root = NULL;
-    int code = read_jobs(ctl, &root), written = CTL_OK;
+    int code = read_jobs(ctl, &root), write_code = CTL_OK;
 
     if (root != NULL && ctl->is_json) {
-        written = ctl_write_tree(ctl, root, "jobs");
+        write_code = ctl_write_tree(ctl, root, "jobs");
     } else if (root != NULL) {
         const json_t *jobs = json_object_get(root, "jobs");
-        struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+        struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
         JTREE_EACH (job, jobs)
-            add_job(table, job);
-        written = ctl_write_table_take(table);
+            add_job_row(table, job);
+        write_code = ctl_write_table_take(table);
     }
 
     json_decref(root);
-    return code == CTL_OK ? written : code;
+    return code == CTL_OK ? write_code : code;
 }
 
 int ctl_run_job_show(struct ctl *ctl)
@@ -474,7 +493,7 @@ int ctl_run_job_cancel(struct ctl *ctl)
 
     int code = ctl_confirm(ctl, "A cancelled job cannot be resumed.", "Cancel the job?");
     if (code == CTL_OK)
-        code = ctl_send(ctl, CLIENT_POST, buf_string(&path), json_object(), NULL, &job);
+        code = ctl_send(ctl, CLIENT_POST, buf_string(&path), json_object(), /* ret_location */ NULL, &job);
     if (code == CTL_OK && job != NULL)
         code = show_job(ctl, job);
 
@@ -489,9 +508,11 @@ int ctl_run_job_wait(struct ctl *ctl)
     struct buf path = BUF_INIT;
     job_id_path(ctl, "", &path);
     int code = ctl_job_follow(ctl, buf_string(&path), &job);
+
+    /* A job that has failed is shown too, and its failure decides the exit code. */
     if (job != NULL) {
-        int shown = show_job(ctl, job);
-        code = code == CTL_OK ? shown : code;
+        int show_code = show_job(ctl, job);
+        code = code == CTL_OK ? show_code : code;
     }
     json_decref(job);
     buf_done(&path);

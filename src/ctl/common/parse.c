@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Parses the arguments of commands (slots, nodes, channels, ranges), and builds API paths from them. command.h
- * describes the functions. */
+ * describes the functions.
+ *
+ * A slot is a shard of the channels. A seq is the number of a message in its channel. An int result is an exit code
+ * (enum ctl_exit). */
 #include <inttypes.h>
 #include <string.h>
 
@@ -9,8 +12,8 @@
 #include "ctl/common/command.h"
 #include "text/number.h"
 
-/* Parses a number from min to max. `what` names the number in the error. */
-static int parse_id(const char *what, const char *text, uint64_t min, uint64_t max, uint64_t *ret)
+/* Parses a number from min to max, or prints an error. `what` names the number in the error. */
+static int parse_number(const char *what, const char *text, uint64_t min, uint64_t max, uint64_t *ret)
 {
     if (number_parse(bytes_of_string(text), max, ret) && *ret >= min)
         return CTL_OK;
@@ -19,16 +22,17 @@ static int parse_id(const char *what, const char *text, uint64_t min, uint64_t m
 
 int ctl_parse_slot(const char *text, uint64_t *ret_slot)
 {
-    return parse_id("slot", text, 0, SLOTS_MAX - 1, ret_slot);
+    return parse_number("slot", text, 0, SLOTS_MAX - 1, ret_slot);
 }
 
 int ctl_find_node(struct ctl *ctl, const char *text, uint64_t *ret_id)
 {
     /* Text that has only digits, or that cannot be a name, must be an id. */
     if (!name_is_valid(bytes_of_string(text)) || text[strspn(text, "0123456789")] == '\0')
-        return parse_id("node", text, 1, UINT16_MAX, ret_id);
+        return parse_number("node", text, 1, UINT16_MAX, ret_id);
 
-    /* A replaced node and its successor can have the same name. The one that stays is preferred. */
+    /* A node that is being replaced (state "leaving") and its successor can have the same name. The one that stays
+     * is preferred. */
     json_t *root = NULL;
     int code = ctl_get(ctl, "/v1/admin/placement", &root);
     *ret_id = 0;
@@ -62,9 +66,11 @@ enum err ctl_parse_channel(const char *text, struct ctl_channel *ret_channel, st
 enum err ctl_parse_range(const char *text, uint64_t *ret_start, uint64_t *ret_end, struct why *why)
 {
     size_t len = strcspn(text, "-");
-    const char *last = text[len] == '-' ? text + len + 1 : text;
+
+    /* A single seq is both the start and the end of its range. */
+    const char *end_text = text[len] == '-' ? text + len + 1 : text;
     if (!number_parse(bytes_of(text, len), INT64_MAX, ret_start) ||
-        !number_parse(bytes_of_string(last), INT64_MAX, ret_end))
+        !number_parse(bytes_of_string(end_text), INT64_MAX, ret_end))
         return why_set(why, ERR_BAD_RANGE, "'%.60s' is not a seq or a range, as in 7 or 100-200", text);
 
     if (*ret_start == 0 || *ret_start > *ret_end)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Plain words for the codes of the API (plain.h). */
+/* Plain words for the codes of the API (plain.h). A code is a name such as "node_down", by which the server gives a
+ * reason or a state. */
 #include "ctl/common/plain.h"
 
 #include <inttypes.h>
@@ -76,13 +77,13 @@ const char *ctl_plain_replica_state(const char *code)
     return words != NULL ? words : code;
 }
 
-void ctl_print_spaced(const char *code, struct buf *out)
+void ctl_append_spaced(const char *code, struct buf *out)
 {
     for (; *code != '\0'; code++)
         buf_put_u8(out, *code == '_' ? ' ' : (uint8_t)*code);
 }
 
-void ctl_print_explained(const char *text, struct buf *out)
+void ctl_append_explained(const char *text, struct buf *out)
 {
     while (*text != '\0') {
         char c = *text++;
@@ -90,6 +91,7 @@ void ctl_print_explained(const char *text, struct buf *out)
         if (c != '(')
             continue;
 
+        /* If the text up to the closing parenthesis is the code of a reason, write its words in place of it. */
         size_t len = strcspn(text, "()");
         const char *words = find_words(reasons, ARRAY_LEN(reasons), bytes_of(text, len));
         if (words != NULL && text[len] == ')') {
@@ -99,7 +101,7 @@ void ctl_print_explained(const char *text, struct buf *out)
     }
 }
 
-void ctl_list_node_reason(uint64_t node, const char *code, struct buf *list)
+void ctl_append_node_reason(uint64_t node, const char *code, struct buf *list)
 {
     struct buf item = BUF_INIT;
     buf_printf(&item, "node %" PRIu64 " (%s)", node, ctl_plain_reason(code));

@@ -6,8 +6,10 @@
 #include "ctl/common/command.h"
 #include "sys/file.h"
 
+enum { USERS_FILE_MAX_BYTES = 2 * SELECTION_USERS_MAX_BYTES }; /* leaves room for line ends */
+
 /* Returns a line without what editors on Windows add: a byte order mark before it, and a carriage return after it. */
-static struct bytes name_in(struct bytes line)
+static struct bytes trim_line(struct bytes line)
 {
     line = utf8_skip_mark(line);
     if (line.len > 0 && line.data[line.len - 1] == '\r')
@@ -15,8 +17,9 @@ static struct bytes name_in(struct bytes line)
     return line;
 }
 
-/* Returns why a line cannot be a name, or NULL. An erasure would find nothing for a name with an invisible mistake.
- * It would not warn either, because the other names of the list match. */
+/* Returns why a line of the --from-uids file cannot be a user name, or NULL. A name with an invisible mistake would
+ * match no message, so that user would not be erased. There would be no warning either, because the other names
+ * match. */
 static const char *find_mistake(struct bytes name)
 {
     if (name.len == 0)
@@ -31,24 +34,25 @@ static const char *find_mistake(struct bytes name)
     return NULL;
 }
 
-/* Reads user names, one per line, into a JSON array. */
+/* Reads the file of --from-uids, which has one user name per line, into a JSON array. Prints errors, and returns an
+ * exit code. */
 static int read_users(const char *path, json_t **ret_users)
 {
     struct buf text = BUF_INIT;
     struct why why = {0};
     int code = CTL_OK;
-    if (file_read(path, 2 * SELECTION_USERS_MAX_BYTES, &text, &why) != OK)
+    if (file_read(path, USERS_FILE_MAX_BYTES, &text, &why) != OK)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);
     else if (text.len == 0)
         code = ctl_fail(CTL_USAGE, "%s names no user", path);
 
     json_t *users = json_array();
     for (struct bytes lines = buf_bytes(&text), line; code == CTL_OK && selection_next_user(&lines, &line);) {
-        const char *mistake = find_mistake(name_in(line));
+        const char *mistake = find_mistake(trim_line(line));
         if (mistake != NULL)
             code = ctl_fail(CTL_USAGE, "%s: line %zu %s", path, json_array_size(users) + 1, mistake);
         else
-            json_array_append_new(users, jtree_bytes(name_in(line)));
+            json_array_append_new(users, jtree_bytes(trim_line(line)));
     }
     buf_done(&text);
 
@@ -60,26 +64,26 @@ static int read_users(const char *path, json_t **ret_users)
 }
 
 /* Returns text as a JSON string. Returns NULL for NULL, so that JTREE_OBJECT leaves out the member. */
-static json_t *if_given(const char *text)
+static json_t *text_if_given(const char *text)
 {
     return text == NULL ? NULL : jtree_text(text);
 }
 
-int ctl_selector(const struct ctl *ctl, json_t **ret_selector)
+int ctl_build_selector(const struct ctl *ctl, json_t **ret_selector)
 {
     const struct ctl_flags *flags = &ctl->flags;
     if (flags->from_uid != NULL && flags->users_file != NULL)
         return ctl_fail(CTL_USAGE, "give --from-uid or --from-uids, not both");
 
-    json_t *users = if_given(flags->from_uid);
+    json_t *users = text_if_given(flags->from_uid);
     int code = flags->users_file == NULL ? CTL_OK : read_users(flags->users_file, &users);
     if (code != CTL_OK)
         return code;
 
-    *ret_selector =
-        JTREE_OBJECT({flags->users_file != NULL ? "from_uids" : "from_uid", users},
-                     {"channel_type", flags->has_channel_type ? jtree_u64(flags->channel_type) : NULL},
-                     {"channel_id", if_given(flags->channel_id)}, {"channel_prefix", if_given(flags->channel_prefix)},
-                     {"before", if_given(flags->before)}, {"all", flags->is_all ? json_true() : NULL});
+    *ret_selector = JTREE_OBJECT({flags->users_file != NULL ? "from_uids" : "from_uid", users},
+                                 {"channel_type", flags->has_channel_type ? jtree_u64(flags->channel_type) : NULL},
+                                 {"channel_id", text_if_given(flags->channel_id)},
+                                 {"channel_prefix", text_if_given(flags->channel_prefix)},
+                                 {"before", text_if_given(flags->before)}, {"all", flags->is_all ? json_true() : NULL});
     return CTL_OK;
 }

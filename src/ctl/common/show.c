@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements show.h: table cells, values as text, and the confirmation prompt. */
+/* Implements show.h: table cells, values as text, and the confirmation prompt.
+ *
+ * The ctl_add_... functions add the next cell to a table. The ctl_append_... functions append text to a buffer. An
+ * int result is an exit code (enum ctl_exit). */
 #include "ctl/common/show.h"
 
 #include "sys/clock.h"
@@ -23,7 +26,7 @@ void ctl_add_number(struct client_table *table, uint64_t value)
     client_table_addf(table, "%" PRIu64, value);
 }
 
-void ctl_add_known(struct client_table *table, bool is_known, uint64_t value)
+void ctl_add_if_known(struct client_table *table, bool is_known, uint64_t value)
 {
     if (is_known)
         ctl_add_number(table, value);
@@ -33,32 +36,32 @@ void ctl_add_known(struct client_table *table, bool is_known, uint64_t value)
 
 void ctl_add_node(struct client_table *table, uint64_t node)
 {
-    ctl_add_known(table, node != 0, node);
+    ctl_add_if_known(table, node != 0, node);
 }
 
-void ctl_add_u64(struct client_table *table, const json_t *node, const char *key)
+void ctl_add_u64(struct client_table *table, const json_t *object, const char *key)
 {
-    ctl_add_known(table, json_is_integer(json_object_get(node, key)), jtree_get_u64(node, key, 0));
+    ctl_add_if_known(table, json_is_integer(json_object_get(object, key)), jtree_get_u64(object, key, 0));
 }
 
-void ctl_add_text(struct client_table *table, const json_t *node, const char *key)
+void ctl_add_text(struct client_table *table, const json_t *object, const char *key)
 {
-    const char *text = jtree_get_text(node, key, "-");
+    const char *text = jtree_get_text(object, key, "-");
     client_table_addf(table, "%s", text[0] != '\0' ? text : "-");
 }
 
 int ctl_write_list(const json_t *list, const struct ctl_column *columns, size_t count)
 {
     enum { COLUMNS_MAX = 16 };
-    const char *heads[COLUMNS_MAX];
+    const char *headings[COLUMNS_MAX];
     assert(count <= COLUMNS_MAX);
     for (size_t i = 0; i < count; i++)
-        heads[i] = columns[i].head;
+        headings[i] = columns[i].heading;
 
-    struct client_table *table = client_table_new(heads, count);
+    struct client_table *table = client_table_new(headings, count);
     JTREE_EACH (item, list) {
         for (size_t i = 0; i < count; i++)
-            if (columns[i].head[0] == '>')
+            if (columns[i].heading[0] == '>') /* right-aligned, and so a number */
                 ctl_add_u64(table, item, columns[i].key);
             else
                 ctl_add_value(table, json_object_get(item, columns[i].key));
@@ -66,13 +69,13 @@ int ctl_write_list(const json_t *list, const struct ctl_column *columns, size_t 
     return ctl_write_table_take(table);
 }
 
-void ctl_print_value(const json_t *value, struct buf *out)
+void ctl_append_value(const json_t *value, struct buf *out)
 {
     size_t start = out->len;
     if (json_is_array(value)) {
         JTREE_EACH (item, value) {
             buf_append_string(out, out->len > start ? ", " : "");
-            ctl_print_value(item, out);
+            ctl_append_value(item, out);
         }
     } else if (json_is_string(value)) {
         buf_append(out, json_string_value(value), json_string_length(value));
@@ -87,19 +90,19 @@ void ctl_print_value(const json_t *value, struct buf *out)
 void ctl_add_value(struct client_table *table, const json_t *value)
 {
     struct buf text = BUF_INIT;
-    ctl_print_value(value, &text);
+    ctl_append_value(value, &text);
     client_table_add(table, buf_bytes(&text));
     buf_done(&text);
 }
 
-void ctl_print_range(uint64_t start, uint64_t end, struct buf *out)
+void ctl_append_range(uint64_t start, uint64_t end, struct buf *out)
 {
     buf_printf(out, "%" PRIu64, start);
     if (end != start)
         buf_printf(out, "-%" PRIu64, end);
 }
 
-void ctl_print_time(uint64_t wall_ms, struct buf *out)
+void ctl_append_time(uint64_t wall_ms, struct buf *out)
 {
     char text[CLOCK_TEXT_SIZE] = "-";
     if (wall_ms != 0)
@@ -107,17 +110,17 @@ void ctl_print_time(uint64_t wall_ms, struct buf *out)
     buf_append_string(out, text);
 }
 
-void ctl_print_duration(uint64_t ms, struct buf *out)
+void ctl_append_duration(uint64_t ms, struct buf *out)
 {
-    uint64_t s = ms / 1000;
+    uint64_t seconds = ms / 1000;
     if (ms < 1000)
         buf_printf(out, "%" PRIu64 " ms", ms);
-    else if (s < 60)
-        buf_printf(out, "%" PRIu64 " s", s);
-    else if (s < 3600)
-        buf_printf(out, "%" PRIu64 " m %" PRIu64 " s", s / 60, s % 60);
+    else if (seconds < 60)
+        buf_printf(out, "%" PRIu64 " s", seconds);
+    else if (seconds < 3600)
+        buf_printf(out, "%" PRIu64 " m %" PRIu64 " s", seconds / 60, seconds % 60);
     else
-        buf_printf(out, "%" PRIu64 " h %" PRIu64 " m", s / 3600, s / 60 % 60);
+        buf_printf(out, "%" PRIu64 " h %" PRIu64 " m", seconds / 3600, seconds / 60 % 60);
 }
 
 int ctl_confirm(struct ctl *ctl, const char *consequence, const char *question)
@@ -144,9 +147,9 @@ void ctl_sleep_ms(uint64_t ms)
         continue;
 }
 
-void ctl_print_consumers(const json_t *node, struct buf *out)
+void ctl_append_consumers(const json_t *object, struct buf *out)
 {
-    JTREE_EACH (consumer, json_object_get(node, "consumers")) {
+    JTREE_EACH (consumer, json_object_get(object, "consumers")) {
         buf_append_string(out, "consumer ");
         client_append_plain(bytes_of_string(jtree_get_text(consumer, "name", "?")), out);
         buf_append_string(out, ": ");

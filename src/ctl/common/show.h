@@ -9,28 +9,31 @@
 
 /* Writes the table to stdout and frees it. */
 int ctl_write_table_take(struct client_table *table);
-/* The next two add the value of `key` in the JSON object `node` as a cell, or "-" if it is absent. */
-void ctl_add_u64(struct client_table *table, const json_t *node, const char *key);
-void ctl_add_text(struct client_table *table, const json_t *node, const char *key);
+/* The next two add the value of `key` in a JSON object as the next cell of the table, or "-" if it is absent. */
+void ctl_add_u64(struct client_table *table, const json_t *object, const char *key);
+void ctl_add_text(struct client_table *table, const json_t *object, const char *key);
 
 void ctl_add_number(struct client_table *table, uint64_t value);
-void ctl_add_known(struct client_table *table, bool is_known, uint64_t value); /* unknown: "-" */
-void ctl_add_node(struct client_table *table, uint64_t node);                  /* "-" for 0 */
+void ctl_add_if_known(struct client_table *table, bool is_known, uint64_t value); /* unknown: "-" */
+void ctl_add_node(struct client_table *table, uint64_t node);                     /* "-" for 0 */
 /* A column: its heading (a leading ">" aligns the column right), and the JSON key of its values. */
 struct ctl_column {
-    const char *head, *key;
+    const char *heading, *key;
 };
-/* Writes one row per object of the list. Returns like ctl_write. */
+/* Writes a table to stdout, with one row per object of the JSON array `list`. A right-aligned column has numbers.
+ * Returns like ctl_write. */
 int ctl_write_list(const json_t *list, const struct ctl_column *columns, size_t count);
 /* The next two format any JSON value: strings and numbers unchanged, arrays with commas, and "-" for null. */
 void ctl_add_value(struct client_table *table, const json_t *value);
-void ctl_print_value(const json_t *value, struct buf *out);
+void ctl_append_value(const json_t *value, struct buf *out);
 
-void ctl_print_range(uint64_t start, uint64_t end, struct buf *out); /* "7", "100-200" */
-void ctl_print_time(uint64_t wall_ms, struct buf *out);              /* "-" for 0 */
-void ctl_print_duration(uint64_t ms, struct buf *out);               /* "350 ms", "12 s", "3 m 20 s" */
-/* Appends a line with the name and the state of each item of node["consumers"]. node: the JSON of a delete or a job. */
-void ctl_print_consumers(const json_t *node, struct buf *out);
+void ctl_append_range(uint64_t start, uint64_t end, struct buf *out); /* "7", "100-200" */
+void ctl_append_time(uint64_t wall_ms, struct buf *out);              /* "-" for 0 */
+void ctl_append_duration(uint64_t ms, struct buf *out);               /* "350 ms", "12 s", "3 m 20 s" */
+/* Appends a line with the name and the state of each item of object["consumers"]. `object` is the JSON of a delete
+ * or a job. A consumer is a registered reader of the cluster's changes, which confirms the deletes that it has
+ * applied. */
+void ctl_append_consumers(const json_t *object, struct buf *out);
 
 /* ---- get.c ----------------------------------------------------------------------------------- */
 
@@ -40,12 +43,13 @@ struct ctl_item {
     const char *gap;           /* "deleted", "damaged" or "skipped"; NULL: a message */
     const struct jvalue *json; /* the item in the page; NULL for a "skipped" gap */
 };
-/* Calls on_item for the messages of a page and the gaps between them, in the order of their seqs. `next` is the
- * first seq expected, so that a gap at the start is noticed, or 0 if unknown. Returns the seq after the last item. */
+/* Calls on_item for the messages of a page and the gaps between them, in the order of their seqs. `page` is a reply
+ * to GET .../messages. `next` is the first seq expected, so that a gap at the start is noticed, or 0 if unknown.
+ * Returns the seq after the last item. */
 uint64_t ctl_each_seq(const struct jvalue *page, uint64_t next, void (*on_item)(const struct ctl_item *item, void *arg),
                       void *arg);
 /* Appends a message's payload on one line, shortened unless is_wide. */
-void ctl_print_payload(const struct jvalue *message, bool is_wide, struct buf *out);
+void ctl_append_payload(const struct jvalue *message, bool is_wide, struct buf *out);
 
 /* Prints the consequence and asks the question, unless --yes is given. Returns CTL_OK or CTL_NOT_CONFIRMED. */
 int ctl_confirm(struct ctl *ctl, const char *consequence, const char *question);
