@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The command `changes`: shows the change feed of all matching channels. When the stream breaks off, it is resumed
  * at the last cursor, so nothing is lost, but some events can be shown twice. A server that cannot read some slots
- * may be cut off from the cluster, so the command then switches to the next server. */
+ * may be cut off from the cluster, so the command then switches to the next server.
+ *
+ * Terms: the change feed is a stream with one line of JSON for each event: a message, an edit or a delete. It also
+ * has `cursor` events, with an opaque string that says how far it has been read. A slot is a shard of the channels. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -10,14 +13,14 @@
 #include "ctl/common/show.h"
 #include "sys/clock.h"
 
-enum { RETRY_MS = 1000, LEAVE_EVERY_MS = 5000 };
+enum { RETRY_MS = 1000, SWITCH_INTERVAL_MS = 5000 };
 
 struct feed_printer {
     struct ctl *ctl;
-    struct buf cursor;  /* the last cursor received; empty: none yet */
-    struct buf line;    /* incomplete line of the stream */
-    bool is_over;       /* the feed has caught up, and --follow is not given */
-    size_t unavailable; /* number of slots that the server cannot read; if not 0, switch servers */
+    struct buf cursor;        /* the last cursor received; empty: none yet */
+    struct buf line;          /* incomplete line of the stream */
+    bool is_finished;         /* the feed has caught up, and --follow is not given */
+    size_t unavailable_slots; /* how many slots the server cannot read; if not 0, switch servers */
     /* Do not switch servers again before this time. The slots may be unavailable on all servers, and the other slots
      * must still make progress. */
     uint64_t stay_until_ms;
@@ -26,7 +29,7 @@ struct feed_printer {
 
 /* Appends an event as a line for people: its channel, and then its deleted ranges or its message. An event without a
  * channel is shown as JSON. */
-static void print_event(const struct ctl *ctl, const char *kind, const struct jvalue *data, struct buf *out)
+static void append_event(const struct ctl *ctl, const char *kind, const struct jvalue *data, struct buf *out)
 {
     const struct jvalue *ranges = client_json_find(data, "ranges");
     buf_printf(out, "%-8s ", kind);
@@ -41,14 +44,14 @@ static void print_event(const struct ctl *ctl, const char *kind, const struct jv
     if (ranges != NULL) {
         JSON_EACH (range, ranges) {
             buf_append_string(out, range == ranges->first ? "" : " ");
-            ctl_print_range(client_json_u64(range, "start_seq", 0), client_json_u64(range, "end_seq", 0), out);
+            ctl_append_range(client_json_u64(range, "start_seq", 0), client_json_u64(range, "end_seq", 0), out);
         }
         return;
     }
 
     buf_printf(out, "%" PRIu64 "  %s  ", client_json_u64(data, "message_seq", 0),
                client_json_text(data, "from_uid", ""));
-    ctl_print_payload(data, ctl->flags.is_wide, out);
+    ctl_append_payload(data, ctl->flags.is_wide, out);
 }
 
 /* Writes one event to stdout: its line of the stream for NDJSON, or else a line for people. Returns an exit code. */
@@ -58,7 +61,7 @@ static int show_event(const struct feed_printer *printer, const char *kind, cons
     if (printer->ctl->is_ndjson) {
         buf_append_bytes(&out, buf_bytes(&printer->line));
     } else {
-        print_event(printer->ctl, kind, data, &text);
+        append_event(printer->ctl, kind, data, &text);
         client_append_plain(buf_bytes(&text), &out);
     }
 
@@ -69,7 +72,7 @@ static int show_event(const struct feed_printer *printer, const char *kind, cons
 
 /* Handles the complete line in printer->line. A `cursor` event says where to resume, and is shown only with -o
  * ndjson. */
-static void take_event(struct feed_printer *printer)
+static void handle_event(struct feed_printer *printer)
 {
     struct jvalue *event = NULL;
     struct why why = {0};
@@ -84,9 +87,9 @@ static void take_event(struct feed_printer *printer)
     if (is_cursor) {
         buf_clear(&printer->cursor);
         buf_append_string(&printer->cursor, client_json_text(data, "cursor", ""));
-        printer->is_over = !printer->ctl->flags.is_following && client_json_bool(data, "caught_up", false);
+        printer->is_finished = !printer->ctl->flags.is_following && client_json_bool(data, "caught_up", false);
         if (clock_mono_ms() >= printer->stay_until_ms)
-            printer->unavailable = client_json_count(client_json_find(data, "unavailable_slots"));
+            printer->unavailable_slots = client_json_count(client_json_find(data, "unavailable_slots"));
     }
 
     if (!is_cursor || printer->ctl->is_ndjson)
@@ -94,12 +97,15 @@ static void take_event(struct feed_printer *printer)
     client_json_free(event);
 }
 
+/* Returns whether the current stream should be read further. If the server cannot read some slots, it is ended, so
+ * that read_stream can switch servers. */
 static bool should_continue(const struct feed_printer *printer)
 {
-    return printer->code == CTL_OK && !printer->is_over && printer->unavailable == 0;
+    return printer->code == CTL_OK && !printer->is_finished && printer->unavailable_slots == 0;
 }
 
-/* Splits the stream into lines. Returns false to end the transfer. */
+/* The callback of the HTTP client for each piece of the stream: collects lines, and handles each as an event.
+ * Returns false to end the transfer. */
 static bool on_data(struct bytes data, void *arg)
 {
     struct feed_printer *printer = arg;
@@ -108,12 +114,13 @@ static bool on_data(struct bytes data, void *arg)
             buf_put_u8(&printer->line, data.data[i]);
             continue;
         }
-        take_event(printer);
+        handle_event(printer);
         buf_clear(&printer->line);
     }
     return should_continue(printer);
 }
 
+/* Appends the path of the request for the feed, with the filters of the flags, and the place at which to begin. */
 static void make_path(struct feed_printer *printer, struct buf *path)
 {
     const struct ctl_flags *flags = &printer->ctl->flags;
@@ -132,12 +139,12 @@ static void make_path(struct feed_printer *printer, struct buf *path)
 }
 
 /* Makes the next request go to another server, because this one cannot read some slots. */
-static void leave_server(struct feed_printer *printer, const char *server)
+static void switch_server(struct feed_printer *printer, const char *server)
 {
-    (void)ctl_fail(CTL_OK, "%s cannot read %zu of the slots; connecting again", server, printer->unavailable);
+    ctl_notice("%s cannot read %zu of the slots; connecting again", server, printer->unavailable_slots);
     client_skip_server(printer->ctl->client);
-    printer->stay_until_ms = clock_mono_ms() + LEAVE_EVERY_MS;
-    printer->unavailable = 0;
+    printer->stay_until_ms = clock_mono_ms() + SWITCH_INTERVAL_MS;
+    printer->unavailable_slots = 0;
 }
 
 /* Reads the stream until it ends. Sets printer->code after an error that a retry would not fix. */
@@ -164,7 +171,7 @@ static void read_stream(struct feed_printer *printer)
     bool follows = printer->ctl->flags.is_following;
     bool is_refused = err == OK && reply.status >= 400;
     bool is_busy = reply.status == 503 || reply.status == 429;
-    bool has_broken_off = err != OK && printer->code == CTL_OK && !printer->is_over;
+    bool has_broken_off = err != OK && printer->code == CTL_OK && !printer->is_finished;
     if (is_refused && (!follows || !is_busy)) {
         client_print_problem(reply.status, buf_bytes(&reply.body), &text);
         printer->code = ctl_fail(ctl_code_of_status(reply.status), "%s", buf_string(&text));
@@ -172,8 +179,8 @@ static void read_stream(struct feed_printer *printer)
         printer->code = ctl_fail(ctl_code_of_error(err), "%s", why.text);
     }
 
-    if (printer->unavailable > 0)
-        leave_server(printer, reply.server);
+    if (printer->unavailable_slots > 0)
+        switch_server(printer, reply.server);
 
     client_reply_done(&reply);
     buf_done(&text);
@@ -191,11 +198,12 @@ int ctl_run_changes(struct ctl *ctl)
     if (ctl->flags.cursor != NULL)
         buf_append_string(&printer.cursor, ctl->flags.cursor);
     read_stream(&printer);
-    while (printer.code == CTL_OK && !printer.is_over) {
+    while (printer.code == CTL_OK && !printer.is_finished) {
         ctl_sleep_ms(RETRY_MS);
         read_stream(&printer);
     }
 
+    /* End with the cursor, from which a later run can continue. With -o ndjson, the cursor events have shown it. */
     if (printer.code == CTL_OK && !ctl->is_ndjson) {
         struct buf out = BUF_INIT;
         buf_append_string(&out, "cursor   ");

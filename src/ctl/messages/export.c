@@ -3,7 +3,15 @@
  * can read (docs/reference/import.md).
  * The export of a channel covers every seq, either as a message or as part of a gap. It stops at the last seq that
  * existed when its first page was read. So it ends even if messages keep arriving, for example from an import of its
- * own output. */
+ * own output.
+ *
+ * Terms: a seq is the number of a message in its channel, and a gap is a range of seqs without messages. The limits
+ * of a channel make the server delete its old messages. A legal hold protects channels from deletes and expiry.
+ * `export` reads each channel page by page. `messages export` reads one stream of the messages that a selector
+ * (conditions on users, channels and time) matches. Each line of that stream has a cursor, with which it can be
+ * resumed there.
+ *
+ * An int result is an exit code (enum ctl_exit). */
 #include "client/json.h"
 #include "client/url.h"
 #include "ctl/common/show.h"
@@ -25,14 +33,15 @@ struct export
     struct client_progress progress;
     struct buf path, line;
     uint64_t messages, damaged;
-    uint64_t held_channels; /* among those that were listed */
+    uint64_t held_channels; /* how many of the listed channels are under a legal hold */
     /* The channel that is being exported: */
     const struct ctl_channel *channel; /* borrowed */
     const json_t *listed;              /* borrowed; the channel's item in the reply to /v1/channels, or NULL */
-    uint64_t to_seq;
+    uint64_t to_seq;                   /* the last seq to export; 0: not known yet */
     int code;
 };
 
+/* Writes the collected output to the file, or to stdout if there is none. */
 static int write_pending(struct export *export)
 {
     struct why why = {0};
@@ -46,17 +55,17 @@ static int write_pending(struct export *export)
 }
 
 /* Adds export->line to the output, which is written in blocks of about WRITE_BYTES. */
-static int write_text(struct export *export)
+static int queue_text(struct export *export)
 {
     buf_append_bytes(&export->pending, buf_bytes(&export->line));
     return export->pending.len >= WRITE_BYTES ? write_pending(export) : CTL_OK;
 }
 
-/* Ends the line of a message, writes it, and counts the message. */
-static int write_line(struct export *export)
+/* Ends the line of a message in export->line, adds it to the output, and counts the message. */
+static int queue_message_line(struct export *export)
 {
     buf_append_string(&export->line, "\n");
-    int code = write_text(export);
+    int code = queue_text(export);
     if (code == CTL_OK)
         export->messages++;
     return code;
@@ -70,24 +79,26 @@ static void begin_line(struct export *export)
     jwrite_string(&export->line, bytes_of_string(export->channel->id));
 }
 
-/* Adds to the channel's last line what a later import needs to continue the channel correctly: its import position
- * and, if the line is a gap (is_hole), the timestamp of the channel's last message. */
-static int add_end(struct export *export, bool is_hole)
+/* Adds to the channel's last line what a later import needs to continue the channel correctly. That is its import
+ * position, which says how far earlier imports into it have come. If the line is a gap, it is also the timestamp of
+ * the channel's last message. */
+static int append_channel_end(struct export *export, bool is_gap)
 {
     json_t *reply = NULL;
 
-    /* The item of the channel list saves a request, if the channel had the same end when it was listed. */
-    bool is_listed = jtree_get_u64(export->listed, "last_seq", 0) == export->to_seq;
+    /* The channel's item in the list of channels has these values. That saves a request, if the channel ended at the
+     * same seq when it was listed. */
+    bool is_listing_current = jtree_get_u64(export->listed, "last_seq", 0) == export->to_seq;
     buf_clear(&export->path);
     ctl_channel_path(export->channel, "", &export->path);
     if (export->ctl->flags.consistency != NULL)
         client_url_append_query(&export->path, "consistency", export->ctl->flags.consistency);
-    int code = is_listed ? CTL_OK : ctl_get(export->ctl, buf_string(&export->path), &reply);
-    const json_t *channel = is_listed ? export->listed : reply;
+    int code = is_listing_current ? CTL_OK : ctl_get(export->ctl, buf_string(&export->path), &reply);
+    const json_t *channel = is_listing_current ? export->listed : reply;
 
     const json_t *import_position = json_object_get(channel, "import_position");
     uint64_t time_ms = jtree_get_u64(channel, "last_timestamp", 0);
-    if (is_hole && time_ms != 0 && jtree_get_u64(channel, "last_seq", 0) == export->to_seq)
+    if (is_gap && time_ms != 0 && jtree_get_u64(channel, "last_seq", 0) == export->to_seq)
         jwrite_member_u64(&export->line, "timestamp", time_ms);
     if (import_position != NULL) {
         jwrite_key(&export->line, "import_position");
@@ -98,8 +109,8 @@ static int add_end(struct export *export, bool is_hole)
     return code;
 }
 
-/* Writes the line of one message or gap. Damaged messages are lost but were not deleted, so they are written as
- * "skipped_range". */
+/* Writes the line of one message or gap, and leaves any error in export->code. arg is the struct export. Damaged
+ * messages are lost but were not deleted, so they are written as "skipped_range". */
 static void write_item(const struct ctl_item *item, void *arg)
 {
     struct export *export = arg;
@@ -119,15 +130,15 @@ static void write_item(const struct ctl_item *item, void *arg)
     }
 
     if (item->end == export->to_seq)
-        export->code = add_end(export, item->gap != NULL);
+        export->code = append_channel_end(export, item->gap != NULL);
 
     buf_append_string(line, item->gap == NULL ? "}" : "}\n");
     if (export->code == CTL_OK)
-        export->code = item->gap == NULL ? write_line(export) : write_text(export);
+        export->code = item->gap == NULL ? queue_message_line(export) : queue_text(export);
 }
 
 /* Builds the path of the next page in export->path. to_seq 0 means no upper bound. */
-static void page_path(struct export *export, const struct ctl_channel *channel, uint64_t from_seq, uint64_t to_seq)
+static void make_page_path(struct export *export, const struct ctl_channel *channel, uint64_t from_seq, uint64_t to_seq)
 {
     const struct ctl_flags *flags = &export->ctl->flags;
     buf_clear(&export->path);
@@ -150,7 +161,7 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
 
     for (bool more = true; export->code == CTL_OK && more;) {
         struct jvalue *root = NULL;
-        page_path(export, channel, from_seq, export->to_seq);
+        make_page_path(export, channel, from_seq, export->to_seq);
         export->code = ctl_get_messages(export->ctl, buf_string(&export->path), &root);
 
         /* The first page fixes the end, so that the export stops even if messages keep arriving. */
@@ -178,21 +189,22 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
     if (export->code != CTL_OK)
         return export->code;
     int code = ctl_export_limits(export->ctl, channel, export->listed, &export->line);
-    return code == CTL_OK ? write_text(export) : code;
+    return code == CTL_OK ? queue_text(export) : code;
 }
 
-static int on_channel(const json_t *one, void *arg)
+/* The callback for each item of the reply to /v1/channels: exports that channel. */
+static int export_listed_channel(const json_t *listed, void *arg)
 {
     struct export *export = arg;
-    const struct ctl_channel channel = {(uint8_t)jtree_get_u64(one, "channel_type", 0),
-                                        jtree_get_text(one, "channel_id", "")};
-    export->listed = one;
-    export->held_channels += jtree_get_bool(one, "held", false);
+    const struct ctl_channel channel = {(uint8_t)jtree_get_u64(listed, "channel_type", 0),
+                                        jtree_get_text(listed, "channel_id", "")};
+    export->listed = listed;
+    export->held_channels += jtree_get_bool(listed, "held", false);
     return export_channel(export, &channel);
 }
 
 /* Exports each channel that --channel-type and --channel-prefix select. */
-static int export_listed(struct export *export)
+static int export_matching_channels(struct export *export)
 {
     const struct ctl_flags *flags = &export->ctl->flags;
     struct buf path = BUF_INIT;
@@ -202,49 +214,50 @@ static int export_listed(struct export *export)
     if (flags->has_channel_type)
         client_url_append_query_u64(&path, "channel_type", flags->channel_type);
 
-    int code = ctl_each(export->ctl, buf_string(&path), "channels", UINT64_MAX, on_channel, export, NULL);
+    int code = ctl_each_list_item(export->ctl, buf_string(&path), "channels", /* limit */ UINT64_MAX,
+                                  export_listed_channel, export, /* ret_more */ NULL);
     buf_done(&path);
     return code;
 }
 
-/* Exports all selected channels. An export of the whole cluster also has its settings. The legal holds come first,
- * so that an import sets them before any of their messages can expire. */
+/* Exports all selected channels. An export of the whole cluster also has its legal holds, retention rules and
+ * blocked users. The legal holds come first, so that an import sets them before any of their messages can expire. */
 static int export_all(struct export *export)
 {
     const struct ctl_flags *flags = &export->ctl->flags;
-    bool is_whole = flags->channel_prefix == NULL && !flags->has_channel_type;
+    bool is_whole_cluster = flags->channel_prefix == NULL && !flags->has_channel_type;
     bool lacks_holds = true;
-    int code = is_whole ? ctl_export_holds(export->ctl, &export->line, &lacks_holds) : CTL_OK;
+    int code = is_whole_cluster ? ctl_export_holds(export->ctl, &export->line, &lacks_holds) : CTL_OK;
 
     if (code == CTL_OK)
-        code = write_text(export);
+        code = queue_text(export);
     if (code == CTL_OK)
-        code = export_listed(export);
+        code = export_matching_channels(export);
     if (code == CTL_OK && lacks_holds && export->held_channels > 0)
-        ctl_fail(CTL_OK, "the export lacks the legal holds of %s (%s): set them before you import it",
-                 client_plural(export->held_channels, "channel").text,
-                 is_whole ? "reading them needs the role admin" : "only an export of all channels has them");
+        ctl_notice("the export lacks the legal holds of %s (%s): set them before you import it",
+                   client_plural(export->held_channels, "channel").text,
+                   is_whole_cluster ? "reading them needs the role admin" : "only an export of all channels has them");
 
-    if (code != CTL_OK || !is_whole)
+    if (code != CTL_OK || !is_whole_cluster)
         return code;
     buf_clear(&export->line);
     code = ctl_export_settings(export->ctl, &export->line);
-    return code == CTL_OK ? write_text(export) : code;
+    return code == CTL_OK ? queue_text(export) : code;
 }
 
-/* Opens the output. close_out must follow. */
-static int open_out(struct export *export, struct ctl *ctl)
+/* Initializes *export, and opens --file if it is given. close_output must follow, also after an error. */
+static int open_output(struct export *export, struct ctl *ctl)
 {
     struct why why = {0};
     *export = (struct export){.ctl = ctl, .file.fd = -1};
     if (ctl->flags.file != NULL && file_output_open(ctl->flags.file, 0600, &export->file, &why) != OK)
         return ctl_fail(CTL_LOCAL, "%s", why.text);
-    client_progress_start(&export->progress, "export", "messages", 0, ctl->flags.is_quiet);
+    client_progress_start(&export->progress, "export", "messages", /* total */ 0, ctl->flags.is_quiet);
     return CTL_OK;
 }
 
 /* Closes the output. An output file is kept only if code is CTL_OK. Returns code, or the error of a failed write. */
-static int close_out(struct export *export, int code)
+static int close_output(struct export *export, int code)
 {
     struct why why = {0};
 
@@ -272,18 +285,18 @@ int ctl_run_export(struct ctl *ctl)
     struct ctl_channel channel;
     struct export export;
     struct why why = {0};
-    bool is_one = ctl->words_count == 1;
-    if (is_one == ctl->flags.is_all)
+    bool has_channel = ctl->words_count == 1;
+    if (has_channel == ctl->flags.is_all)
         return ctl_fail(CTL_USAGE, "give a channel or --all");
-    if (is_one && (ctl->flags.has_channel_type || ctl->flags.channel_prefix != NULL))
+    if (has_channel && (ctl->flags.has_channel_type || ctl->flags.channel_prefix != NULL))
         return ctl_fail(CTL_USAGE, "--channel-type and --channel-prefix need --all, not a channel");
-    if (is_one && ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
+    if (has_channel && ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
 
-    int code = open_out(&export, ctl);
+    int code = open_output(&export, ctl);
     if (code == CTL_OK)
-        code = is_one ? export_channel(&export, &channel) : export_all(&export);
-    code = close_out(&export, code);
+        code = has_channel ? export_channel(&export, &channel) : export_all(&export);
+    code = close_output(&export, code);
 
     if (code == CTL_OK && export.damaged > 0)
         code = ctl_fail(CTL_REFUSED, "the export lacks at least %s, whose stored data is damaged",
@@ -297,9 +310,9 @@ int ctl_run_export(struct ctl *ctl)
  * breaks, the export resumes after the last complete line, at any server. */
 struct export_download {
     struct export export;
-    struct buf rest, cursor; /* rest: an incomplete line. cursor: where to resume, from the last message written */
-    struct buf selector;     /* the selector as JSON */
-    uint64_t total;
+    struct buf partial_line, cursor; /* cursor: where to resume, from the last message written */
+    struct buf selector;             /* the selector as JSON */
+    uint64_t total;                  /* the number of messages, according to the server's last line */
     bool is_begun, is_done;
     int code;
 };
@@ -321,11 +334,11 @@ static int write_streamed(struct export_download *stream, const struct jvalue *m
     }
 
     buf_append_string(line, "}");
-    return write_line(&stream->export);
+    return queue_message_line(&stream->export);
 }
 
 /* Handles a line of the stream: a message with its cursor, or the last line, which has the total. */
-static int take_line(struct export_download *stream, struct bytes line)
+static int handle_stream_line(struct export_download *stream, struct bytes line)
 {
     struct jvalue *root = NULL;
     struct why why = {0};
@@ -349,7 +362,8 @@ static int take_line(struct export_download *stream, struct bytes line)
     return code;
 }
 
-/* Splits the stream into lines. Returns false, which ends the transfer, after an error. */
+/* The callback of the HTTP client for each piece of the stream: collects lines, and handles each complete one.
+ * Returns false, which ends the transfer, after an error. */
 static bool on_data(struct bytes data, void *arg)
 {
     struct export_download *stream = arg;
@@ -359,12 +373,12 @@ static bool on_data(struct bytes data, void *arg)
         const uint8_t *end = memchr(data.data, '\n', data.len);
         size_t len = end != NULL ? (size_t)(end - data.data) : data.len;
         size_t used = len + (end != NULL);
-        buf_append(&stream->rest, data.data, len);
+        buf_append(&stream->partial_line, data.data, len);
         data = bytes_of(data.data + used, data.len - used);
         if (end == NULL)
             break;
-        stream->code = take_line(stream, buf_bytes(&stream->rest));
-        buf_clear(&stream->rest);
+        stream->code = handle_stream_line(stream, buf_bytes(&stream->partial_line));
+        buf_clear(&stream->partial_line);
     }
 
     client_progress_set(&stream->export.progress, stream->export.messages);
@@ -394,7 +408,7 @@ static bool read_stream(struct export_download *stream, struct buf *problem)
                                            .on_data = on_data,
                                            .arg = stream};
 
-    buf_clear(&stream->rest);
+    buf_clear(&stream->partial_line);
     buf_clear(problem);
     enum err err = client_call(export->ctl->client, &request, &reply, &why);
 
@@ -418,18 +432,18 @@ static int run_stream(struct export_download *stream)
 {
     struct export *export = &stream->export;
     struct buf problem = BUF_INIT;
-    uint64_t heard_ms = clock_mono_ms();
+    uint64_t last_message_ms = clock_mono_ms();
     for (;;) {
-        uint64_t before = export->messages;
+        uint64_t messages_before = export->messages;
         if (!read_stream(stream, &problem) || stream->is_done)
             break;
 
         uint64_t now_ms = clock_mono_ms();
-        if (export->messages > before)
-            heard_ms = now_ms;
+        if (export->messages > messages_before)
+            last_message_ms = now_ms;
 
         /* A stream that has never begun is not tried again. */
-        if (!stream->is_begun || now_ms - heard_ms > export->ctl->flags.timeout_ms) {
+        if (!stream->is_begun || now_ms - last_message_ms > export->ctl->flags.timeout_ms) {
             stream->code = ctl_fail(CTL_UNREACHABLE, "%s", buf_string(&problem));
             break;
         }
@@ -446,21 +460,21 @@ static int run_stream(struct export_download *stream)
 int ctl_run_messages_export(struct ctl *ctl)
 {
     json_t *selector = NULL;
-    int code = ctl_selector(ctl, &selector);
+    int code = ctl_build_selector(ctl, &selector);
     if (code != CTL_OK)
         return code;
 
     struct export_download stream = {.code = CTL_OK};
     jtree_append_take(&stream.selector, selector);
-    code = open_out(&stream.export, ctl);
+    code = open_output(&stream.export, ctl);
     if (code == CTL_OK)
         code = run_stream(&stream);
-    code = close_out(&stream.export, code);
+    code = close_output(&stream.export, code);
 
     if (code != CTL_OK && stream.is_begun)
         ctl_fail(code, "the export is incomplete: it has %s", client_plural(stream.export.messages, "message").text);
 
-    buf_done(&stream.rest);
+    buf_done(&stream.partial_line);
     buf_done(&stream.cursor);
     buf_done(&stream.selector);
     return code;

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The command `get`: shows messages, and the gaps between them. A seq that is neither a message, deleted nor damaged
- * is shown as "skipped". A restore skips seqs, so that none is used twice. */
+/* The command `get`: shows messages, and the gaps between them. A seq is the number of a message in its channel. A
+ * gap is a range of seqs whose messages are deleted, damaged or skipped. A seq is "skipped" if the server lists
+ * nothing for it. A restore skips seqs, so that none is used twice.
+ *
+ * The server returns messages in pages. A window is the range of seqs that one argument asks for, or the newest
+ * messages. An int result is an exit code (enum ctl_exit). */
 #include "base/alloc.h"
 #include "base/utf8.h"
 #include "client/json.h"
@@ -14,9 +18,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SHOWN_BYTES = 72, GET_MAX = 10000 };
+enum { SHOWN_PAYLOAD_BYTES = 72, MESSAGES_MAX = 10000 };
 
-void ctl_print_payload(const struct jvalue *message, bool is_wide, struct buf *out)
+void ctl_append_payload(const struct jvalue *message, bool is_wide, struct buf *out)
 {
     const struct jvalue *payload = client_json_find(message, "payload");
     bool is_base64 = strcmp(client_json_text(message, "payload_encoding", "utf8"), "base64") == 0;
@@ -32,14 +36,15 @@ void ctl_print_payload(const struct jvalue *message, bool is_wide, struct buf *o
         text = buf_bytes(&json);
     }
 
+    /* Binary data is shown only by its size. A long text is cut, but not inside a character. */
     if (!utf8_is_valid(text)) {
         buf_printf(out, "(%s)", client_plural(text.len, "byte").text);
     } else {
         size_t len = text.len;
-        if (!is_wide && len > SHOWN_BYTES) {
-            len = SHOWN_BYTES;
-            while (len > 0 && (text.data[len] & 0xc0) == 0x80)
-                len--; /* do not cut a character */
+        if (!is_wide && len > SHOWN_PAYLOAD_BYTES) {
+            len = SHOWN_PAYLOAD_BYTES;
+            while (len > 0 && (text.data[len] & 0xc0) == 0x80) /* a continuation byte of UTF-8 */
+                len--;
         }
         buf_append(out, text.data, len);
         if (len < text.len)
@@ -54,92 +59,96 @@ void ctl_print_payload(const struct jvalue *message, bool is_wide, struct buf *o
 }
 
 /* The output collected from all pages, both as a table and as JSON. */
-struct got {
+struct get_output {
     struct client_table *table;
     struct buf messages, deleted, damaged; /* items of JSON lists */
     uint64_t count, first_seq, last_seq;
     bool is_wide, more;
 };
 
-static void add_message(struct got *got, const struct jvalue *message)
+static void add_message(struct get_output *output, const struct jvalue *message)
 {
     struct buf payload = BUF_INIT;
     char time[CLOCK_TEXT_SIZE];
     clock_format(client_json_u64(message, "timestamp", 0), time);
-    ctl_print_payload(message, got->is_wide, &payload);
+    ctl_append_payload(message, output->is_wide, &payload);
 
-    client_table_addf(got->table, "%" PRIu64, client_json_u64(message, "message_seq", 0));
-    client_table_addf(got->table, "%s", time);
-    client_table_addf(got->table, "%s", client_json_text(message, "from_uid", ""));
-    client_table_add(got->table, buf_bytes(&payload));
+    client_table_addf(output->table, "%" PRIu64, client_json_u64(message, "message_seq", 0));
+    client_table_addf(output->table, "%s", time);
+    client_table_addf(output->table, "%s", client_json_text(message, "from_uid", ""));
+    client_table_add(output->table, buf_bytes(&payload));
     buf_done(&payload);
 
-    jwrite_comma(&got->messages);
-    buf_append_bytes(&got->messages, message->raw);
-    got->count++;
+    jwrite_comma(&output->messages);
+    buf_append_bytes(&output->messages, message->raw);
+    output->count++;
 }
 
 /* Returns the first seq of a range, or the seq of a message. */
-static uint64_t start_of(const struct jvalue *item)
+static uint64_t start_seq_of(const struct jvalue *item)
 {
     return client_json_u64(item, "start_seq", client_json_u64(item, "message_seq", 0));
 }
 
-/* Returns whether `item` should be taken before `other`. Each is NULL if its list has ended. */
+/* For the merge in ctl_each_seq: returns whether `item` comes before `other`. Each is the next item of a list that
+ * is sorted by seq, or NULL if its list has ended. */
 static bool comes_first(const struct jvalue *item, const struct jvalue *other)
 {
     if (other == NULL)
         return true;
-    return item != NULL && start_of(item) < start_of(other);
+    return item != NULL && start_seq_of(item) < start_seq_of(other);
 }
 
 uint64_t ctl_each_seq(const struct jvalue *page, uint64_t next, void (*on_item)(const struct ctl_item *item, void *arg),
                       void *arg)
 {
-    /* The page has three lists, each in the order of seqs. They are merged: `heads` has the next item of each list. */
-    static const char *const names[] = {"messages", "deleted", "damaged"};
-    const struct jvalue *heads[ARRAY_LEN(names)];
+    /* The page has three lists, each in the order of seqs. They are merged: `fronts` has the next item of each list. */
+    enum { MESSAGES_LIST = 0 };
+    static const char *const names[] = {[MESSAGES_LIST] = "messages", "deleted", "damaged"};
+    const struct jvalue *fronts[ARRAY_LEN(names)];
     for (size_t i = 0; i < ARRAY_LEN(names); i++)
-        heads[i] = client_json_first(client_json_find(page, names[i]));
+        fronts[i] = client_json_first(client_json_find(page, names[i]));
 
     for (;;) {
-        size_t least = 0;
+        size_t earliest = 0;
         for (size_t i = 1; i < ARRAY_LEN(names); i++)
-            if (comes_first(heads[i], heads[least]))
-                least = i;
-        const struct jvalue *json = heads[least];
+            if (comes_first(fronts[i], fronts[earliest]))
+                earliest = i;
+        const struct jvalue *json = fronts[earliest];
         if (json == NULL)
             return next;
 
-        uint64_t start = start_of(json), end = client_json_u64(json, "end_seq", start);
+        /* Seqs that none of the lists has are reported as skipped. For the other gaps, the name of the list is the
+         * kind of gap. */
+        uint64_t start = start_seq_of(json), end = client_json_u64(json, "end_seq", start);
         if (next != 0 && start > next)
             on_item(&(struct ctl_item){next, start - 1, "skipped", NULL}, arg);
-        on_item(&(struct ctl_item){start, end, least == 0 ? NULL : names[least], json}, arg);
+        on_item(&(struct ctl_item){start, end, earliest == MESSAGES_LIST ? NULL : names[earliest], json}, arg);
         next = end + 1;
-        heads[least] = json->next;
+        fronts[earliest] = json->next;
     }
 }
 
-/* Adds a message or a gap to the output. */
+/* Adds a message or a gap to the output. arg is the struct get_output. */
 static void add_item(const struct ctl_item *item, void *arg)
 {
-    struct got *got = arg;
+    struct get_output *output = arg;
     if (item->gap == NULL) {
-        add_message(got, item->json);
+        add_message(output, item->json);
         return;
     }
 
     struct buf seqs = BUF_INIT;
-    ctl_print_range(item->start, item->end, &seqs);
-    client_table_add(got->table, buf_bytes(&seqs));
-    client_table_addf(got->table, "-");
-    client_table_addf(got->table, "-");
-    client_table_addf(got->table, "(%s)", item->gap);
+    ctl_append_range(item->start, item->end, &seqs);
+    client_table_add(output->table, buf_bytes(&seqs));
+    client_table_addf(output->table, "-");
+    client_table_addf(output->table, "-");
+    client_table_addf(output->table, "(%s)", item->gap);
     buf_done(&seqs);
 
     /* A skipped gap has no item in the page, and appears only in the table. */
     if (item->json != NULL) {
-        struct buf *list = strcmp(item->gap, "deleted") == 0 ? &got->deleted : &got->damaged;
+        struct buf *list = strcmp(item->gap, "deleted") == 0 ? &output->deleted : &output->damaged;
         jwrite_comma(list);
         buf_append_bytes(list, item->json->raw);
     }
@@ -185,14 +194,15 @@ static int get_page(struct ctl *ctl, const struct ctl_channel *channel, const st
     return code;
 }
 
-/* Gets the messages of the window. The server may end a page before the limit if messages are large. Further pages
- * are read only with --limit, because all pages are kept in memory. */
+/* Gets the pages of the window. The server may end a page before the limit if messages are large. Further pages are
+ * read only with --limit, because all pages are kept in memory. *ret_more is set to whether the window has more
+ * messages. */
 static int get_pages(struct ctl *ctl, const struct ctl_channel *channel, struct window window, struct pages *pages,
                      bool *ret_more)
 {
     int code = CTL_OK;
-    bool is_wanted = true;
-    while (code == CTL_OK && is_wanted) {
+    bool needs_next_page = true;
+    while (code == CTL_OK && needs_next_page) {
         code = get_page(ctl, channel, &window, pages);
         if (code != CTL_OK)
             break;
@@ -200,8 +210,8 @@ static int get_pages(struct ctl *ctl, const struct ctl_channel *channel, struct 
         const struct jvalue *page = pages->items[pages->count - 1];
         uint64_t count = client_json_count(client_json_find(page, "messages"));
         *ret_more = client_json_bool(page, "more", false);
-        is_wanted = *ret_more && ctl->flags.has_limit && count < window.limit;
-        if (is_wanted)
+        needs_next_page = *ret_more && ctl->flags.has_limit && count < window.limit;
+        if (needs_next_page)
             window.limit -= count;
     }
     return code;
@@ -209,44 +219,46 @@ static int get_pages(struct ctl *ctl, const struct ctl_channel *channel, struct 
 
 /* Adds the items of the pages to the output, in the order of their seqs. `more` says that the window has more
  * messages than were fetched. */
-static void add_pages(const struct pages *pages, struct window window, bool more, struct got *got)
+static void add_pages(const struct pages *pages, struct window window, bool more, struct get_output *output)
 {
     bool is_newest = window.start == 0;
     uint64_t next = window.start;
     for (size_t i = 0; i < pages->count; i++) {
         /* without a start, the pages were fetched newest first */
         size_t at = is_newest ? pages->count - 1 - i : i;
-        next = ctl_each_seq(pages->items[at], next, add_item, got);
+        next = ctl_each_seq(pages->items[at], next, add_item, output);
     }
 
-    got->first_seq = client_json_u64(pages->items[0], "first_seq", 0);
-    got->last_seq = client_json_u64(pages->items[0], "last_seq", 0);
+    output->first_seq = client_json_u64(pages->items[0], "first_seq", 0);
+    output->last_seq = client_json_u64(pages->items[0], "last_seq", 0);
 
     /* If the pages reach the end of the window, the seqs after the last item were skipped. */
-    uint64_t end = is_newest ? got->last_seq : MIN(window.end, got->last_seq);
+    uint64_t end = is_newest ? output->last_seq : MIN(window.end, output->last_seq);
     bool reaches_end = is_newest || !more;
     if (reaches_end && next != 0 && next <= end)
-        add_item(&(struct ctl_item){next, end, "skipped", NULL}, got);
-    got->more |= more;
+        add_item(&(struct ctl_item){next, end, "skipped", NULL}, output);
+    output->more |= more;
 }
 
 /* Adds the messages from start to end to the output, or the newest ones if start is 0. All ranges of the command
  * share one limit. */
-static int get_range(struct ctl *ctl, const struct ctl_channel *channel, uint64_t start, uint64_t end, struct got *got)
+static int get_range(struct ctl *ctl, const struct ctl_channel *channel, uint64_t start, uint64_t end,
+                     struct get_output *output)
 {
-    uint64_t default_limit = start != 0 ? GET_MAX : 0;
+    /* A limit of 0 leaves the number of the newest messages to the server. */
+    uint64_t default_limit = start != 0 ? MESSAGES_MAX : 0;
     uint64_t limit = ctl->flags.has_limit ? ctl->flags.limit : default_limit;
     struct pages pages = {NULL, 0};
     bool more = false;
-    if (limit != 0 && got->count >= limit) {
-        got->more = true;
+    if (limit != 0 && output->count >= limit) {
+        output->more = true;
         return CTL_OK;
     }
 
-    const struct window window = {start, end, limit != 0 ? limit - got->count : 0};
+    const struct window window = {start, end, limit != 0 ? limit - output->count : 0};
     int code = get_pages(ctl, channel, window, &pages, &more);
     if (code == CTL_OK)
-        add_pages(&pages, window, more, got);
+        add_pages(&pages, window, more, output);
 
     for (size_t i = 0; i < pages.count; i++)
         client_json_free(pages.items[i]);
@@ -269,7 +281,7 @@ static int get_raw(struct ctl *ctl, const char *path)
 }
 
 /* Gets one message by its seq. A missing message is an error here, whereas a range would show a gap. */
-static int get_one(struct ctl *ctl, const struct ctl_channel *channel, uint64_t seq, struct got *got)
+static int get_one(struct ctl *ctl, const struct ctl_channel *channel, uint64_t seq, struct get_output *output)
 {
     struct buf path = BUF_INIT;
     struct jvalue *message = NULL;
@@ -280,27 +292,28 @@ static int get_one(struct ctl *ctl, const struct ctl_channel *channel, uint64_t 
 
     int code = ctl->flags.is_raw ? get_raw(ctl, buf_string(&path)) : ctl_get_messages(ctl, buf_string(&path), &message);
     if (message != NULL)
-        add_message(got, message);
+        add_message(output, message);
 
     client_json_free(message);
     buf_done(&path);
     return code;
 }
 
-static int show_got(struct ctl *ctl, struct got *got)
+static int write_output(struct ctl *ctl, struct get_output *output)
 {
     struct buf out = BUF_INIT, json = BUF_INIT;
-    buf_printf(&json, "{\"messages\":[%s],\"deleted\":[%s],\"damaged\":[%s],\"more\":%s}", buf_string(&got->messages),
-               buf_string(&got->deleted), buf_string(&got->damaged), got->more ? "true" : "false");
+    buf_printf(&json, "{\"messages\":[%s],\"deleted\":[%s],\"damaged\":[%s],\"more\":%s}",
+               buf_string(&output->messages), buf_string(&output->deleted), buf_string(&output->damaged),
+               output->more ? "true" : "false");
 
     if (ctl->is_json)
         ctl_append_json(ctl, buf_bytes(&json), "messages", &out);
     else
-        client_table_print(got->table, &out);
-    if (!ctl->is_json && got->last_seq != 0)
+        client_table_print(output->table, &out);
+    if (!ctl->is_json && output->last_seq != 0)
         buf_printf(&out, "%s shown; the channel has seq %" PRIu64 " to %" PRIu64 "%s\n",
-                   client_plural(got->count, "message").text, got->first_seq, got->last_seq,
-                   got->more ? "; for more, use --limit or export" : "");
+                   client_plural(output->count, "message").text, output->first_seq, output->last_seq,
+                   output->more ? "; for more, use --limit or export" : "");
 
     int code = ctl_write_take(&out);
     buf_done(&json);
@@ -309,39 +322,40 @@ static int show_got(struct ctl *ctl, struct got *got)
 
 int ctl_run_get(struct ctl *ctl)
 {
-    static const char *const heads[] = {">SEQ", "TIME", "FROM", "PAYLOAD"};
+    static const char *const headings[] = {">SEQ", "TIME", "FROM", "PAYLOAD"};
     struct ctl_channel channel;
     struct why why = {0};
     uint64_t starts[CTL_WORDS_MAX] = {0}, ends[CTL_WORDS_MAX] = {0};
-    size_t ranges = ctl->words_count - 1;
+    size_t range_count = ctl->words_count - 1;
 
     if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
-    for (size_t i = 0; i < ranges; i++)
+    for (size_t i = 0; i < range_count; i++)
         if (ctl_parse_range(ctl->words[i + 1], &starts[i], &ends[i], &why) != OK)
             return ctl_fail(CTL_USAGE, "%s", why.text);
 
-    bool is_one = ranges == 1 && strchr(ctl->words[1], '-') == NULL;
-    if (ctl->flags.is_raw && !is_one)
+    bool is_single_seq = range_count == 1 && strchr(ctl->words[1], '-') == NULL;
+    if (ctl->flags.is_raw && !is_single_seq)
         return ctl_fail(CTL_USAGE, "--raw needs a SEQ");
-    if (ctl->flags.has_limit && ctl->flags.limit > GET_MAX)
-        return ctl_fail(CTL_USAGE, "--limit of get is at most %d; use export for more", GET_MAX);
+    if (ctl->flags.has_limit && ctl->flags.limit > MESSAGES_MAX)
+        return ctl_fail(CTL_USAGE, "--limit of get is at most %d; use export for more", MESSAGES_MAX);
 
-    struct got got = {.table = client_table_new(heads, ARRAY_LEN(heads)), .is_wide = ctl->flags.is_wide || is_one};
+    struct get_output output = {.table = client_table_new(headings, ARRAY_LEN(headings)),
+                                .is_wide = ctl->flags.is_wide || is_single_seq};
     int code = CTL_OK;
-    if (is_one)
-        code = get_one(ctl, &channel, starts[0], &got);
-    else if (ranges == 0)
-        code = get_range(ctl, &channel, 0, 0, &got); /* the newest messages */
+    if (is_single_seq)
+        code = get_one(ctl, &channel, starts[0], &output);
+    else if (range_count == 0)
+        code = get_range(ctl, &channel, /* start */ 0, /* end */ 0, &output); /* the newest messages */
     else
-        for (size_t i = 0; code == CTL_OK && i < ranges; i++)
-            code = get_range(ctl, &channel, starts[i], ends[i], &got);
+        for (size_t i = 0; code == CTL_OK && i < range_count; i++)
+            code = get_range(ctl, &channel, starts[i], ends[i], &output);
     if (code == CTL_OK && !ctl->flags.is_raw)
-        code = show_got(ctl, &got);
+        code = write_output(ctl, &output);
 
-    client_table_free(got.table);
-    buf_done(&got.messages);
-    buf_done(&got.deleted);
-    buf_done(&got.damaged);
+    client_table_free(output.table);
+    buf_done(&output.messages);
+    buf_done(&output.deleted);
+    buf_done(&output.damaged);
     return code;
 }

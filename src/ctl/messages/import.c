@@ -17,7 +17,10 @@
  * In a dry run, the server only checks the form of the lines, and the workers predict the results.
  *
  * Settings (retention limits, retention rules and blocked users) are applied last, because they could delete or
- * refuse messages of the input. */
+ * refuse messages of the input.
+ *
+ * A seq is the number of a message in its channel. A target is the import's state for one channel. An int result is
+ * an exit code (enum ctl_exit). */
 #include "ctl/messages/import.h"
 
 #include "base/alloc.h"
@@ -31,6 +34,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* Starts `count` workers. If a thread cannot be started, stops the import. */
 static void start_workers(struct import *import, size_t count)
 {
     while (import->workers_count < count) {
@@ -59,7 +63,7 @@ static void free_settings(struct deferred_settings *list)
 
 static void free_target(void *target)
 {
-    import_drop_stored(target);
+    import_free_stored(target);
     free(target);
 }
 
@@ -67,14 +71,14 @@ static void free_target(void *target)
 static void end_workers(struct import *import)
 {
     mutex_lock(&import->mutex);
-    import->is_closed = true;
+    import->has_input_ended = true;
     cond_broadcast(&import->changed);
     mutex_unlock(&import->mutex);
 
     for (struct import_worker *worker = import->workers; worker < import->workers + import->workers_count; worker++) {
         thread_join(&worker->thread);
 
-        struct import_batch *batches[] = {worker->filling, worker->waiting, worker->spare};
+        struct import_batch *batches[] = {worker->filling, worker->handed_over, worker->spare};
         for (size_t i = 0; i < ARRAY_LEN(batches); i++) {
             if (batches[i] == NULL)
                 continue;
@@ -107,7 +111,8 @@ static int open_input(struct ctl *ctl, struct import *import)
     return CTL_OK;
 }
 
-static int run(struct import *import)
+/* Runs an import whose input is open: stores the messages, applies the settings, and prints the totals. */
+static int run_import(struct import *import)
 {
     uint64_t started_ms = clock_mono_ms();
     import->targets = map_new();
@@ -115,16 +120,18 @@ static int run(struct import *import)
     mutex_init(&import->mutex);
     cond_init(&import->changed);
 
+    /* A dry run needs the blocked users to predict whose messages the server would not store. */
     if (import_is_dry_run(import))
-        import->blocks = ctl_import_blocks(import->ctl);
+        import->blocked_users = ctl_get_blocked_users(import->ctl);
 
     /* With --channel there is only one channel, and so only one worker could have lines. */
-    start_workers(import, import->fixed != NULL ? 1 : import->ctl->flags.connections);
+    start_workers(import, import->fixed_channel != NULL ? 1 : import->ctl->flags.connections);
     import_read_all(import);
     end_workers(import);
 
     /* The settings of the whole cluster come last, and are not set if any line has failed. */
-    import_apply_settings(import, import->ctl->client, &import->settings, import->counts[FAILED] > 0);
+    import_apply_settings(import, import->ctl->client, &import->settings,
+                          /* has_failed_lines */ import->counts[FAILED] > 0);
 
     client_progress_end(&import->progress, progress_of(import));
     int code = import_report(import, started_ms);
@@ -133,7 +140,7 @@ static int run(struct import *import)
     mutex_done(&import->mutex);
     arena_done(&import->arena);
     map_free(import->targets, free_target);
-    map_free(import->blocks, NULL);
+    map_free(import->blocked_users, NULL);
     free_settings(&import->settings);
     free(import->strays.lines);
     buf_done(&import->text);
@@ -145,11 +152,11 @@ int ctl_run_import(struct ctl *ctl)
     struct buf path = BUF_INIT;
     struct why why = {0};
     struct ctl_channel channel;
-    bool is_fixed = ctl->flags.channel != NULL;
-    if (is_fixed && ctl_parse_channel(ctl->flags.channel, &channel, &why) != OK)
+    bool has_channel_flag = ctl->flags.channel != NULL;
+    if (has_channel_flag && ctl_parse_channel(ctl->flags.channel, &channel, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
 
-    if (is_fixed)
+    if (has_channel_flag)
         ctl_channel_path(&channel, "/messages:batch", &path);
     else
         buf_append_string(&path, "/v1/messages:batch");
@@ -159,11 +166,11 @@ int ctl_run_import(struct ctl *ctl)
     struct import *import = alloc_zero(sizeof(*import));
     import->ctl = ctl;
     import->path = buf_string(&path);
-    import->fixed = is_fixed ? &channel : NULL;
+    import->fixed_channel = has_channel_flag ? &channel : NULL;
 
     int code = open_input(ctl, import);
     if (code == CTL_OK)
-        code = run(import);
+        code = run_import(import);
 
     if (import->in != NULL && import->in != stdin)
         fclose(import->in);

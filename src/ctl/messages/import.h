@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private to the command `import`: the state that its files share. import.c says how an import works. */
+/* Private to the command `import`: the state that its files share. import.c says how an import works.
+ *
+ * Terms: an item is a line with a message or a hole, and a target is a channel of the input. A seq is the number of
+ * a message in its channel, and a hole is a range of seqs without messages. To settle an item is to count its
+ * outcome (enum outcome), after which it is not sent again. */
 #ifndef CTL_IMPORT_H
 #define CTL_IMPORT_H
 
@@ -24,10 +28,11 @@ enum {
     FLUSH_EVERY_LINES = 65536 /* partly filled batches are sent after this many input lines */
 };
 
-/* Hashes that identify a message regardless of its seq and time. */
+/* Hashes that identify a message regardless of its seq and time. A client_msg_no is an id that the sender has given
+ * it. */
 struct fingerprint {
-    uint64_t name; /* hash of sender and client_msg_no; 0 without a client_msg_no */
-    uint64_t text; /* hash of sender and payload */
+    uint64_t id_hash;      /* hash of sender and client_msg_no; 0 without a client_msg_no */
+    uint64_t content_hash; /* hash of sender and payload */
 };
 
 /* An input line with a message, or with a hole: a range of deleted or skipped seqs. */
@@ -68,8 +73,8 @@ struct import_target {
     uint64_t first_ms;                           /* its first timestamp; 0: none yet */
     /* The number of the stray line on which import_position depends. 0: none. */
     uint64_t stray_line;
-    uint64_t stray_ms; /* the latest time that such a line can have in this channel; 0: not known yet */
-    bool is_stopped;   /* the lines after stray_line could not wait any longer, so no further lines are sent */
+    uint64_t stray_ms;        /* the latest time that such a line can have in this channel; 0: not known yet */
+    bool is_stopped_by_stray; /* the lines after stray_line could not wait longer; no more are sent */
 
     /* Used only by the worker's thread: */
     uint64_t failed_line; /* the failed line that has stopped the channel; 0: none */
@@ -116,16 +121,17 @@ enum outcome { STORED, OTHER_STORED, KNOWN, FAILED, RETIMED, DIFFERENT, DELETED,
 struct import_worker {
     struct import *import; /* borrowed */
     struct thread thread;
-    struct client *client;                /* owned */
-    struct import_batch *filling;         /* owned; the batch that the main thread is filling */
-    struct import_batch *waiting, *spare; /* owned; under import->mutex. waiting: handed over; spare: empty */
+    struct client *client;        /* owned */
+    struct import_batch *filling; /* owned; the batch that the main thread is filling */
+    /* The other batch, owned and under import->mutex. It is in handed_over until it is sent, and then in spare. */
+    struct import_batch *handed_over, *spare;
     /* The lines with retention limits for this worker's channels. The main thread fills the list; the worker applies
-     * it after import->is_closed is set. */
+     * it after import->has_input_ended is set. */
     struct deferred_settings limits;
 
     /* Used only by the worker's thread: */
     struct import_item *sent[BATCH_MAX_MESSAGES]; /* the items of the current request */
-    size_t sent_count, sent_max;
+    size_t sent_count, sent_max;                  /* sent_max: the most items that the next request may have */
     struct buf body, problem;
     struct client_reply reply;
     struct arena arena;
@@ -143,27 +149,27 @@ struct import {
     uint64_t line, bytes;                             /* read so far */
     struct map *targets;                              /* owned; type and id -> struct import_target */
     struct import_target *first_target, *last_target; /* all targets, in the order of the input */
-    const struct ctl_channel *fixed;                  /* the channel given by --channel, or NULL */
-    struct map *blocks;                               /* owned; in a dry run, the blocked users */
-    size_t waiting_bytes;
+    const struct ctl_channel *fixed_channel;          /* the channel given by --channel, or NULL */
+    struct map *blocked_users;                        /* owned; in a dry run, the blocked users */
+    size_t waiting_bytes;                             /* the memory of the waiting lines of all targets */
     struct deferred_settings settings;
     struct {
         uint64_t *lines; /* owned; the failed lines whose channel is unknown */
         uint32_t count, capacity;
     } strays;
     uint64_t last_sent_line; /* the last line without a seq that was given to a worker */
-    /* Consecutive lines that were not sent because the stray line `stopped_by` has failed, and that are not reported
+    /* Consecutive lines that were not sent because line unsent_stray_line has failed, and that are not reported
      * yet. If start is 0, there are none. */
     struct range unsent;
-    uint64_t stopped_by;
+    uint64_t unsent_stray_line;
     struct buf text;
     struct arena arena;
 
     /* The mutex protects the members below it. */
     struct mutex mutex;
     struct cond changed;
-    bool is_closed, is_broken;
-    int code;
+    bool has_input_ended, has_stopped;
+    int code; /* the exit code of the first failure */
     uint64_t counts[OUTCOMES];
 };
 
@@ -187,11 +193,13 @@ static inline uint64_t progress_of(const struct import *import)
 
 /* Stops all threads of the import. code becomes the exit code, unless an earlier failure has set one. */
 void import_stop(struct import *import, int code);
-bool import_is_broken(struct import *import);
+bool import_has_stopped(struct import *import);
+/* Counts the outcome of the line with this number. A dry run also prints the note of that outcome, if it has one. */
 void import_count(struct import *import, uint64_t line, enum outcome outcome);
 /* Counts the lines from first to last as failed, and prints the reason. */
 void import_fail_lines(struct import *import, uint64_t first, uint64_t last, int code, const char *text);
-/* Sleeps before a retry. After RETRIES_MAX attempts, stops the import instead. */
+/* Sleeps before a retry. After RETRIES_MAX attempts, stops the import instead, and prints `problem` as the last
+ * error of this line. */
 void import_pause_or_stop(struct import *import, unsigned tries, uint64_t line, const char *problem);
 /* Whether a request that failed with this HTTP status should be retried. Status 0 means that there was no reply. */
 bool import_is_transient(int status);
@@ -202,9 +210,10 @@ int import_report(struct import *import, uint64_t started_ms);
 
 /* Computes the fingerprint of an input line, or of a message fetched from the server. */
 struct fingerprint import_fingerprint(const struct jvalue *message, struct arena *arena);
-void import_drop_stored(struct import_target *target);
-/* Reads target->end from the server. Returns false if the import has stopped, or the line has failed. */
-bool import_read_end(struct import_worker *worker, struct import_item *item);
+void import_free_stored(struct import_target *target);
+/* Reads the end of item's channel from the server into item->target->end. Returns false if the import has stopped,
+ * or the line has failed. */
+bool import_read_channel_end(struct import_worker *worker, struct import_item *item);
 /* Counts the outcome of a line, which is then not sent again. */
 void import_settle(struct import_worker *worker, struct import_item *item, enum outcome outcome);
 /* Decides the outcome of a line that the server has skipped because of its import position. The outcome is KNOWN or
@@ -217,10 +226,10 @@ void import_predict(struct import_worker *worker, struct import_item *item);
 
 /* ---- import_worker.c ----------------------------------------------------------------------- */
 
-/* Applies the settings, with retries, and counts their outcomes, unless the import has stopped.
- * must_wait: see struct ctl_setting. */
+/* Applies the settings, with retries, and counts their outcomes, unless the import has stopped. With
+ * has_failed_lines, a setting that the cluster lacks fails instead of being applied (see struct ctl_setting). */
 void import_apply_settings(struct import *import, struct client *client, const struct deferred_settings *list,
-                           bool must_wait);
+                           bool has_failed_lines);
 void import_run_worker(void *arg); /* the function of a worker's thread; arg is its struct import_worker */
 
 /* ---- import_input.c ------------------------------------------------------------------------ */

@@ -1,6 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decides the outcome of a line of an import. For a line that is not new, and in a dry run, it reads what the server
- * has in the channel. Thread: the channel's worker. */
+ * has in the channel. Thread: the channel's worker.
+ *
+ * Terms:
+ * - An item is a line with a message or a hole, and its target is the import's state for its channel.
+ * - A seq is the number of a message in its channel. A hole is a range of seqs without messages.
+ * - To settle an item is to count its outcome (enum outcome), after which it is not sent again.
+ * - The import position of a line is the highest timestamp so far in its channel, and the number of messages since that
+ *   timestamp appeared. The server stores only lines after the highest position that it has seen.
+ * - A fingerprint has two hashes of a message. id_hash covers its sender and its client_msg_no (an optional id that the
+ *   sender gives it), and content_hash covers its sender and its payload.
+ * - target->stored has the fingerprints of the server's messages, and target->end says where the channel ends there. */
 #include "ctl/messages/import.h"
 
 #include "base/hash.h"
@@ -25,15 +35,17 @@ struct fingerprint import_fingerprint(const struct jvalue *message, struct arena
     struct bytes client_msg_no = client_json_text_of(client_json_find(message, "client_msg_no"));
     uint64_t sender = hash64_of(client_json_text_of(client_json_find(message, "from_uid")), 0);
 
-    /* The lowest bit is set, because 0 means none. */
-    struct fingerprint ret = {.text = hash64_of_pair(~sender, payload_text(message, arena)) | 1};
+    /* The lowest bit is set, because 0 means none. The seed of content_hash is inverted, so that a payload and an
+     * equal client_msg_no have different hashes: both kinds are keys of one map. */
+    struct fingerprint ret = {.content_hash = hash64_of_pair(~sender, payload_text(message, arena)) | 1};
     if (client_msg_no.len > 0)
-        ret.name = hash64_of_pair(sender, client_msg_no) | 1;
+        ret.id_hash = hash64_of_pair(sender, client_msg_no) | 1;
     return ret;
 }
 
-/* Fails a line whose channel cannot be read, unless it has failed already. worker->problem has the reason. */
-static void fail_unread(struct import_worker *worker, struct import_item *item)
+/* Fails a line, unless it has failed already, and stops its channel, because the channel cannot be read from the
+ * server. worker->problem has the reason. */
+static void fail_unreadable(struct import_worker *worker, struct import_item *item)
 {
     if (!item->is_settled)
         import_fail_lines(worker->import, item->line, item->line, CTL_REFUSED, buf_string(&worker->problem));
@@ -43,14 +55,14 @@ static void fail_unread(struct import_worker *worker, struct import_item *item)
 
 /* Sends a GET request, with retries, and frees path. Returns the parsed reply, or NULL if the import has stopped.
  * If the server refuses the request, item fails and stops its channel, and the result is NULL too. */
-static struct jvalue *get(struct import_worker *worker, struct import_item *item, struct buf *path)
+static struct jvalue *get_with_retries(struct import_worker *worker, struct import_item *item, struct buf *path)
 {
     const struct client_request request = {.method = CLIENT_GET, .path = buf_string(path), .may_repeat = true};
     struct jvalue *ret = NULL;
     struct client_reply reply;
     client_reply_init(&reply);
 
-    for (unsigned tries = 1; ret == NULL && !import_is_broken(worker->import); tries++) {
+    for (unsigned tries = 1; ret == NULL && !import_has_stopped(worker->import); tries++) {
         struct why why = {0};
         int status = client_call(worker->client, &request, &reply, &why) == OK ? reply.status : 0;
         if (status == 200 && client_json_read(buf_bytes(&reply.body), &ret, &why) == OK)
@@ -63,7 +75,7 @@ static struct jvalue *get(struct import_worker *worker, struct import_item *item
             client_print_problem(status, buf_bytes(&reply.body), &worker->problem);
 
         if (!import_is_transient(status)) {
-            fail_unread(worker, item);
+            fail_unreadable(worker, item);
             break;
         }
         import_pause_or_stop(worker->import, tries, item->line, buf_string(&worker->problem));
@@ -74,22 +86,23 @@ static struct jvalue *get(struct import_worker *worker, struct import_item *item
     return ret;
 }
 
-/* Records a message fetched from the server in target->stored. With a client_msg_no, the map goes from
- * fingerprint.name to fingerprint.text. Without one, it goes from fingerprint.text to the number of messages with
- * that sender and payload. */
-static void add_stored(const struct ctl_item *one, void *arg)
+/* The callback of read_stored: records a message fetched from the server in target->stored. With a client_msg_no,
+ * the map goes from id_hash to content_hash. Without one, it goes from content_hash to the number of messages with
+ * that sender and payload. The map's pointers hold these numbers. */
+static void add_stored(const struct ctl_item *page_item, void *arg)
 {
     struct import_target *target = arg;
-    if (one->gap != NULL)
+    if (page_item->gap != NULL)
         return;
-    struct fingerprint it = import_fingerprint(one->json, &target->worker->arena);
-    if (it.name != 0)
-        map_put_u64(target->stored, it.name, (void *)(uintptr_t)it.text);
+    struct fingerprint fingerprint = import_fingerprint(page_item->json, &target->worker->arena);
+    if (fingerprint.id_hash != 0)
+        map_put_u64(target->stored, fingerprint.id_hash, (void *)(uintptr_t)fingerprint.content_hash);
     else
-        map_put_u64(target->stored, it.text, (void *)((uintptr_t)map_find_u64(target->stored, it.text) + 1));
+        map_put_u64(target->stored, fingerprint.content_hash,
+                    (void *)((uintptr_t)map_find_u64(target->stored, fingerprint.content_hash) + 1));
 }
 
-void import_drop_stored(struct import_target *target)
+void import_free_stored(struct import_target *target)
 {
     map_free(target->stored, NULL);
     target->stored = NULL;
@@ -110,7 +123,7 @@ static bool read_stored(struct import_worker *worker, struct import_item *item)
         if (item->import_position.time_ms != 0)
             client_url_append_query_u64(&path, "since", item->import_position.time_ms);
 
-        struct jvalue *page = get(worker, item, &path);
+        struct jvalue *page = get_with_retries(worker, item, &path);
         if (page == NULL)
             return false;
 
@@ -123,12 +136,12 @@ static bool read_stored(struct import_worker *worker, struct import_item *item)
     return true;
 }
 
-bool import_read_end(struct import_worker *worker, struct import_item *item)
+bool import_read_channel_end(struct import_worker *worker, struct import_item *item)
 {
     struct import_target *target = item->target;
     struct buf path = BUF_INIT;
     ctl_channel_path(&target->channel, "", &path);
-    struct jvalue *channel = get(worker, item, &path);
+    struct jvalue *channel = get_with_retries(worker, item, &path);
 
     const struct jvalue *position = client_json_find(channel, "import_position");
     target->end.is_read = channel != NULL;
@@ -146,34 +159,37 @@ void import_settle(struct import_worker *worker, struct import_item *item, enum 
     import_count(worker->import, item->line, outcome);
 }
 
-/* Looks for a line's message among the stored ones (add_stored). A stored message without a client_msg_no matches
- * only one line. */
+/* Returns the outcome of a line that is not new, by looking for its fingerprint in `stored` (see add_stored): KNOWN,
+ * DIFFERENT if the message with its client_msg_no has another payload, or DELETED if there is no such message. A
+ * stored message without a client_msg_no matches only one line, so a match is taken out of the map. */
 static enum outcome match_stored(struct map *stored, struct fingerprint line)
 {
-    if (line.name != 0) {
-        uintptr_t stored_text = (uintptr_t)map_find_u64(stored, line.name);
-        if (stored_text == 0)
+    if (line.id_hash != 0) {
+        uintptr_t stored_content_hash = (uintptr_t)map_find_u64(stored, line.id_hash);
+        if (stored_content_hash == 0)
             return DELETED;
-        return stored_text == (uintptr_t)line.text ? KNOWN : DIFFERENT;
+        return stored_content_hash == (uintptr_t)line.content_hash ? KNOWN : DIFFERENT;
     }
 
-    uintptr_t unmatched = (uintptr_t)map_find_u64(stored, line.text);
-    if (unmatched == 0)
+    uintptr_t unmatched_count = (uintptr_t)map_find_u64(stored, line.content_hash);
+    if (unmatched_count == 0)
         return DELETED;
-    if (unmatched == 1)
-        map_remove_u64(stored, line.text);
+    if (unmatched_count == 1)
+        map_remove_u64(stored, line.content_hash);
     else
-        map_put_u64(stored, line.text, (void *)(unmatched - 1));
+        map_put_u64(stored, line.content_hash, (void *)(unmatched_count - 1));
     return KNOWN;
 }
 
 void import_settle_old(struct import_worker *worker, struct import_item *item)
 {
     struct import_target *target = item->target;
+
+    /* The server has skipped the line. If the line is after the end that was last read, that end is out of date. */
     bool is_beyond_known_end = import_position_is_after(item->import_position, target->end.import_position);
     if (is_beyond_known_end && !import_is_dry_run(worker->import)) {
-        import_drop_stored(target); /* it may be stale: a request whose reply was lost may have stored this line */
-        if (!import_read_end(worker, item))
+        import_free_stored(target); /* it may be stale: a request whose reply was lost may have stored this line */
+        if (!import_read_channel_end(worker, item))
             return;
     }
 
@@ -182,7 +198,8 @@ void import_settle_old(struct import_worker *worker, struct import_item *item)
     import_settle(worker, item, match_stored(target->stored, item->fingerprint));
 }
 
-/* Returns the outcome of a line that was new to the server. The parameters are those of import_settle_new. */
+/* Returns the outcome of a line that was new to the server. is_blocked: its sender is blocked, so that it was not
+ * stored. stored_ms: the time that its message has on the server. */
 static enum outcome outcome_of_new(const struct import_item *item, bool is_blocked, uint64_t stored_ms)
 {
     if (item->is_hole)
@@ -196,7 +213,7 @@ static enum outcome outcome_of_new(const struct import_item *item, bool is_block
 
 void import_settle_new(struct import_worker *worker, struct import_item *item, bool is_blocked, uint64_t stored_ms)
 {
-    import_drop_stored(item->target);
+    import_free_stored(item->target); /* the fetched messages lack this new one */
     import_settle(worker, item, outcome_of_new(item, is_blocked, stored_ms));
 }
 
@@ -209,7 +226,7 @@ static bool is_new(const struct import_item *item)
     return import_position_is_after(item->import_position, target->end.import_position);
 }
 
-/* Returns why the server would refuse a new line, or NULL. */
+/* For a dry run: returns why the server would refuse a new line, or NULL. */
 static const char *predict_refusal(const struct import_item *item)
 {
     const struct import_target *target = item->target;
@@ -236,12 +253,12 @@ static void predict_new(struct import_worker *worker, struct import_item *item)
         import_fail_lines(worker->import, item->line, item->line, CTL_REFUSED, refusal);
         return;
     }
-    import_settle_new(worker, item, item->is_blocked, MAX(item->time_ms, target->end.last_ms));
+    import_settle_new(worker, item, item->is_blocked, /* stored_ms */ MAX(item->time_ms, target->end.last_ms));
 }
 
 void import_predict(struct import_worker *worker, struct import_item *item)
 {
-    if (!item->target->end.is_read && !import_read_end(worker, item))
+    if (!item->target->end.is_read && !import_read_channel_end(worker, item))
         return;
 
     if (is_new(item))

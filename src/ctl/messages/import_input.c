@@ -1,6 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads the lines of an import, gives them their times and import positions, and hands them to the workers in
- * batches. Thread: main. */
+ * batches. Thread: main.
+ *
+ * Terms:
+ * - An item is a line with a message or a hole, and a target is the import's state for one channel.
+ * - A seq is the number of a message in its channel. A hole is a range of seqs without messages.
+ * - A worker is a thread that sends batches of items to the server.
+ * - The import position of a line is the highest timestamp so far in its channel, and the number of messages since that
+ *   timestamp appeared. By it, the server recognizes a line without a seq that was imported before.
+ * - An item is retimed if the import gives it another time than its own.
+ * - A stray line is a failed line whose channel is unknown.
+ * - Waiting lines are kept back until their channel has a later timestamp (see must_wait).
+ * - A setting is a line with retention limits, a retention rule, a legal hold or a blocked user. */
 #include "ctl/messages/import.h"
 
 #include "base/alloc.h"
@@ -17,17 +28,18 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Passes the collected batch to the worker's thread, after waiting until that thread has finished the previous
- * batch. Returns false if the import has stopped. */
-static bool hand_over(struct import *import, struct import_worker *worker)
+/* Passes worker->filling, the batch that the main thread has filled, to the worker's thread, and takes the empty
+ * spare batch in exchange. Waits until that thread has finished the previous batch. An empty batch is not passed.
+ * Returns false if the import has stopped. */
+static bool hand_over_batch(struct import *import, struct import_worker *worker)
 {
     mutex_lock(&import->mutex);
-    while (worker->filling->count > 0 && worker->waiting != NULL && !import->is_broken)
+    while (worker->filling->count > 0 && worker->handed_over != NULL && !import->has_stopped)
         cond_wait(&import->changed, &import->mutex);
 
-    bool ret = !import->is_broken;
-    if (ret && worker->filling->count > 0) {
-        worker->waiting = worker->filling;
+    bool may_continue = !import->has_stopped;
+    if (may_continue && worker->filling->count > 0) {
+        worker->handed_over = worker->filling;
         worker->filling = worker->spare;
         worker->spare = NULL;
         cond_broadcast(&import->changed);
@@ -35,15 +47,15 @@ static bool hand_over(struct import *import, struct import_worker *worker)
     mutex_unlock(&import->mutex);
 
     client_progress_set(&import->progress, progress_of(import));
-    return ret;
+    return may_continue;
 }
 
 /* Reads the channel of a line, unless --channel has given it. */
 static enum err read_channel(const struct import *import, const struct jvalue *line, struct channel *ret,
                              struct why *why)
 {
-    if (import->fixed != NULL) {
-        *ret = (struct channel){import->fixed->type, bytes_of_string(import->fixed->id)};
+    if (import->fixed_channel != NULL) {
+        *ret = (struct channel){import->fixed_channel->type, bytes_of_string(import->fixed_channel->id)};
         return channel_check(*ret, why);
     }
 
@@ -59,12 +71,13 @@ static enum err read_channel(const struct import *import, const struct jvalue *l
 
 /* Returns the target for the line's channel, and creates it on first use. Returns NULL if the line names no valid
  * channel. */
-static struct import_target *target_of(struct import *import, const struct jvalue *line, struct why *why)
+static struct import_target *find_or_add_target(struct import *import, const struct jvalue *line, struct why *why)
 {
     struct channel channel;
     if (read_channel(import, line, &channel, why) != OK)
         return NULL;
 
+    /* The key of the map is the channel's type, as one byte, followed by its id. */
     uint8_t key[1 + CHANNEL_ID_MAX_BYTES] = {channel.type};
     memcpy(key + 1, channel.id.data, channel.id.len);
     struct import_target *target = map_find(import->targets, bytes_of(key, 1 + channel.id.len));
@@ -86,8 +99,9 @@ static struct import_target *target_of(struct import *import, const struct jvalu
     return target;
 }
 
-/* Returns whether a member of a line is left out of the request. An export has members that a request may not have.
- * For other members, the import supplies its own value. */
+/* Returns whether a JSON member of a line is left out of the request. An export has values that a request may not
+ * have: a message_id, and an empty client_msg_no. The import supplies its own timestamp for a retimed item, its own
+ * import position for an item without a seq, and the channel of --channel. */
 static bool is_omitted(const struct import *import, const struct import_item *item, const struct jvalue *member)
 {
     if (words_has("message_id", member->key))
@@ -99,11 +113,12 @@ static bool is_omitted(const struct import *import, const struct import_item *it
     if (words_has("import_position", member->key))
         return !import_has_seq(item);
     if (words_has("channel_type channel_id", member->key))
-        return import->fixed != NULL;
+        return import->fixed_channel != NULL;
     return false;
 }
 
-/* Writes the line's JSON object for the request, without the closing brace, and adds its import position. */
+/* Writes the line's JSON object for the request into the empty buffer `out`, and adds its import position. The
+ * closing brace is left out, because add_to_batch may still add a timestamp. */
 static void write_members(struct import *import, const struct jvalue *line, const struct import_item *item,
                           struct buf *out)
 {
@@ -124,10 +139,10 @@ static void write_members(struct import *import, const struct jvalue *line, cons
 
     if (!import_has_seq(item) && !item->is_hole)
         buf_printf(out, "%s\"import_position\":{\"timestamp\":%" PRIu64 ",\"count\":%" PRIu64 "}",
-                   out->len > 1 ? "," : "", item->import_position.time_ms, item->import_position.count);
+                   out->len > strlen("{") ? "," : "", item->import_position.time_ms, item->import_position.count);
 }
 
-/* Reports the lines in import->unsent as failed, if there are any. */
+/* Reports the lines in import->unsent as failed, if there are any. That is the range which leave_unsent collects. */
 static void report_unsent(struct import *import)
 {
     char text[128];
@@ -135,33 +150,34 @@ static void report_unsent(struct import *import)
         return;
 
     snprintf(text, sizeof(text), "not stored, because line %" PRIu64 " has failed, and may be of the same channel",
-             import->stopped_by);
+             import->unsent_stray_line);
     import_fail_lines(import, import->unsent.start, import->unsent.end, CTL_REFUSED, text);
     import->unsent.start = 0;
 }
 
-/* Adds a line to those that report_unsent will report. */
+/* Records that a line is not sent, because a stray line has stopped its channel. Consecutive lines with the same
+ * cause are collected in import->unsent, so that they get one report. */
 static void leave_unsent(struct import *import, const struct import_item *item)
 {
     uint64_t stray_line = item->target->stray_line;
-    bool extends_range = import->unsent.end + 1 == item->line && import->stopped_by == stray_line;
+    bool extends_range = import->unsent.end + 1 == item->line && import->unsent_stray_line == stray_line;
     if (!extends_range)
         report_unsent(import);
 
     if (import->unsent.start == 0)
         import->unsent.start = item->line;
     import->unsent.end = item->line;
-    import->stopped_by = stray_line;
+    import->unsent_stray_line = stray_line;
 }
 
 /* Adds a line to its worker's batch. text is the JSON object without its closing brace. Returns false if the import
  * has stopped. */
-static bool add_item(struct import *import, struct import_item item, struct bytes text)
+static bool add_to_batch(struct import *import, struct import_item item, struct bytes text)
 {
     struct import_worker *worker = item.target->worker;
     bool is_full =
         worker->filling->count == import->ctl->flags.batch || worker->filling->text.len + text.len > BATCH_MAX_BYTES;
-    if (is_full && !hand_over(import, worker))
+    if (is_full && !hand_over_batch(import, worker))
         return false;
 
     struct import_batch *batch = worker->filling;
@@ -173,62 +189,65 @@ static bool add_item(struct import *import, struct import_item item, struct byte
     item.text.end = batch->text.len;
     batch->items[batch->count++] = item;
 
+    /* The final report needs this to say whether a stray line can still be corrected in its place. */
     if (!import_has_seq(&item))
         import->last_sent_line = MAX(import->last_sent_line, item.line);
     return true;
 }
 
-/* Adds the lines that wait in target->waiting to the batch. Those before the channel's first timestamp get that one.
- * If lines still depend on a stray line, they fail, and the channel stops. Returns false if the import has stopped. */
-static bool add_waiting(struct import *import, struct import_target *target)
+/* Moves the waiting lines of a channel to its worker's batch. Lines that have no time yet get the channel's first
+ * timestamp. If the channel still depends on a stray line (target->stray_line), the lines after that one fail
+ * instead, and the channel stops. Returns false if the import has stopped. */
+static bool flush_waiting(struct import *import, struct import_target *target)
 {
-    bool ret = true;
+    bool may_continue = true;
     target->has_begun = true;
-    target->is_stopped = target->stray_line != 0;
+    target->is_stopped_by_stray = target->stray_line != 0;
 
     while (target->waiting != NULL) {
-        struct waiting_line *one = target->waiting;
-        if (one->item.is_retimed && one->item.time_ms == 0)
-            one->item.time_ms = target->first_ms;
-        if (target->is_stopped && one->item.line > target->stray_line)
-            leave_unsent(import, &one->item);
-        else if (ret)
-            ret = add_item(import, one->item, bytes_of(one->text, one->len));
+        struct waiting_line *waiting = target->waiting;
+        if (waiting->item.is_retimed && waiting->item.time_ms == 0)
+            waiting->item.time_ms = target->first_ms;
+        if (target->is_stopped_by_stray && waiting->item.line > target->stray_line)
+            leave_unsent(import, &waiting->item);
+        else if (may_continue)
+            may_continue = add_to_batch(import, waiting->item, bytes_of(waiting->text, waiting->len));
 
-        import->waiting_bytes -= sizeof(*one) + one->len;
-        target->waiting = one->next;
-        free(one);
+        import->waiting_bytes -= sizeof(*waiting) + waiting->len;
+        target->waiting = waiting->next;
+        free(waiting);
     }
-    return ret;
+    return may_continue;
 }
 
 /* Appends a copy of the line to the waiting lines of its channel. */
 static void keep_waiting(struct import *import, const struct import_item *item, struct bytes text)
 {
     struct import_target *target = item->target;
-    struct waiting_line *one = alloc_zero(sizeof(*one) + text.len);
-    one->item = *item;
-    one->len = text.len;
-    memcpy(one->text, text.data, text.len);
+    struct waiting_line *waiting = alloc_zero(sizeof(*waiting) + text.len);
+    waiting->item = *item;
+    waiting->len = text.len;
+    memcpy(waiting->text, text.data, text.len);
 
     if (target->waiting == NULL)
-        target->waiting = one;
+        target->waiting = waiting;
     else
-        target->last_waiting->next = one;
-    target->last_waiting = one;
-    import->waiting_bytes += sizeof(*one) + text.len;
+        target->last_waiting->next = waiting;
+    target->last_waiting = waiting;
+    import->waiting_bytes += sizeof(*waiting) + text.len;
 }
 
 /* Returns the time of a line's member `timestamp`, or 0 if it is not valid. */
 static uint64_t read_time(const struct jvalue *time)
 {
     uint64_t time_ms = 0;
-    if (!time->is_integer || !times_parse(time->raw, 0, &time_ms))
+    if (!time->is_integer || !times_parse(time->raw, /* now_ms */ 0, &time_ms))
         return 0;
     return time_ms;
 }
 
-/* Sets the item's time and import position. An invalid timestamp stays in the line, so that the server reports it. */
+/* Sets the item's time and import position, and advances the import position of its channel. An invalid timestamp
+ * stays in the line, so that the server reports it. */
 static void set_import_position(const struct import *import, const struct jvalue *line, struct import_item *item)
 {
     struct import_position *reached = &item->target->import_position;
@@ -259,7 +278,7 @@ static void set_import_position(const struct import *import, const struct jvalue
         item->time_ms = reached->time_ms;
 }
 
-/* Returns the item for the current line, with its seqs if it has any. */
+/* Returns the item for the current line, with the seq of its message or the seqs of its hole, if it has any. */
 static struct import_item begin_item(struct import *import, const struct jvalue *line, struct import_target *target)
 {
     const struct jvalue *hole = jvalue_find(line, "deleted_range");
@@ -268,16 +287,19 @@ static struct import_item begin_item(struct import *import, const struct jvalue 
     uint64_t seq = client_json_u64(line, "message_seq", 0);
     struct import_item item = {.line = import->line, .target = target, .seqs = {seq, seq}, .is_hole = hole != NULL};
 
-    if (item.is_hole && jvalue_parse(hole->raw, 1, &import->arena, &hole, NULL) == OK)
+    /* The line was parsed only one level deep, so the object of the hole must be parsed now. */
+    if (item.is_hole && jvalue_parse(hole->raw, /* node_depth */ 1, &import->arena, &hole, NULL) == OK)
         item.seqs = (struct range){client_json_u64(hole, "start_seq", 0), client_json_u64(hole, "end_seq", 0)};
     return item;
 }
 
+/* Returns whether the line's sender is a blocked user, whose messages the server does not store. Only a dry run has
+ * the list of these users; otherwise the result is false. */
 static bool is_sender_blocked(const struct import *import, const struct jvalue *line)
 {
-    if (import->blocks == NULL)
+    if (import->blocked_users == NULL)
         return false;
-    return map_find(import->blocks, client_json_text_of(jvalue_find(line, "from_uid"))) != NULL;
+    return map_find(import->blocked_users, client_json_text_of(jvalue_find(line, "from_uid"))) != NULL;
 }
 
 /* Records whether the import position of item depends on a stray line, which is a failed line whose channel is
@@ -299,7 +321,7 @@ static void track_stray_line(const struct import *import, const struct import_it
     }
 
     /* With --channel, the stray line is known to be of this channel, and stops it like any failed line. */
-    if (item->is_retimed || import->fixed != NULL)
+    if (item->is_retimed || import->fixed_channel != NULL)
         return;
 
     /* The time of the stray line is at most that of the next line that has one. A still later time ends the
@@ -310,20 +332,22 @@ static void track_stray_line(const struct import *import, const struct import_it
         target->stray_line = 0;
 }
 
-/* Returns whether the lines of this channel are kept back until one has a later timestamp. They either need that
- * timestamp, or their import positions depend on a stray line. No line waits if too many bytes are waiting. */
+/* Returns whether the lines of this channel are kept back until one has a later timestamp. Either the channel has
+ * had no timestamp yet that they could take, or their import positions depend on a stray line. No line waits if too
+ * many bytes are waiting. */
 static bool must_wait(const struct import *import, const struct import_target *target)
 {
     bool needs_time = target->import_position.time_ms == 0 && !target->has_begun;
     return (needs_time || target->stray_line != 0) && import->waiting_bytes <= WAITING_MAX_BYTES;
 }
 
-/* Queues a line with a message or a hole. Returns false if the import has stopped. */
-static bool take_message(struct import *import, const struct jvalue *line, struct import_target *target)
+/* Adds a line with a message or a hole to its worker's batch, or to the waiting lines. If its channel has stopped,
+ * the line fails. Returns false if the import has stopped. */
+static bool queue_message(struct import *import, const struct jvalue *line, struct import_target *target)
 {
     struct import_item item = begin_item(import, line, target);
     target->last_seq = item.seqs.end != 0 ? item.seqs.end : target->last_seq + 1;
-    if (target->is_stopped) {
+    if (target->is_stopped_by_stray) {
         leave_unsent(import, &item);
         return true;
     }
@@ -344,17 +368,18 @@ static bool take_message(struct import *import, const struct jvalue *line, struc
     }
 
     /* The lines that have waited go first, so that the channel keeps its order. */
-    if (!add_waiting(import, target))
+    if (!flush_waiting(import, target))
         return false;
-    if (target->is_stopped) {
+    if (target->is_stopped_by_stray) {
         leave_unsent(import, &item);
         return true;
     }
-    return add_item(import, item, buf_bytes(&import->text));
+    return add_to_batch(import, item, buf_bytes(&import->text));
 }
 
-/* Reports that the current line is invalid. target: its channel, or NULL if that is unknown. */
-static void refuse_line(struct import *import, const struct import_target *target, const struct why *why)
+/* Reports that the current line is invalid. target: its channel, or NULL if that is unknown, which makes it a stray
+ * line. */
+static void fail_line(struct import *import, const struct import_target *target, const struct why *why)
 {
     if (target == NULL) {
         import->strays.lines =
@@ -364,43 +389,45 @@ static void refuse_line(struct import *import, const struct import_target *targe
     import_fail_lines(import, import->line, import->line, CTL_LOCAL, why->text);
 }
 
-/* Keeps a setting until the messages are stored. target: NULL for a setting of the whole cluster. */
-static void defer(struct import *import, struct bytes text, struct import_target *target)
+/* Keeps a setting until the messages are stored, because it could delete or refuse them. target: the channel whose
+ * limits it has, or NULL for a setting of the whole cluster. */
+static void defer_setting(struct import *import, struct bytes text, struct import_target *target)
 {
     struct deferred_settings *list = target == NULL ? &import->settings : &target->worker->limits;
-    struct deferred_setting one = {.line = import->line, .target = target};
+    struct deferred_setting setting = {.line = import->line, .target = target};
     struct why why = {0};
-    if (jtree_parse(text, &one.json, &why) != OK) {
-        refuse_line(import, target, &why);
+    if (jtree_parse(text, &setting.json, &why) != OK) {
+        fail_line(import, target, &why);
         return;
     }
 
-    list->items = alloc_grow(list->items, list->count, &list->capacity, sizeof(one));
-    list->items[list->count++] = one;
+    list->items = alloc_grow(list->items, list->count, &list->capacity, sizeof(setting));
+    list->items[list->count++] = setting;
 }
 
-/* Sets a legal hold at once, because the messages that follow it may be past their ttl, and would expire without it.
+/* Sets the legal hold of a line, which protects some channels from deletes and expiry. Unlike other settings it is
+ * applied at once, because the messages that follow may be past their time to live, and would expire without it.
  * Returns false, and stops the import, if the hold is not set. */
-static bool take_hold(struct import *import, struct bytes text)
+static bool apply_hold(struct import *import, struct bytes text)
 {
-    struct deferred_setting one = {.line = import->line};
+    struct deferred_setting hold = {.line = import->line};
     struct ctl_setting setting = {.client = import->ctl->client, .is_dry_run = import_is_dry_run(import)};
     struct why why = {0};
     int code = CTL_LOCAL;
 
-    if (jtree_parse(text, &one.json, &why) == OK) {
-        setting.line = one.json;
+    if (jtree_parse(text, &hold.json, &why) == OK) {
+        setting.line = hold.json;
         code = ctl_import_setting(&setting);
     }
 
     if (code == CTL_OK) {
-        import_count(import, one.line, setting.is_known ? KNOWN : OTHER_STORED);
+        import_count(import, hold.line, setting.is_known ? KNOWN : OTHER_STORED);
     } else {
-        import_fail_lines(import, one.line, one.line, code, why.err != OK ? why.text : buf_string(&setting.problem));
+        import_fail_lines(import, hold.line, hold.line, code, why.err != OK ? why.text : buf_string(&setting.problem));
         import_stop(import, ctl_fail(code, "the import stops, because held messages could expire without their hold"));
     }
 
-    json_decref(one.json);
+    json_decref(hold.json);
     buf_done(&setting.problem);
     return code == CTL_OK;
 }
@@ -421,7 +448,7 @@ static const struct jvalue *parse_line(struct import *import, struct bytes text,
         why_set(why, ERR_TOO_LARGE, "longer than 8 MiB");
         return NULL;
     }
-    if (jvalue_parse(text, 1, &import->arena, &line, why) != OK) {
+    if (jvalue_parse(text, /* node_depth */ 1, &import->arena, &line, why) != OK) {
         why_wrap(why, "not JSON");
         return NULL;
     }
@@ -433,40 +460,42 @@ static const struct jvalue *parse_line(struct import *import, struct bytes text,
 }
 
 /* Parses one input line and queues it, or reports why it is invalid. Returns false if the import has stopped. */
-static bool take_line(struct import *import, struct bytes text)
+static bool process_line(struct import *import, struct bytes text)
 {
     struct why why = {0};
     const struct jvalue *line = parse_line(import, text, &why);
     if (line == NULL) {
-        refuse_line(import, NULL, &why);
+        fail_line(import, /* target */ NULL, &why);
         return true;
     }
 
+    /* The line is a legal hold, a setting of the whole cluster, the limits of a channel, or else a message or a
+     * hole. */
     if (is_setting(line, "hold"))
-        return take_hold(import, text);
+        return apply_hold(import, text);
     if (is_setting(line, "block") || is_setting(line, "rule")) {
-        defer(import, text, NULL);
+        defer_setting(import, text, /* target */ NULL);
         return true;
     }
 
-    struct import_target *target = target_of(import, line, &why);
+    struct import_target *target = find_or_add_target(import, line, &why);
     if (target == NULL) {
-        refuse_line(import, NULL, &why);
+        fail_line(import, /* target */ NULL, &why);
         return true;
     }
     if (is_setting(line, "retention")) {
-        defer(import, text, target);
+        defer_setting(import, text, target);
         return true;
     }
-    return take_message(import, line, target);
+    return queue_message(import, line, target);
 }
 
-static bool hand_over_all(struct import *import)
+static bool hand_over_all_batches(struct import *import)
 {
-    bool ret = true;
-    for (size_t i = 0; ret && i < import->workers_count; i++)
-        ret = hand_over(import, &import->workers[i]);
-    return ret;
+    bool may_continue = true;
+    for (size_t i = 0; may_continue && i < import->workers_count; i++)
+        may_continue = hand_over_batch(import, &import->workers[i]);
+    return may_continue;
 }
 
 /* Returns a line from getline without its leading spaces and its newline. The first line may have a byte order mark. */
@@ -491,10 +520,10 @@ void import_read_all(struct import *import)
     while ((len = getline(&raw, &raw_size, import->in)) >= 0) {
         import->line++;
         import->bytes += (uint64_t)len;
-        struct bytes text = trim_line(raw, (size_t)len, import->line == 1);
-        if (text.len > 0 && !take_line(import, text))
+        struct bytes text = trim_line(raw, (size_t)len, /* is_first */ import->line == 1);
+        if (text.len > 0 && !process_line(import, text))
             break;
-        if (import->line % FLUSH_EVERY_LINES == 0 && !hand_over_all(import))
+        if (import->line % FLUSH_EVERY_LINES == 0 && !hand_over_all_batches(import))
             break;
     }
 
@@ -503,8 +532,8 @@ void import_read_all(struct import *import)
 
     /* No later timestamp can come, so the lines that still wait are sent or reported. */
     for (struct import_target *target = import->first_target; target != NULL; target = target->next)
-        add_waiting(import, target);
+        flush_waiting(import, target);
     report_unsent(import);
-    hand_over_all(import);
+    hand_over_all_batches(import);
     free(raw);
 }

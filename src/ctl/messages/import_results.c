@@ -1,5 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Counts and reports the outcomes of an import's lines, and stops the import. Thread: any. */
+/* Counts and reports the outcomes of an import's lines, and stops the import. Thread: any.
+ *
+ * A hole is a line for a range of message numbers without messages. A setting is a line with retention limits, a
+ * retention rule, a legal hold or a blocked user. After a line has failed, its channel is stopped: no later line of
+ * it is sent. A stray line is a failed line whose channel is unknown. A target is the import's state for one
+ * channel. */
 #include "ctl/messages/import.h"
 
 #include "ctl/common/show.h"
@@ -8,6 +13,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+/* What the user is told about the outcomes that need an explanation. */
 static const char *const notes[OUTCOMES] = {
     [RETIMED] = "stored with another time, because the line has none, or one before the previous message",
     [DIFFERENT] = "left unchanged, although the stored text differs",
@@ -18,17 +24,17 @@ static const char *const notes[OUTCOMES] = {
 void import_stop(struct import *import, int code)
 {
     mutex_lock(&import->mutex);
-    import->is_broken = true;
+    import->has_stopped = true;
     if (import->code == CTL_OK)
         import->code = code;
     cond_broadcast(&import->changed);
     mutex_unlock(&import->mutex);
 }
 
-bool import_is_broken(struct import *import)
+bool import_has_stopped(struct import *import)
 {
     mutex_lock(&import->mutex);
-    bool ret = import->is_broken;
+    bool ret = import->has_stopped;
     mutex_unlock(&import->mutex);
     return ret;
 }
@@ -37,6 +43,8 @@ void import_count(struct import *import, uint64_t line, enum outcome outcome)
 {
     mutex_lock(&import->mutex);
     import->counts[outcome]++;
+
+    /* These two outcomes are special cases of others, and count as both. */
     if (outcome == RETIMED)
         import->counts[STORED]++;
     if (outcome == DIFFERENT)
@@ -72,6 +80,7 @@ void import_pause_or_stop(struct import *import, unsigned tries, uint64_t line, 
 
 bool import_is_transient(int status)
 {
+    /* No reply, too many requests, an internal error, unavailable, a timeout, or a full disk. */
     return status == 0 || status == 429 || status == 500 || status == 503 || status == 504 || status == 507;
 }
 
@@ -87,7 +96,7 @@ static int write_totals_json(const struct import *import, uint64_t elapsed_ms)
                      {"other_time", jtree_u64(counts[RETIMED])}, {"other_text", jtree_u64(counts[DIFFERENT])},
                      {"elapsed_ms", jtree_u64(elapsed_ms)}));
 
-    int code = ctl_write_json(import->ctl, buf_bytes(&out), NULL);
+    int code = ctl_write_json(import->ctl, buf_bytes(&out), /* list */ NULL);
     buf_done(&out);
     return code;
 }
@@ -125,20 +134,20 @@ static void print_notes(const struct import *import)
 }
 
 /* Prints a line for each channel that has stopped. Returns whether one of them has stopped at a failed line of its
- * own. */
+ * own, as opposed to a stray line. */
 static bool print_stopped_channels(const struct import *import)
 {
-    bool ret = false;
+    bool has_own_failure = false;
     for (const struct import_target *target = import->first_target; target != NULL; target = target->next) {
         if (target->failed_line != 0)
             ctl_print_stderr("channel %u/%s has stopped at line %" PRIu64 "\n", target->channel.type, target->id,
                              target->failed_line);
-        else if (target->is_stopped)
+        else if (target->is_stopped_by_stray)
             ctl_print_stderr("channel %u/%s has stopped, because line %" PRIu64 " may belong to it\n",
                              target->channel.type, target->id, target->stray_line);
-        ret = ret || target->failed_line != 0;
+        has_own_failure = has_own_failure || target->failed_line != 0;
     }
-    return ret;
+    return has_own_failure;
 }
 
 /* Says what to do about the lines that have failed. */
@@ -150,6 +159,9 @@ static void print_advice(const struct import *import)
     for (uint32_t i = 0; i < import->strays.count; i++) {
         uint64_t line = import->strays.lines[i];
         const char *advice = "can still be added: correct or remove it";
+
+        /* If later lines were sent, a correction in place could shift their import positions, by which the server
+         * recognizes repeated lines. They would then be stored twice. */
         if (line < import->last_sent_line)
             advice = "can no longer be added in its place: remove it, or correct it and move it to the end of the file";
         fprintf(stderr, "line %" PRIu64 " %s, and import again\n", line, advice);
@@ -165,10 +177,12 @@ int import_report(struct import *import, uint64_t started_ms)
     if (!import_is_dry_run(import))
         print_advice(import);
 
-    if (import->is_broken)
+    if (import->has_stopped)
         ctl_fail(import->code, "stopped; to continue, repeat the command");
     if (import->code != CTL_OK)
         return import->code;
+
+    /* These lines have not failed, but their messages are not stored either. */
     if (import->counts[DELETED] > 0 || import->counts[BLOCKED] > 0)
         return CTL_REFUSED;
     return written;

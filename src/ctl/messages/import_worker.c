@@ -1,5 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A worker of an import: sends batches until each line has an outcome, and then applies the limits of its channels. */
+/* A worker of an import: a thread that sends batches of input lines until each line has an outcome, and then applies
+ * the retention limits of its channels.
+ *
+ * Terms: an item is a line with a message or a hole (a range of seqs without messages), and its target is the
+ * import's state for its channel. A seq is the number of a message in its channel. An item is settled once its
+ * outcome is counted; until then it is sent again and again. A failed line stops its channel: no later line of it is
+ * sent. In a dry run, the server only checks the form of the lines, and the worker predicts their outcomes. */
 #include "ctl/messages/import.h"
 
 #include "client/json.h"
@@ -24,42 +30,43 @@ static void fail_item(struct import_worker *worker, struct import_item *item, in
         return;
     }
 
-    /* A dry run advances the end of the channel, so that the seq of the next line still counts as the next one. */
+    /* A dry run keeps its own idea of the channel's last seq, in target->end. Advance it past this line, so that the
+     * next line is not reported for skipping a seq. */
     if (!import_has_seq(item))
         return;
-    if (!target->end.is_read && !import_read_end(worker, item))
+    if (!target->end.is_read && !import_read_channel_end(worker, item))
         return;
     target->end.last_seq = MAX(target->end.last_seq, item->seqs.end);
 }
 
 /* Returns whether a line has no outcome yet, and comes after the failed line of its channel. A line before the
  * failed one is still sent: the server may have refused it only because of another channel. */
-static bool is_stopped(const struct import_item *item)
+static bool follows_failed_line(const struct import_item *item)
 {
     uint64_t failed_line = item->target->failed_line;
     return !item->is_settled && failed_line != 0 && item->line > failed_line;
 }
 
-/* Whether `next` is the line after `item`, in the input and in its channel. */
+/* Returns whether `next` is the line directly after `item` in the input, and has the same channel. */
 static bool is_next_line(const struct import_item *item, const struct import_item *next)
 {
     return next->target == item->target && next->line == item->line + 1;
 }
 
-/* Fails the remaining lines of each channel that a failed line has stopped. */
-static void fail_stopped(struct import_worker *worker, struct import_batch *batch)
+/* Fails the lines of the batch that come after a failed line of their channel. Consecutive lines get one report. */
+static void fail_lines_of_stopped_channels(struct import_worker *worker, struct import_batch *batch)
 {
     uint64_t first = 0; /* the first of the consecutive lines that get one report; 0: none */
     for (size_t i = 0; i < batch->count; i++) {
         struct import_item *item = &batch->items[i], *next = item + 1;
-        if (!is_stopped(item))
+        if (!follows_failed_line(item))
             continue;
         item->is_settled = true;
         if (first == 0)
             first = item->line;
 
         bool has_next = i + 1 < batch->count;
-        if (has_next && is_stopped(next) && is_next_line(item, next))
+        if (has_next && follows_failed_line(next) && is_next_line(item, next))
             continue;
 
         buf_clear(&worker->problem);
@@ -81,9 +88,10 @@ static struct bytes next_line(struct bytes *rest)
     return ret;
 }
 
-/* Counts the outcome of a line that the server has accepted. A new line that is deleted at once is one of a blocked
- * sender. A duplicate without a seq is a line that the server has skipped because of its import position. */
-static void take_result(struct import_worker *worker, struct import_item *item, const struct jvalue *result)
+/* Counts the outcome of a line that the server has accepted. `result` is the server's JSON for that line. A new
+ * message that is marked as deleted has a blocked sender. A duplicate without a seq is a line that the server has
+ * skipped, because earlier imports have already passed its place in the channel (its import position). */
+static void settle_accepted(struct import_worker *worker, struct import_item *item, const struct jvalue *result)
 {
     bool is_deleted = client_json_bool(result, "is_deleted", false);
     if (import_is_dry_run(worker->import))
@@ -96,22 +104,22 @@ static void take_result(struct import_worker *worker, struct import_item *item, 
         import_settle(worker, item, is_deleted ? DELETED : KNOWN);
 }
 
-/* Processes the line of a reply that belongs to item. */
-static void take_result_line(struct import_worker *worker, struct import_item *item, struct bytes line)
+/* Handles `line`, the line of the server's reply that has the result of item: settles the item, or leaves it to be
+ * sent again. */
+static void handle_result_line(struct import_worker *worker, struct import_item *item, struct bytes line)
 {
     const struct jvalue *result = NULL;
     int status = 0;
     arena_clear(&worker->arena);
-    if (jvalue_parse(line, 1, &worker->arena, &result, NULL) == OK)
+    if (jvalue_parse(line, /* node_depth */ 1, &worker->arena, &result, NULL) == OK)
         status = (int)client_json_u64(result, "status", 0);
 
-    /* If the channel has stopped, fail_stopped reports the line. But a line that this request has stored (201) is
-     * still counted. */
-    if (is_stopped(item) && status != 201)
+    /* A line after a failed one is left to fail_lines_of_stopped_channels, unless this request has stored it (201). */
+    if (follows_failed_line(item) && status != 201)
         return;
 
     if (status == 200 || status == 201) {
-        take_result(worker, item, result);
+        settle_accepted(worker, item, result);
         return;
     }
 
@@ -127,19 +135,20 @@ static void take_result_line(struct import_worker *worker, struct import_item *i
 }
 
 /* Processes the reply to a batch, which has one result per line. Lines without a final result will be sent again. */
-static void take_results(struct import_worker *worker)
+static void handle_results(struct import_worker *worker)
 {
     struct bytes rest = buf_bytes(&worker->reply.body);
-    for (size_t i = 0; i < worker->sent_count && !import_is_broken(worker->import); i++)
-        take_result_line(worker, worker->sent[i], next_line(&rest));
+    for (size_t i = 0; i < worker->sent_count && !import_has_stopped(worker->import); i++)
+        handle_result_line(worker, worker->sent[i], next_line(&rest));
 }
 
-/* Handles a request that the server has refused as a whole. worker->problem has the reason. */
-static void take_refusal(struct import_worker *worker)
+/* Handles a request that the server has refused as a whole. worker->problem has the reason. One invalid line (400)
+ * or too large a body (413) can be the cause, and the line is then searched for. Any other refusal stops the import. */
+static void handle_refused_request(struct import_worker *worker)
 {
     const struct client_reply *reply = &worker->reply;
-    bool may_be_one_line = reply->status == 400 || reply->status == 413;
-    if (!may_be_one_line) {
+    bool may_be_fault_of_one_line = reply->status == 400 || reply->status == 413;
+    if (!may_be_fault_of_one_line) {
         import_stop(worker->import, ctl_fail(CTL_REFUSED, "%s", buf_string(&worker->problem)));
         return;
     }
@@ -155,7 +164,7 @@ static void take_refusal(struct import_worker *worker)
 }
 
 /* Sends worker->body once, and processes the reply. After a failure, worker->problem has the reason. */
-static void send_items(struct import_worker *worker)
+static void send_request(struct import_worker *worker)
 {
     struct client_reply *reply = &worker->reply;
     struct why why = {0};
@@ -173,22 +182,23 @@ static void send_items(struct import_worker *worker)
     }
 
     if (reply->status == 200) {
-        take_results(worker);
+        handle_results(worker);
 
-        /* take_refusal may have lowered the limit. It grows again with each request that succeeds. */
+        /* handle_refused_request may have lowered the limit of lines per request. It grows again with each success. */
         worker->sent_max = MIN(2 * worker->sent_max, (size_t)BATCH_MAX_MESSAGES);
         return;
     }
 
     client_print_problem(reply->status, buf_bytes(&reply->body), &worker->problem);
     if (!import_is_transient(reply->status))
-        take_refusal(worker);
+        handle_refused_request(worker);
 }
 
-/* Builds the next request from the batch's lines that have no result yet. Returns false if there are none. */
-static bool select_items(struct import_worker *worker, struct import_batch *batch)
+/* Builds the next request in worker->body and worker->sent, from the batch's lines that have no outcome yet. Returns
+ * false if there are none. */
+static bool build_request(struct import_worker *worker, struct import_batch *batch)
 {
-    fail_stopped(worker, batch);
+    fail_lines_of_stopped_channels(worker, batch);
 
     buf_clear(&worker->body);
     worker->sent_count = 0;
@@ -205,56 +215,57 @@ static bool select_items(struct import_worker *worker, struct import_batch *batc
 static void send_batch(struct import_worker *worker, struct import_batch *batch)
 {
     unsigned tries = 0;
-    while (!import_is_broken(worker->import) && select_items(worker, batch)) {
-        send_items(worker);
+    while (!import_has_stopped(worker->import) && build_request(worker, batch)) {
+        send_request(worker);
 
-        /* Only attempts without progress count towards the limit. sent_count is 0 if the request must be split. */
+        /* Only attempts without progress count towards the limit of retries. handle_refused_request sets sent_count
+         * to 0 when it halves the request, which is progress too. */
         bool has_advanced = worker->sent_count == 0 || worker->sent[0]->is_settled;
         if (has_advanced)
             tries = 0;
-        else if (!import_is_broken(worker->import))
+        else if (!import_has_stopped(worker->import))
             import_pause_or_stop(worker->import, ++tries, worker->sent[0]->line, buf_string(&worker->problem));
     }
 }
 
 /* Returns whether a line of the channel has failed, or was not sent. target is NULL for a setting of the whole
  * cluster. */
-static bool has_failed_lines(const struct import_target *target)
+static bool channel_has_failed_lines(const struct import_target *target)
 {
     if (target == NULL)
         return false;
-    return target->failed_line != 0 || target->is_stopped;
+    return target->failed_line != 0 || target->is_stopped_by_stray;
 }
 
 void import_apply_settings(struct import *import, struct client *client, const struct deferred_settings *list,
-                           bool must_wait)
+                           bool has_failed_lines)
 {
     struct ctl_setting setting = {
         .client = client, .may_delete = import->ctl->flags.is_yes, .is_dry_run = import_is_dry_run(import)};
     unsigned tries = 0;
 
-    for (size_t i = 0; i < list->count && !import_is_broken(import);) {
-        const struct deferred_setting *one = &list->items[i];
-        setting.line = one->json;
-        setting.channel = one->target == NULL ? NULL : &one->target->channel;
-        setting.last_seq = one->target == NULL ? 0 : one->target->last_seq;
-        setting.must_wait = must_wait || has_failed_lines(one->target);
+    for (size_t i = 0; i < list->count && !import_has_stopped(import);) {
+        const struct deferred_setting *deferred = &list->items[i];
+        setting.line = deferred->json;
+        setting.channel = deferred->target == NULL ? NULL : &deferred->target->channel;
+        setting.last_seq = deferred->target == NULL ? 0 : deferred->target->last_seq;
+        setting.has_failed_lines = has_failed_lines || channel_has_failed_lines(deferred->target);
 
         int code = ctl_import_setting(&setting);
         if (code == CTL_UNREACHABLE) {
-            import_pause_or_stop(import, ++tries, one->line, buf_string(&setting.problem));
+            import_pause_or_stop(import, ++tries, deferred->line, buf_string(&setting.problem));
             continue;
         }
 
         if (code == CTL_OK)
-            import_count(import, one->line, setting.is_known ? KNOWN : OTHER_STORED);
+            import_count(import, deferred->line, setting.is_known ? KNOWN : OTHER_STORED);
         else
-            import_fail_lines(import, one->line, one->line, code, buf_string(&setting.problem));
+            import_fail_lines(import, deferred->line, deferred->line, code, buf_string(&setting.problem));
         tries = 0;
         i++;
     }
 
-    map_free(setting.blocks, NULL);
+    map_free(setting.blocked_users, NULL);
     buf_done(&setting.problem);
 }
 
@@ -263,9 +274,9 @@ static struct import_batch *wait_for_batch(struct import_worker *worker)
 {
     struct import *import = worker->import;
     mutex_lock(&import->mutex);
-    while (worker->waiting == NULL && !import->is_closed && !import->is_broken)
+    while (worker->handed_over == NULL && !import->has_input_ended && !import->has_stopped)
         cond_wait(&import->changed, &import->mutex);
-    struct import_batch *batch = import->is_broken ? NULL : worker->waiting;
+    struct import_batch *batch = import->has_stopped ? NULL : worker->handed_over;
     mutex_unlock(&import->mutex);
     return batch;
 }
@@ -278,7 +289,7 @@ static void return_batch(struct import_worker *worker, struct import_batch *batc
     batch->count = 0;
 
     mutex_lock(&import->mutex);
-    worker->waiting = NULL;
+    worker->handed_over = NULL;
     worker->spare = batch;
     cond_broadcast(&import->changed);
     mutex_unlock(&import->mutex);
@@ -294,5 +305,5 @@ void import_run_worker(void *arg)
     }
 
     /* The limits come last, because they could delete messages of the input. */
-    import_apply_settings(worker->import, worker->client, &worker->limits, false);
+    import_apply_settings(worker->import, worker->client, &worker->limits, /* has_failed_lines */ false);
 }

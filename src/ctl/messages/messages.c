@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `send`, `edit` and `channel list`. */
+/* The commands `send`, `edit` and `channel list`.
+ *
+ * ctl->words has the arguments of the command. The payload is the content of a message. A seq is the number of a
+ * message in its channel. An int result is an exit code (enum ctl_exit). */
 #include "base/utf8.h"
 #include "client/json.h"
 #include "client/url.h"
@@ -27,8 +30,9 @@ static int read_stdin(struct buf *out)
 
 /* ---- send ------------------------------------------------------------------------------------ */
 
-/* Opens the JSON object of a request, and appends the payload and its encoding. A JSON payload is copied unchanged,
- * and any other becomes a string. */
+/* Opens the JSON object of a request, and appends the payload and its encoding, as --encoding gives it. A JSON
+ * payload is checked and copied unchanged, and any other becomes a string. Text that is not valid UTF-8 is sent as
+ * base64. */
 static int append_payload(struct ctl *ctl, struct bytes payload, struct buf *body)
 {
     const char *encoding = ctl->flags.encoding != NULL ? ctl->flags.encoding : "utf8";
@@ -36,10 +40,10 @@ static int append_payload(struct ctl *ctl, struct bytes payload, struct buf *bod
 
     buf_append_string(body, "{\"payload\":");
     if (strcmp(encoding, "json") == 0) {
-        struct jvalue *node = NULL;
-        if (client_json_read(payload, &node, &why) != OK)
+        struct jvalue *json = NULL;
+        if (client_json_read(payload, &json, &why) != OK)
             return ctl_fail(CTL_USAGE, "the payload is %s", why.text);
-        client_json_free(node);
+        client_json_free(json);
         buf_append_bytes(body, payload);
     } else if (strcmp(encoding, "base64") == 0) {
         jwrite_string(body, payload);
@@ -74,25 +78,26 @@ static int begin_body(struct ctl *ctl, const char *word, struct buf *body)
     return code;
 }
 
+/* Prints the server's reply to a send: the seq and the id of the message, or the JSON. */
 static int show_sent(struct ctl *ctl, struct client_reply *reply)
 {
-    struct jvalue *node = NULL;
+    struct jvalue *json = NULL;
     struct why why = {0};
-    if (client_json_read(buf_bytes(&reply->body), &node, &why) != OK)
+    if (client_json_read(buf_bytes(&reply->body), &json, &why) != OK)
         return ctl_fail(CTL_REFUSED, "%s: the reply is %s", reply->server, why.text);
 
     int code = CTL_OK;
     if (ctl->is_json) {
-        code = ctl_write_json(ctl, node->raw, NULL);
+        code = ctl_write_json(ctl, json->raw, /* list */ NULL);
     } else {
         struct buf out = BUF_INIT;
-        buf_printf(&out, "seq %" PRIu64 ", id %s%s\n", client_json_u64(node, "message_seq", 0),
-                   client_json_text(node, "message_id", "?"),
-                   client_json_bool(node, "duplicate", false) ? ", already stored" : "");
+        buf_printf(&out, "seq %" PRIu64 ", id %s%s\n", client_json_u64(json, "message_seq", 0),
+                   client_json_text(json, "message_id", "?"),
+                   client_json_bool(json, "duplicate", false) ? ", already stored" : "");
         code = ctl_write_take(&out);
     }
 
-    client_json_free(node);
+    client_json_free(json);
     return code;
 }
 
@@ -118,7 +123,8 @@ int ctl_run_send(struct ctl *ctl)
             jwrite_member_u64(&body, "expected_last_seq", ctl->flags.expected_last_seq);
         buf_append_string(&body, "}");
 
-        /* A retry is safe only with a client_msg_no, by which the server recognizes a message that it has stored. */
+        /* A retry is safe only with a client_msg_no, the sender's id for the message, by which the server recognizes
+         * one that it has stored. */
         ctl_channel_path(&channel, "/messages", &path);
         const struct client_request request = {.method = CLIENT_POST,
                                                .path = buf_string(&path),
@@ -149,23 +155,25 @@ static int get_version(struct ctl *ctl, const char *path, uint64_t *ret)
     return code;
 }
 
+/* Prints the server's reply to an edit. An edit deletes the old payload, and so has a delete id. With --erase, the
+ * line also says if some node has not yet purged that payload: removed it from its files. */
 static int show_edited(struct ctl *ctl, struct client_reply *reply)
 {
-    json_t *node = NULL;
+    json_t *json = NULL;
     struct why why = {0};
     struct buf out = BUF_INIT;
-    if (jtree_parse(buf_bytes(&reply->body), &node, &why) != OK)
+    if (jtree_parse(buf_bytes(&reply->body), &json, &why) != OK)
         return ctl_fail(CTL_REFUSED, "%s: the reply is not valid: %s", reply->server, why.text);
 
-    bool is_purging = ctl->flags.is_erasing && !jtree_get_bool(node, "purged_everywhere", true);
+    bool is_purging = ctl->flags.is_erasing && !jtree_get_bool(json, "purged_everywhere", true);
     if (ctl->is_json)
-        ctl_append_tree(ctl, node, NULL, &out);
+        ctl_append_tree(ctl, json, /* list */ NULL, &out);
     else
-        buf_printf(&out, "version %" PRIu64 "%s%s, delete %s\n", jtree_get_u64(node, "version", 0),
-                   jtree_get_bool(node, "duplicate", false) ? ", already stored" : "",
-                   is_purging ? ", purge pending" : "", jtree_get_text(node, "delete_id", "?"));
+        buf_printf(&out, "version %" PRIu64 "%s%s, delete %s\n", jtree_get_u64(json, "version", 0),
+                   jtree_get_bool(json, "duplicate", false) ? ", already stored" : "",
+                   is_purging ? ", purge pending" : "", jtree_get_text(json, "delete_id", "?"));
 
-    json_decref(node);
+    json_decref(json);
     return ctl_write_take(&out);
 }
 
@@ -174,7 +182,7 @@ int ctl_run_edit(struct ctl *ctl)
     const struct ctl_flags *flags = &ctl->flags;
     struct ctl_channel channel;
     struct why why = {0};
-    uint64_t seq, end, version = flags->expected_version;
+    uint64_t seq, end, version = flags->expected_version; /* 0: not given */
     if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK ||
         ctl_parse_range(ctl->words[1], &seq, &end, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
@@ -221,21 +229,22 @@ int ctl_run_edit(struct ctl *ctl)
 
 /* ---- channels -------------------------------------------------------------------------------- */
 
-struct channels {
+/* The output of `channel list`, collected in both formats. */
+struct channel_output {
     struct client_table *table;
     struct buf json; /* the list as JSON text: a tree of all channels would be much larger */
 };
 
-/* Adds a channel both to the table and to the JSON list. */
+/* The callback of show_channels: adds a channel of the server's list both to the table and to the JSON. */
 static int add_channel(const json_t *channel, void *arg)
 {
-    struct channels *channels = arg;
-    struct client_table *table = channels->table;
+    struct channel_output *output = arg;
+    struct client_table *table = output->table;
     struct buf time = BUF_INIT;
     char size[CLIENT_COUNT_SIZE];
 
-    jwrite_comma(&channels->json);
-    jtree_append(&channels->json, channel);
+    jwrite_comma(&output->json);
+    jtree_append(&output->json, channel);
 
     client_table_addf(table, "%" PRIu64 "/%s", jtree_get_u64(channel, "channel_type", 0),
                       jtree_get_text(channel, "channel_id", "?"));
@@ -245,34 +254,35 @@ static int add_channel(const json_t *channel, void *arg)
     ctl_add_u64(table, channel, "message_count");
     ctl_add_u64(table, channel, "deleted_count");
     client_table_addf(table, "%s", client_size_text(jtree_get_u64(channel, "bytes", 0), size));
-    ctl_print_time(jtree_get_u64(channel, "last_timestamp", 0), &time);
+    ctl_append_time(jtree_get_u64(channel, "last_timestamp", 0), &time);
     client_table_add(table, buf_bytes(&time));
     buf_done(&time);
     return CTL_OK;
 }
 
+/* Gets the list of channels at path, up to --limit, and writes it as a table or as one JSON document. */
 static int show_channels(struct ctl *ctl, const char *path)
 {
-    static const char *const heads[] = {"CHANNEL",   ">SLOT",    ">FIRST", ">LAST",
-                                        ">MESSAGES", ">DELETED", ">BYTES", "NEWEST"};
-    struct channels channels = {.table = client_table_new(heads, ARRAY_LEN(heads))};
+    static const char *const headings[] = {"CHANNEL",   ">SLOT",    ">FIRST", ">LAST",
+                                           ">MESSAGES", ">DELETED", ">BYTES", "NEWEST"};
+    struct channel_output output = {.table = client_table_new(headings, ARRAY_LEN(headings))};
     struct buf out = BUF_INIT;
     bool more = false;
 
-    buf_append_string(&channels.json, "{\"channels\":[");
-    int code = ctl_each(ctl, path, "channels", ctl->flags.has_limit ? ctl->flags.limit : UINT64_MAX, add_channel,
-                        &channels, &more);
-    buf_printf(&channels.json, "],\"more\":%s}", more ? "true" : "false");
+    buf_append_string(&output.json, "{\"channels\":[");
+    int code = ctl_each_list_item(ctl, path, "channels", ctl->flags.has_limit ? ctl->flags.limit : UINT64_MAX,
+                                  add_channel, &output, &more);
+    buf_printf(&output.json, "],\"more\":%s}", more ? "true" : "false");
 
     if (ctl->is_json)
-        ctl_append_json(ctl, buf_bytes(&channels.json), "channels", &out);
+        ctl_append_json(ctl, buf_bytes(&output.json), "channels", &out);
     else
-        client_table_print(channels.table, &out);
+        client_table_print(output.table, &out);
     if (code == CTL_OK)
         code = ctl_write(buf_bytes(&out));
 
-    client_table_free(channels.table);
-    buf_done(&channels.json);
+    client_table_free(output.table);
+    buf_done(&output.json);
     buf_done(&out);
     return code;
 }

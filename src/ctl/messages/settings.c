@@ -1,5 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements settings.h: exports and imports channel limits, retention rules, legal holds and blocked users. */
+/* Implements settings.h: exports and imports channel limits, retention rules, legal holds and blocked users.
+ *
+ * Each of these is a setting, and is one line of JSON in an export:
+ * - Limits say how old, how many or how large the messages of one channel may be.
+ * - A rule sets such limits for all channels that match a filter.
+ * - A hold protects the channels that match a filter from deletes and expiry.
+ * - A block makes the server refuse the new messages of a user.
+ *
+ * An import never replaces a setting that the cluster has. An int result is an exit code (enum ctl_exit). The
+ * functions of the import put the reason for a failure into setting->problem. */
 #include "ctl/messages/settings.h"
 
 #include "client/table.h"
@@ -8,8 +17,11 @@
 
 #include <string.h>
 
+/* The JSON name of every retention limit begins with this, as in "max_age" and "max_messages". */
+#define LIMIT_PREFIX "max_"
+
 /* Returns a new object with the members whose names begin with prefix. Members that are null are left out. */
-static json_t *members_of(const json_t *object, const char *prefix)
+static json_t *copy_members(const json_t *object, const char *prefix)
 {
     json_t *ret = json_object(), *value;
     const char *name;
@@ -21,17 +33,17 @@ static json_t *members_of(const json_t *object, const char *prefix)
     return ret;
 }
 
-/* Returns a new object with the retention limits in a reply, whose names all begin with "max_". */
+/* Returns a new object with the retention limits in a reply. */
 static json_t *limits_of(const json_t *reply)
 {
-    return members_of(reply, "max_");
+    return copy_members(reply, LIMIT_PREFIX);
 }
 
 /* Converts a rule or a hold from the form of a reply to that of a request. In a request, one that applies to all
  * channels needs "all": true. */
 static json_t *rule_of(const json_t *reply)
 {
-    json_t *ret = members_of(reply, "");
+    json_t *ret = copy_members(reply, /* prefix */ "");
     if (json_object_get(ret, "channel_type") == NULL && json_object_get(ret, "channel_prefix") == NULL &&
         json_object_get(ret, "channel_id") == NULL)
         json_object_set_new(ret, "all", json_true());
@@ -52,7 +64,7 @@ static const char holds_path[] = "/v1/admin/holds";
 
 /* ---- export ---------------------------------------------------------------------------------- */
 
-static void add_line(struct buf *out, json_t *line)
+static void append_line_take(struct buf *out, json_t *line)
 {
     jtree_append_take(out, line);
     buf_append_string(out, "\n");
@@ -69,8 +81,9 @@ int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, const 
     int code = listed != NULL ? CTL_OK : ctl_get(ctl, buf_string(&path), &reply);
     json_t *limits = limits_of(listed != NULL ? json_object_get(listed, "retention") : reply);
     if (json_object_size(limits) > 0)
-        add_line(out, JTREE_OBJECT({"channel_type", jtree_u64(channel->type)}, {"channel_id", jtree_text(channel->id)},
-                                   {"retention", json_incref(limits)}));
+        append_line_take(out,
+                         JTREE_OBJECT({"channel_type", jtree_u64(channel->type)},
+                                      {"channel_id", jtree_text(channel->id)}, {"retention", json_incref(limits)}));
 
     json_decref(limits);
     json_decref(reply);
@@ -78,8 +91,8 @@ int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, const 
     return code;
 }
 
-/* Sets path to the page of blocks after *page, or to the first page if *page is NULL. Frees *page. Returns false after
- * the last page. */
+/* Steps through the pages of the list of blocked users. Sets path to that of the page after *page, or of the first
+ * page if *page is NULL. Frees *page, and sets it to NULL. Returns false after the last page. */
 static bool next_blocks_page(json_t **page, struct buf *path)
 {
     bool has_next = *page == NULL || jtree_get_bool(*page, "more", false);
@@ -95,16 +108,17 @@ static bool next_blocks_page(json_t **page, struct buf *path)
 int ctl_export_holds(struct ctl *ctl, struct buf *out, bool *ret_is_denied)
 {
     json_t *reply = NULL;
-    int status = ctl_ask(ctl, holds_path, &reply);
+    int status = ctl_get_quietly(ctl, holds_path, &reply);
     *ret_is_denied = status == 403;
 
-    /* ctl_ask prints no errors. After a failure, ctl_get repeats the request, and prints the error. */
+    /* The first request was quiet, because a 403 is no error here. After any other failure, ctl_get repeats the
+     * request, and prints the error. */
     int code = CTL_OK;
     if (status != 200 && !*ret_is_denied)
         code = ctl_get(ctl, holds_path, &reply);
 
     JTREE_EACH (item, json_object_get(reply, "holds"))
-        add_line(out, JTREE_OBJECT({"hold", hold_of(item)}));
+        append_line_take(out, JTREE_OBJECT({"hold", hold_of(item)}));
     json_decref(reply);
     return code;
 }
@@ -118,20 +132,21 @@ int ctl_export_settings(struct ctl *ctl, struct buf *out)
     while (code == CTL_OK && next_blocks_page(&reply, &path)) {
         code = ctl_get(ctl, buf_string(&path), &reply);
         JTREE_EACH (item, json_object_get(reply, "blocks"))
-            add_line(out, JTREE_OBJECT({"block", json_deep_copy(item)}));
+            append_line_take(out, JTREE_OBJECT({"block", json_deep_copy(item)}));
     }
     buf_done(&path);
 
     if (code == CTL_OK)
         code = ctl_get(ctl, "/v1/retention", &rules);
     JTREE_EACH (item, json_object_get(rules, "rules"))
-        add_line(out, JTREE_OBJECT({"rule", rule_of(item)}));
+        append_line_take(out, JTREE_OBJECT({"rule", rule_of(item)}));
     json_decref(rules);
     return code;
 }
 
 /* ---- import ---------------------------------------------------------------------------------- */
 
+/* Fails the line of the setting, with text as the reason. */
 static int refuse(struct ctl_setting *setting, const char *text)
 {
     buf_append_string(&setting->problem, text);
@@ -140,8 +155,8 @@ static int refuse(struct ctl_setting *setting, const char *text)
 
 /* Sends a request, and describes a failure in setting->problem. Returns CTL_UNREACHABLE if a retry may succeed. body
  * and ret_reply may be NULL. */
-static int call(struct ctl_setting *setting, enum client_method method, const char *path, const json_t *body,
-                json_t **ret_reply)
+static int send_request(struct ctl_setting *setting, enum client_method method, const char *path, const json_t *body,
+                        json_t **ret_reply)
 {
     struct client_reply reply;
     struct buf text = BUF_INIT;
@@ -172,29 +187,31 @@ static int call(struct ctl_setting *setting, enum client_method method, const ch
 }
 
 /* Sends a write, except in a dry run. */
-static int change(struct ctl_setting *setting, enum client_method method, const char *path, const json_t *body)
+static int send_unless_dry_run(struct ctl_setting *setting, enum client_method method, const char *path,
+                               const json_t *body)
 {
-    return setting->is_dry_run ? CTL_OK : call(setting, method, path, body, NULL);
+    return setting->is_dry_run ? CTL_OK : send_request(setting, method, path, body, /* ret_reply */ NULL);
 }
 
-#define MUST_WAIT "not set, because other lines have failed"
+#define OTHER_LINES_FAILED "not set, because other lines have failed"
 
-/* Compares two values of the member `name`. Durations are compared by length, so "60s" equals "1m". */
+/* Returns whether two values of the JSON member `name` of a setting are the same. A limit whose value is a string is
+ * a duration. Durations are compared by length, so "60s" equals "1m". */
 static bool is_same_value(const char *name, const json_t *a, const json_t *b)
 {
     uint64_t a_ms, b_ms;
-    if (strncmp(name, "max_", 4) != 0 || !json_is_string(a) || !json_is_string(b))
+    if (strncmp(name, LIMIT_PREFIX, strlen(LIMIT_PREFIX)) != 0 || !json_is_string(a) || !json_is_string(b))
         return json_equal(a, b);
     return times_parse_duration(bytes_of_string(json_string_value(a)), UINT64_MAX, &a_ms) &&
            times_parse_duration(bytes_of_string(json_string_value(b)), UINT64_MAX, &b_ms) && a_ms == b_ms;
 }
 
 /* Compares the wanted setting with `present`, the cluster's setting, which is empty or NULL if there is none. Sets
- * setting->is_known, and frees `present`. Refuses the line if the cluster has another value. Also refuses a new
- * setting if other lines have failed (setting->must_wait). */
-static int compare(struct ctl_setting *setting, json_t *present, const json_t *wanted)
+ * setting->is_known to whether there is one, and frees `present`. Refuses the line if the cluster has another value.
+ * Also refuses a new setting if other lines of the import have failed, because it could delete their messages. */
+static int compare_with_cluster(struct ctl_setting *setting, json_t *present, const json_t *wanted)
 {
-    json_t *given = members_of(wanted, ""), *value;
+    json_t *given = copy_members(wanted, /* prefix */ ""), *value;
     const char *name;
     bool is_same = json_object_size(present) == json_object_size(given);
     json_object_foreach(given, name, value)
@@ -208,18 +225,18 @@ static int compare(struct ctl_setting *setting, json_t *present, const json_t *w
 
     if (setting->is_known)
         return is_same ? CTL_OK : refuse(setting, "the cluster has a different setting, which stays");
-    if (setting->must_wait && !setting->is_dry_run)
-        return refuse(setting, MUST_WAIT);
+    if (setting->has_failed_lines && !setting->is_dry_run)
+        return refuse(setting, OTHER_LINES_FAILED);
     return CTL_OK;
 }
 
 /* Refuses limits for a channel that has messages after those of the import, because the limits could delete them. */
-static int check_last_seq(struct ctl_setting *setting)
+static int check_no_later_messages(struct ctl_setting *setting)
 {
     struct buf path = BUF_INIT;
     json_t *reply = NULL;
     ctl_channel_path(setting->channel, "", &path);
-    int code = call(setting, CLIENT_GET, buf_string(&path), NULL, &reply);
+    int code = send_request(setting, CLIENT_GET, buf_string(&path), /* body */ NULL, &reply);
     if (code == CTL_OK && jtree_get_u64(reply, "last_seq", 0) > setting->last_seq)
         code = refuse(setting, "the channel has later messages, which these limits could delete; --yes sets them");
     json_decref(reply);
@@ -233,14 +250,14 @@ static int import_limits(struct ctl_setting *setting, const json_t *wanted)
     struct buf path = BUF_INIT;
     json_t *reply = NULL;
     ctl_channel_path(setting->channel, "/retention", &path);
-    int code = call(setting, CLIENT_GET, buf_string(&path), NULL, &reply);
+    int code = send_request(setting, CLIENT_GET, buf_string(&path), /* body */ NULL, &reply);
     if (code == CTL_OK)
-        code = compare(setting, limits_of(reply), wanted);
+        code = compare_with_cluster(setting, limits_of(reply), wanted);
 
     if (code == CTL_OK && !setting->is_known && !setting->may_delete)
-        code = check_last_seq(setting);
+        code = check_no_later_messages(setting);
     if (code == CTL_OK && !setting->is_known)
-        code = change(setting, CLIENT_PUT, buf_string(&path), wanted);
+        code = send_unless_dry_run(setting, CLIENT_PUT, buf_string(&path), wanted);
 
     json_decref(reply);
     buf_done(&path);
@@ -248,11 +265,11 @@ static int import_limits(struct ctl_setting *setting, const json_t *wanted)
 }
 
 /* Sends the rule as a dry run, and refuses it if it would delete messages at once. */
-static int check_dry_run(struct ctl_setting *setting, const char *path, json_t *body)
+static int check_rule_deletes_nothing(struct ctl_setting *setting, const char *path, json_t *body)
 {
     json_t *reply = NULL;
     json_object_set_new(body, "dry_run", json_true());
-    int code = call(setting, CLIENT_PUT, path, body, &reply);
+    int code = send_request(setting, CLIENT_PUT, path, body, &reply);
     uint64_t messages = jtree_get_u64(reply, "message_count", 0);
     json_object_del(body, "dry_run");
     json_decref(reply);
@@ -264,29 +281,32 @@ static int check_dry_run(struct ctl_setting *setting, const char *path, json_t *
     return CTL_REFUSED;
 }
 
+/* Creates a retention rule, unless the cluster has one with that name. Without --yes (setting->may_delete), refuses
+ * a rule that would delete messages at once. */
 static int import_rule(struct ctl_setting *setting, const json_t *rule)
 {
     const char *name = jtree_get_text(rule, "name", "");
     if (*name == '\0' || json_object_get(rule, "dry_run") != NULL)
         return refuse(setting, "'rule' must be an object with a 'name', and without 'dry_run'");
 
+    /* The request has the name in its path, and the other members in its body. */
     struct buf path = BUF_INIT;
-    json_t *reply = NULL, *present = NULL, *body = members_of(rule, "");
+    json_t *reply = NULL, *present = NULL, *body = copy_members(rule, /* prefix */ "");
     json_object_del(body, "name");
     buf_append_string(&path, "/v1/retention/");
     client_url_append_encoded(&path, bytes_of_string(name));
 
-    int code = call(setting, CLIENT_GET, "/v1/retention", NULL, &reply);
+    int code = send_request(setting, CLIENT_GET, "/v1/retention", /* body */ NULL, &reply);
     JTREE_EACH (item, json_object_get(reply, "rules"))
         if (present == NULL && strcmp(jtree_get_text(item, "name", ""), name) == 0)
             present = rule_of(item);
     if (code == CTL_OK)
-        code = compare(setting, present, rule);
+        code = compare_with_cluster(setting, present, rule);
 
     if (code == CTL_OK && !setting->is_known && !setting->may_delete)
-        code = check_dry_run(setting, buf_string(&path), body);
+        code = check_rule_deletes_nothing(setting, buf_string(&path), body);
     if (code == CTL_OK && !setting->is_known)
-        code = change(setting, CLIENT_PUT, buf_string(&path), body);
+        code = send_unless_dry_run(setting, CLIENT_PUT, buf_string(&path), body);
 
     json_decref(body);
     json_decref(reply);
@@ -303,19 +323,19 @@ static int import_hold(struct ctl_setting *setting, const json_t *hold)
         return refuse(setting, "'hold' must be an object with a 'name', and without 'dry_run'");
 
     struct buf path = BUF_INIT;
-    json_t *reply = NULL, *body = members_of(hold, "");
+    json_t *reply = NULL, *body = copy_members(hold, /* prefix */ "");
     json_object_del(body, "name");
     buf_printf(&path, "%s/", holds_path);
     client_url_append_encoded(&path, bytes_of_string(name));
 
-    int code = call(setting, CLIENT_GET, holds_path, NULL, &reply);
+    int code = send_request(setting, CLIENT_GET, holds_path, /* body */ NULL, &reply);
     setting->is_known = false;
     JTREE_EACH (item, json_object_get(reply, "holds"))
         setting->is_known |= strcmp(jtree_get_text(item, "name", ""), name) == 0;
 
     json_object_set_new(body, "dry_run", json_boolean(setting->is_dry_run));
     if (code == CTL_OK)
-        code = call(setting, CLIENT_PUT, buf_string(&path), body, NULL);
+        code = send_request(setting, CLIENT_PUT, buf_string(&path), body, /* ret_reply */ NULL);
 
     json_decref(body);
     json_decref(reply);
@@ -323,7 +343,8 @@ static int import_hold(struct ctl_setting *setting, const json_t *hold)
     return code;
 }
 
-/* Reads the blocked users into setting->blocks. Only the keys of that map matter. */
+/* Reads the blocked users into setting->blocked_users. Only the keys of that map matter; each value is just some
+ * pointer that is not NULL. */
 static int read_blocks(struct ctl_setting *setting)
 {
     struct buf path = BUF_INIT;
@@ -332,26 +353,26 @@ static int read_blocks(struct ctl_setting *setting)
     int code = CTL_OK;
 
     while (code == CTL_OK && next_blocks_page(&reply, &path)) {
-        code = call(setting, CLIENT_GET, buf_string(&path), NULL, &reply);
+        code = send_request(setting, CLIENT_GET, buf_string(&path), /* body */ NULL, &reply);
         JTREE_EACH (item, json_object_get(reply, "blocks"))
             map_put(blocks, bytes_of_string(jtree_get_text(item, "from_uid", "")), setting->client);
     }
     buf_done(&path);
 
     if (code == CTL_OK)
-        setting->blocks = blocks;
+        setting->blocked_users = blocks;
     else
         map_free(blocks, NULL);
     return code;
 }
 
-struct map *ctl_import_blocks(struct ctl *ctl)
+struct map *ctl_get_blocked_users(struct ctl *ctl)
 {
     struct ctl_setting setting = {.client = ctl->client};
     if (read_blocks(&setting) != CTL_OK)
-        ctl_fail(CTL_OK, "blocked senders are not checked: %s", buf_string(&setting.problem));
+        ctl_notice("blocked senders are not checked: %s", buf_string(&setting.problem));
     buf_done(&setting.problem);
-    return setting.blocks;
+    return setting.blocked_users;
 }
 
 /* Blocks a user. The API creates a block only as part of a delete job. So this starts a job that deletes nothing: it
@@ -362,16 +383,16 @@ static int import_block(struct ctl_setting *setting, const json_t *block)
     if (*user == '\0' || json_object_size(block) != 1)
         return refuse(setting, "'block' must be an object with only 'from_uid'");
 
-    int code = setting->blocks == NULL ? read_blocks(setting) : CTL_OK;
-    setting->is_known = code == CTL_OK && map_find(setting->blocks, bytes_of_string(user)) != NULL;
+    int code = setting->blocked_users == NULL ? read_blocks(setting) : CTL_OK;
+    setting->is_known = code == CTL_OK && map_find(setting->blocked_users, bytes_of_string(user)) != NULL;
     if (code != CTL_OK || setting->is_known)
         return code;
-    if (setting->must_wait && !setting->is_dry_run)
-        return refuse(setting, MUST_WAIT);
+    if (setting->has_failed_lines && !setting->is_dry_run)
+        return refuse(setting, OTHER_LINES_FAILED);
 
     json_t *body = JTREE_OBJECT({"from_uid", jtree_text(user)}, {"before", jtree_text("1970-01-01T00:00:01Z")},
                                 {"block", json_true()}, {"reason", jtree_text("import")});
-    code = change(setting, CLIENT_POST, "/v1/messages:delete", body);
+    code = send_unless_dry_run(setting, CLIENT_POST, "/v1/messages:delete", body);
     json_decref(body);
     return code;
 }
@@ -381,11 +402,12 @@ int ctl_import_setting(struct ctl_setting *setting)
     const json_t *line = setting->line;
 
     /* Besides the setting itself, the line may only name its channel. */
-    size_t others = json_object_size(line) - 1;
+    size_t other_members = json_object_size(line) - 1;
     buf_clear(&setting->problem);
     if (setting->channel != NULL)
-        others -= (json_object_get(line, "channel_type") != NULL) + (json_object_get(line, "channel_id") != NULL);
-    if (others > 0)
+        other_members -=
+            (json_object_get(line, "channel_type") != NULL) + (json_object_get(line, "channel_id") != NULL);
+    if (other_members > 0)
         return refuse(setting, "a line with a setting has other members");
 
     if (setting->channel != NULL)

@@ -18,8 +18,9 @@ int ctl_export_holds(struct ctl *ctl, struct buf *out, bool *ret_is_denied);
 
 /* Returns a map whose keys are the blocked users; the caller frees it. If they cannot be read, prints a warning and
  * returns NULL. Thread: main. */
-struct map *ctl_import_blocks(struct ctl *ctl);
+struct map *ctl_get_blocked_users(struct ctl *ctl);
 
+/* The arguments and results of ctl_import_setting. One struct can be used for several lines in turn. */
 struct ctl_setting {
     struct client *client;             /* borrowed, like the next two */
     const struct ctl_channel *channel; /* the channel, if the line holds its limits; otherwise NULL */
@@ -27,10 +28,10 @@ struct ctl_setting {
     uint64_t last_seq; /* the channel's last seq in the imported data */
     /* Other lines of the import have failed, so the setting must not be applied yet: it could delete or refuse their
      * messages. It is only compared with the cluster's setting, and the line is refused if the cluster has none. */
-    bool must_wait;
-    bool may_delete;    /* set limits and rules even if they may delete messages */
-    bool is_dry_run;    /* only check */
-    struct map *blocks; /* cache of the blocked users; NULL at first, filled when needed; the caller frees it */
+    bool has_failed_lines;
+    bool may_delete;           /* set limits and rules even if they may delete messages */
+    bool is_dry_run;           /* only check */
+    struct map *blocked_users; /* cache of the blocked users; NULL at first, filled when needed; the caller frees it */
     /* The result: */
     bool is_known;      /* the cluster already had a value for this setting, whether equal or not */
     struct buf problem; /* why the line has failed */

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The command `tail`: shows a channel's newest messages and, with --follow, new ones from the server's stream. When
- * the stream breaks off, it is resumed after the last event, so nothing is lost or shown twice. */
+ * the stream breaks off, it is resumed after the last event, so nothing is lost or shown twice.
+ *
+ * A seq is the number of a message in its channel. A gap is a range of seqs without messages. It is "skipped" if its
+ * seqs were never used. An int result is an exit code (enum ctl_exit). The functions without a result leave theirs
+ * in tail->code. */
 #include "client/json.h"
 #include "client/url.h"
 #include "ctl/common/show.h"
@@ -10,17 +14,18 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { NEWEST = 10, PAGE = 1000, LIMIT_MAX = 10000, RETRY_MS = 1000 };
+enum { DEFAULT_NEWEST_MESSAGES = 10, PAGE_MESSAGES = 1000, LIMIT_MAX = 10000, RETRY_MS = 1000 };
 
 struct tail_printer {
     struct ctl *ctl;
     struct ctl_channel channel;
-    uint64_t seq;       /* the last seq that was shown */
+    uint64_t shown_seq; /* the last seq that was shown */
     char event_id[128]; /* where to resume the stream, from the last page or event; empty: none yet */
     struct buf line;    /* incomplete line of the stream */
     int code;
 };
 
+/* Writes a message to stdout as one line: its JSON, or its seq, time, sender and payload. */
 static void write_message(struct tail_printer *tail, const struct jvalue *message)
 {
     uint64_t seq = client_json_u64(message, "message_seq", 0);
@@ -32,7 +37,7 @@ static void write_message(struct tail_printer *tail, const struct jvalue *messag
         struct buf line = BUF_INIT;
         clock_format(client_json_u64(message, "timestamp", 0), time);
         buf_printf(&line, "%8" PRIu64 "  %s  %-12s  ", seq, time, client_json_text(message, "from_uid", ""));
-        ctl_print_payload(message, tail->ctl->flags.is_wide, &line);
+        ctl_append_payload(message, tail->ctl->flags.is_wide, &line);
         client_append_plain(buf_bytes(&line), &out);
         buf_done(&line);
     }
@@ -42,12 +47,12 @@ static void write_message(struct tail_printer *tail, const struct jvalue *messag
 }
 
 /* Shows a message, unless its seq was shown already. */
-static void show_message(struct tail_printer *tail, const struct jvalue *message)
+static void show_unless_seen(struct tail_printer *tail, const struct jvalue *message)
 {
     uint64_t seq = client_json_u64(message, "message_seq", 0);
-    if (seq <= tail->seq)
+    if (seq <= tail->shown_seq)
         return;
-    tail->seq = seq;
+    tail->shown_seq = seq;
     write_message(tail, message);
 }
 
@@ -60,20 +65,21 @@ static void show_gap(struct tail_printer *tail, const struct ctl_item *gap)
         buf_append_bytes(&out, gap->json->raw);
         buf_append_string(&out, "\n");
     } else if (!tail->ctl->is_json) {
-        ctl_print_range(gap->start, gap->end, &seqs);
+        ctl_append_range(gap->start, gap->end, &seqs);
         buf_printf(&out, "%8s  (%s)\n", buf_string(&seqs), gap->gap);
     }
     tail->code = ctl_write_take(&out);
     buf_done(&seqs);
 }
 
+/* The callback of show_page for each message or gap. It leaves out what was shown before. */
 static void show_item(const struct ctl_item *item, void *arg)
 {
     struct tail_printer *tail = arg;
-    if (tail->code != CTL_OK || item->end <= tail->seq)
+    if (tail->code != CTL_OK || item->end <= tail->shown_seq)
         return;
     if (item->gap == NULL)
-        show_message(tail, item->json);
+        show_unless_seen(tail, item->json);
     else
         show_gap(tail, item);
 }
@@ -81,13 +87,13 @@ static void show_item(const struct ctl_item *item, void *arg)
 /* Shows a page of stored messages, and saves the position from which the stream will continue. */
 static void show_page(struct tail_printer *tail, const struct jvalue *root)
 {
-    ctl_each_seq(root, 0, show_item, tail);
+    ctl_each_seq(root, /* next */ 0, show_item, tail);
     snprintf(tail->event_id, sizeof(tail->event_id), "%s", client_json_text(root, "position", ""));
 
     /* After the last page, continue from the channel's last seq, which is higher if the newest messages are deleted. */
     uint64_t last = client_json_u64(root, "last_seq", 0);
-    if (!client_json_bool(root, "more", false) && last > tail->seq)
-        tail->seq = last;
+    if (!client_json_bool(root, "more", false) && last > tail->shown_seq)
+        tail->shown_seq = last;
 }
 
 static void add_consistency(const struct tail_printer *tail, struct buf *path)
@@ -96,23 +102,23 @@ static void add_consistency(const struct tail_printer *tail, struct buf *path)
         client_url_append_query(path, "consistency", tail->ctl->flags.consistency);
 }
 
-/* Shows the messages after --after-seq, or the newest ones. */
-static int show_newest(struct tail_printer *tail)
+/* Shows the messages that are stored already: those after --after-seq, or else the newest ones. */
+static int show_stored(struct tail_printer *tail)
 {
     const struct ctl_flags *flags = &tail->ctl->flags;
     struct jvalue *root = NULL;
     struct buf path = BUF_INIT;
-    uint64_t default_limit = flags->has_after_seq ? PAGE : NEWEST;
+    uint64_t default_limit = flags->has_after_seq ? PAGE_MESSAGES : DEFAULT_NEWEST_MESSAGES;
     bool more = true;
     int code = CTL_OK;
-    tail->seq = flags->has_after_seq ? flags->after_seq : 0;
+    tail->shown_seq = flags->has_after_seq ? flags->after_seq : 0;
 
     while (code == CTL_OK && tail->code == CTL_OK && more) {
         buf_clear(&path);
         ctl_channel_path(&tail->channel, "/messages", &path);
         client_url_append_query_u64(&path, "limit", flags->has_limit ? flags->limit : default_limit);
         if (flags->has_after_seq)
-            client_url_append_query_u64(&path, "after_seq", tail->seq);
+            client_url_append_query_u64(&path, "after_seq", tail->shown_seq);
         add_consistency(tail, &path);
         code = ctl_get_messages(tail->ctl, buf_string(&path), &root);
 
@@ -123,7 +129,7 @@ static int show_newest(struct tail_printer *tail)
         if (code == CTL_OK)
             show_page(tail, root);
         if (code == CTL_OK && !flags->has_after_seq)
-            tail->seq = client_json_u64(root, "last_seq", tail->seq);
+            tail->shown_seq = client_json_u64(root, "last_seq", tail->shown_seq);
         client_json_free(root);
         root = NULL;
     }
@@ -134,7 +140,7 @@ static int show_newest(struct tail_printer *tail)
 
 /* ---- the stream ----------------------------------------------------------------------------------- */
 
-/* Shows a delete event: as one line per range in a table, or as one line of JSON. */
+/* Shows a delete event: as one line for each deleted range, or as one line of JSON, which has all the ranges. */
 static void show_delete(struct tail_printer *tail, const struct jvalue *data)
 {
     JSON_EACH (range, client_json_find(data, "ranges")) {
@@ -145,9 +151,9 @@ static void show_delete(struct tail_printer *tail, const struct jvalue *data)
     }
 }
 
-/* Handles one line of the stream: {"event":"message|edit|delete|head","id":"...","data":{...}}. Saves the id, after
- * which a broken stream resumes. */
-static void take_event(struct tail_printer *tail)
+/* Handles the complete line in tail->line: {"event":"message|edit|delete|head","id":"...","data":{...}}. An edited
+ * message is shown again. Saves the id, after which a broken stream resumes. */
+static void handle_event(struct tail_printer *tail)
 {
     struct jvalue *event = NULL;
     struct why why = {0};
@@ -159,7 +165,7 @@ static void take_event(struct tail_printer *tail)
     const char *kind = client_json_text(event, "event", "");
     const struct jvalue *data = client_json_find(event, "data");
     if (strcmp(kind, "message") == 0)
-        show_message(tail, data);
+        show_unless_seen(tail, data);
     else if (strcmp(kind, "edit") == 0 && data != NULL)
         write_message(tail, data);
     else if (strcmp(kind, "delete") == 0)
@@ -169,7 +175,8 @@ static void take_event(struct tail_printer *tail)
     client_json_free(event);
 }
 
-/* Splits the stream into lines. Returns false, which ends the transfer, after an error. */
+/* The callback of the HTTP client for each piece of the stream: collects lines, and handles each as an event.
+ * Returns false, which ends the transfer, after an error. */
 static bool on_data(struct bytes data, void *arg)
 {
     struct tail_printer *tail = arg;
@@ -178,14 +185,15 @@ static bool on_data(struct bytes data, void *arg)
             buf_put_u8(&tail->line, data.data[i]);
             continue;
         }
-        take_event(tail);
+        handle_event(tail);
         buf_clear(&tail->line);
     }
     return tail->code == CTL_OK;
 }
 
-/* Reads the stream until it breaks off, or sets tail->code when the server refuses it. */
-static void follow(struct tail_printer *tail)
+/* Reads the stream until it breaks off. Sets tail->code if the server refuses the request, unless it is only busy.
+ * The caller connects again as long as tail->code is CTL_OK. */
+static void read_stream(struct tail_printer *tail)
 {
     struct client_reply reply;
     struct buf path = BUF_INIT;
@@ -194,7 +202,7 @@ static void follow(struct tail_printer *tail)
 
     ctl_channel_path(&tail->channel, "/messages:tail", &path);
     if (tail->event_id[0] == '\0')
-        client_url_append_query_u64(&path, "after_seq", tail->seq);
+        client_url_append_query_u64(&path, "after_seq", tail->shown_seq);
     add_consistency(tail, &path);
 
     const struct client_request request = {.method = CLIENT_GET,
@@ -232,9 +240,9 @@ int ctl_run_tail(struct ctl *ctl)
     if (ctl->flags.has_limit && ctl->flags.limit > LIMIT_MAX)
         return ctl_fail(CTL_USAGE, "--limit of tail is at most %d; use export for more", LIMIT_MAX);
 
-    int code = show_newest(&tail);
+    int code = show_stored(&tail);
     while (code == CTL_OK && ctl->flags.is_following) {
-        follow(&tail);
+        read_stream(&tail);
         code = tail.code;
         if (code == CTL_OK)
             ctl_sleep_ms(RETRY_MS);
