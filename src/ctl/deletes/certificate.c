@@ -1,6 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The commands `certificate get`, `key list` and `certificate verify`. The last one checks a certificate of
- * erasure without a server. */
+ * erasure without a server.
+ *
+ * Terms:
+ * - A certificate of erasure is a JSON document in which nodes sign that deleted messages are gone from all files. It
+ *   has one part for each signing node. All parts describe the same delete or the same job, so parts[0] stands for all.
+ * - A job deletes the messages that a selection matches: those of some users, in some channels.
+ * - The names are the user names and the channel id or prefix of that selection. The certificate has them as a hash
+ *   with a salt, a random secret. Only with the salt can one check whom the job was for.
+ * - The saved keys are the nodes' public keys in the file of --keys, which is an earlier output of `key list`.
+ * - A finding is the result of checking a certificate.
+ *
+ * An int result is an exit code (enum ctl_exit). */
 #include "certificate/certificate.h"
 
 #include <inttypes.h>
@@ -40,7 +51,8 @@ int ctl_run_certificate_get(struct ctl *ctl)
 
 /* ---- keys --------------------------------------------------------------------------------------- */
 
-/* Returns the number of replicas per slot: the configured number, or the number of nodes if that is smaller. */
+/* Returns the number of replicas (copies) of each shard: the configured number, or the number of nodes if that is
+ * smaller. `cluster` is the reply to /v1/cluster. */
 static uint64_t count_replicas(const json_t *cluster)
 {
     uint64_t nodes = json_array_size(json_object_get(cluster, "nodes"));
@@ -48,7 +60,8 @@ static uint64_t count_replicas(const json_t *cluster)
     return MIN(nodes, wanted);
 }
 
-/* Returns the output of `key list -o json`, which the caller frees. */
+/* Returns the output of `key list -o json`, which the caller frees. `cluster` is the reply to CTL_CLUSTER_REPORTS. A
+ * node that has not reported its key is left out. */
 static json_t *keys_json(const json_t *cluster)
 {
     json_t *keys = json_array();
@@ -63,10 +76,11 @@ static json_t *keys_json(const json_t *cluster)
                         {"replicas", jtree_u64(count_replicas(cluster))}, {"keys", keys});
 }
 
+/* Writes `root`, the result of keys_json, as a table. Each row repeats the cluster and its number of replicas. */
 static int show_keys(const json_t *root)
 {
-    static const char *const heads[] = {"CLUSTER", "REPLICAS", "NODE", "KEY", "NAME"};
-    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    static const char *const headings[] = {"CLUSTER", "REPLICAS", "NODE", "KEY", "NAME"};
+    struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     JTREE_EACH (key, json_object_get(root, "keys")) {
         ctl_add_text(table, root, "cluster");
         ctl_add_u64(table, root, "replicas");
@@ -90,14 +104,15 @@ int ctl_run_key_list(struct ctl *ctl)
     }
 
     if (code == CTL_OK)
-        code = ctl_check_reached(cluster);
+        code = ctl_report_unreachable(cluster);
     json_decref(cluster);
     return code;
 }
 
 /* ---- names -------------------------------------------------------------------------------------- */
 
-/* Converts `users`, which is a JSON string, an array of strings or NULL, to the form of selection.from_uid. */
+/* Converts `users`, which is a JSON string, an array of strings or NULL, to the form of selection.from_uid: the
+ * sorted names, with a newline between them. */
 static struct bytes join_users(const json_t *users, struct arena *arena)
 {
     uint32_t count = json_is_string(users) ? 1 : (uint32_t)json_array_size(users);
@@ -147,7 +162,8 @@ int ctl_read_salt(const char *path, struct buf *salt)
     return code;
 }
 
-/* A name with a line end could stand for several lines of the hashed text, and so for another selection. */
+/* Returns whether a name, which may be NULL, has a newline. The names are hashed as lines of one text, so such a
+ * name could pass for several, and match the hash of another selection. */
 static bool has_line_end(const char *name)
 {
     return name != NULL && strchr(name, '\n') != NULL;
@@ -155,14 +171,15 @@ static bool has_line_end(const char *name)
 
 /* Builds a selection from the names on the command line. The channel prefix need not be given if the certificate has
  * it. */
-static int read_names(struct ctl *ctl, const struct certificate_job *job, struct arena *arena, struct selection *ret)
+static int build_selection(struct ctl *ctl, const struct certificate_job *job, struct arena *arena,
+                           struct selection *ret)
 {
     const struct ctl_flags *flags = &ctl->flags;
     if (has_line_end(flags->from_uid) || has_line_end(flags->channel_id) || has_line_end(flags->channel_prefix))
         return ctl_fail(CTL_USAGE, "a name cannot have a line end");
 
     json_t *selector = NULL;
-    int code = ctl_selector(ctl, &selector);
+    int code = ctl_build_selector(ctl, &selector);
     if (code != CTL_OK)
         return code;
 
@@ -181,7 +198,8 @@ static int read_names(struct ctl *ctl, const struct certificate_job *job, struct
 static int find_salt(const struct ctl *ctl, const char *path, struct buf *salt)
 {
     if (ctl->flags.salt != NULL) {
-        /* Any other text could hide a condition of the job, such as its user. */
+        /* The salt is the start of the hashed text. Any other text in its place could hide a condition of the job
+         * there, such as its user. */
         if (!certificate_is_salt(bytes_of_string(ctl->flags.salt)))
             return ctl_fail(CTL_USAGE, "--salt must have %d hex digits", CERTIFICATE_SALT_DIGITS);
         buf_append_string(salt, ctl->flags.salt);
@@ -214,14 +232,14 @@ static const struct {
 struct finding {
     enum verdict verdict;
     struct why why; /* for each verdict but "valid" */
-    bool is_read;   /* `certificate` is set, and its signatures fit its keys */
+    bool is_parsed; /* `certificate` is set, and its signatures fit its keys */
     struct certificate certificate;
     const struct selection *named; /* the names given by the user, which match the job; NULL: not checked */
     uint64_t replicas;             /* of the cluster, by the saved keys */
 };
 
 /* Sets a verdict other than "valid", and its reason. */
-static void conclude(struct finding *finding, enum verdict verdict, const char *reason)
+static void set_verdict(struct finding *finding, enum verdict verdict, const char *reason)
 {
     finding->verdict = verdict;
     why_set(&finding->why, ERR_CONFLICT, "%s", reason);
@@ -231,7 +249,7 @@ static void conclude(struct finding *finding, enum verdict verdict, const char *
 static void check_document(struct bytes document, struct arena *arena, struct finding *finding)
 {
     enum err err = certificate_verify(document, arena, &finding->certificate, &finding->why);
-    finding->is_read = err == OK;
+    finding->is_parsed = err == OK;
     if (err != OK)
         finding->verdict = err == ERR_NOT_SUPPORTED ? VERDICT_UNCHECKED : VERDICT_FORGED;
 }
@@ -248,8 +266,8 @@ static int check_names(struct ctl *ctl, const char *path, struct arena *arena, s
 
     const struct certificate_job *job = finding->certificate.parts[0].statement.job;
     if (job == NULL) {
-        conclude(finding, VERDICT_OTHER_NAMES,
-                 "this is the certificate of a delete; only that of a job is tied to names");
+        set_verdict(finding, VERDICT_OTHER_NAMES,
+                    "this is the certificate of a delete; only that of a job is tied to names");
         return CTL_OK;
     }
 
@@ -257,40 +275,43 @@ static int check_names(struct ctl *ctl, const char *path, struct arena *arena, s
     struct buf salt = BUF_INIT;
     int code = find_salt(ctl, path, &salt);
     if (code == CTL_OK)
-        code = read_names(ctl, job, arena, named);
+        code = build_selection(ctl, job, arena, named);
 
     if (code == CTL_OK) {
         if (bytes_is_equal(certificate_hash_names(buf_string(&salt), named, arena), job->selection.names_hash))
             finding->named = named;
         else
-            conclude(finding, VERDICT_OTHER_NAMES, "the job was for other names, or the salt is that of another job");
+            set_verdict(finding, VERDICT_OTHER_NAMES,
+                        "the job was for other names, or the salt is that of another job");
     }
 
     buf_done(&salt);
     return code;
 }
 
-/* Checks that the signers' keys are among the saved `keys`. Without --keys, a certificate is trusted only if it was
- * just received from the cluster. */
+/* Checks that the signers' keys are among the saved `keys`, and otherwise sets the verdict "cannot be checked".
+ * Without --keys, a certificate is trusted only if it was just received from the cluster. */
 static void check_keys(const struct ctl *ctl, struct bytes keys, bool is_from_cluster, struct finding *finding)
 {
     if (ctl->flags.keys != NULL) {
         if (certificate_check_keys(&finding->certificate, keys, &finding->replicas, &finding->why) != OK)
             finding->verdict = VERDICT_UNCHECKED;
     } else if (!is_from_cluster) {
-        conclude(finding, VERDICT_UNCHECKED,
-                 "anyone can make such signatures; give the keys of the cluster with --keys");
+        set_verdict(finding, VERDICT_UNCHECKED,
+                    "anyone can make such signatures; give the keys of the cluster with --keys");
     }
 }
 
 /* Returns whether the claims of the certificate are printed. They are if it is valid. They also are if no keys were
  * given, because that user only wants to read the certificate. */
-static bool is_shown(const struct ctl *ctl, const struct finding *finding)
+static bool shows_claims(const struct ctl *ctl, const struct finding *finding)
 {
-    bool is_only_read = finding->is_read && finding->verdict == VERDICT_UNCHECKED && ctl->flags.keys == NULL;
-    return finding->verdict == VERDICT_VALID || is_only_read;
+    bool is_unchecked_without_keys =
+        finding->is_parsed && finding->verdict == VERDICT_UNCHECKED && ctl->flags.keys == NULL;
+    return finding->verdict == VERDICT_VALID || is_unchecked_without_keys;
 }
 
+/* Returns whether this is the certificate of a job that has deleted no message. */
 static bool has_matched_nothing(const struct certificate *certificate)
 {
     return certificate->parts[0].statement.job != NULL && certificate_sum(certificate).messages == 0;
@@ -300,7 +321,7 @@ static bool has_matched_nothing(const struct certificate *certificate)
  * in a hurry does not take it for a success. */
 static void append_heading(const struct ctl *ctl, const struct finding *finding, struct buf *out)
 {
-    if (is_shown(ctl, finding) && has_matched_nothing(&finding->certificate))
+    if (shows_claims(ctl, finding) && has_matched_nothing(&finding->certificate))
         buf_append_string(out,
                           "NOTHING MATCHED: the erasure found no message. Names must match exactly, also in case.\n");
 
@@ -312,8 +333,8 @@ static void append_heading(const struct ctl *ctl, const struct finding *finding,
     buf_append_string(out, ".\n");
 }
 
-/* Appends which cluster has signed. The reader must see that, because a file of keys can have several clusters, and
- * a forger would choose the smallest. */
+/* Appends which cluster has signed, and that a majority of its replicas did. The reader must see that, because the
+ * file of saved keys can have several clusters, and a forger would choose the one that needs the fewest keys. */
 static void append_signers(const struct ctl *ctl, const struct finding *finding, struct buf *out)
 {
     if (ctl->flags.keys == NULL) {
@@ -325,34 +346,35 @@ static void append_signers(const struct ctl *ctl, const struct finding *finding,
                client_plural(finding->replicas, "replica").text);
 }
 
-static int print_finding(const struct ctl *ctl, const struct finding *finding)
+/* Writes the verdict to stdout in plain words, followed by what the certificate claims, if that is to be shown. */
+static int write_finding_text(const struct ctl *ctl, const struct finding *finding)
 {
     const struct certificate *certificate = &finding->certificate;
     struct buf out = BUF_INIT;
     append_heading(ctl, finding, &out);
 
-    if (is_shown(ctl, finding) && finding->verdict != VERDICT_VALID) {
+    if (shows_claims(ctl, finding) && finding->verdict != VERDICT_VALID) {
         buf_append_string(&out, "The certificate says that ");
         summary_append_claim(certificate, &out);
         buf_append_string(&out, ".\n");
     }
-    if (is_shown(ctl, finding)) {
+    if (shows_claims(ctl, finding)) {
         summary_append(certificate, finding->named, &out);
         append_signers(ctl, finding, &out);
         summary_append_consumers(certificate, &out);
     }
 
-    if (finding->is_read && ctl->flags.is_verbose)
+    if (finding->is_parsed && ctl->flags.is_verbose)
         summary_append_details(certificate, &out);
     return ctl_write_take(&out);
 }
 
 /* Prints the finding as JSON. It includes `document`, the text of the certificate, if that could be read. */
-static int write_finding(const struct ctl *ctl, const struct finding *finding, struct bytes document)
+static int write_finding_json(const struct ctl *ctl, const struct finding *finding, struct bytes document)
 {
     struct buf json = BUF_INIT;
     buf_put_u8(&json, '{');
-    jwrite_member_bool(&json, "nothing_matched", finding->is_read && has_matched_nothing(&finding->certificate));
+    jwrite_member_bool(&json, "nothing_matched", finding->is_parsed && has_matched_nothing(&finding->certificate));
     jwrite_member_text(&json, "verdict", verdicts[finding->verdict].name);
     if (finding->verdict == VERDICT_VALID)
         jwrite_member_null(&json, "detail");
@@ -363,7 +385,7 @@ static int write_finding(const struct ctl *ctl, const struct finding *finding, s
 
     struct arena arena;
     arena_init(&arena);
-    if (finding->is_read) {
+    if (finding->is_parsed) {
         const uint8_t *start = memchr(document.data, '{', document.len); /* after any byte order mark */
         jwrite_key(&json, "certificate");
         buf_append_bytes(&json,
@@ -374,7 +396,7 @@ static int write_finding(const struct ctl *ctl, const struct finding *finding, s
     arena_done(&arena);
     buf_put_u8(&json, '}');
 
-    int code = ctl_write_json(ctl, buf_bytes(&json), NULL);
+    int code = ctl_write_json(ctl, buf_bytes(&json), /* list */ NULL);
     buf_done(&json);
     return code;
 }
@@ -408,7 +430,8 @@ int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys,
         check_keys(ctl, keys, is_from_cluster, &finding);
 
     if (code == CTL_OK)
-        code = ctl->is_json ? write_finding(ctl, &finding, buf_bytes(&document)) : print_finding(ctl, &finding);
+        code =
+            ctl->is_json ? write_finding_json(ctl, &finding, buf_bytes(&document)) : write_finding_text(ctl, &finding);
     arena_done(&arena);
     buf_done(&document);
     return code == CTL_OK ? (int)verdicts[finding.verdict].code : code;
@@ -419,7 +442,7 @@ int ctl_run_certificate_verify(struct ctl *ctl)
     struct buf keys = BUF_INIT;
     int code = ctl_read_keys(ctl, &keys);
     if (code == CTL_OK)
-        code = ctl_verify_certificate(ctl, ctl->words[0], buf_bytes(&keys), false);
+        code = ctl_verify_certificate(ctl, ctl->words[0], buf_bytes(&keys), /* is_from_cluster */ false);
     buf_done(&keys);
     return code;
 }

@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `consumer list`, `show`, `set` and `remove`. A consumer is a named reader of the change feed. */
+/* The commands `consumer list`, `show`, `set` and `remove`. A consumer is a named reader of the change feed, the
+ * stream of all messages and deletes. Its cursor says how far it has confirmed that stream. named.c sends the
+ * requests and prints the replies; the first argument of the command is the name of the consumer. */
 #include "ctl/deletes/named.h"
 
 static void add_row(struct client_table *table, const json_t *consumer)
 {
     struct buf lag = BUF_INIT, updated = BUF_INIT;
-    ctl_print_duration(jtree_get_u64(consumer, "lag_ms", 0), &lag);
-    ctl_print_time(jtree_get_u64(consumer, "updated_at", 0), &updated);
+    ctl_append_duration(jtree_get_u64(consumer, "lag_ms", 0), &lag);
+    ctl_append_time(jtree_get_u64(consumer, "updated_at", 0), &updated);
 
     ctl_add_text(table, consumer, "name");
     ctl_add_value(table, json_object_get(consumer, "channel_type"));
@@ -20,21 +22,22 @@ static void add_row(struct client_table *table, const json_t *consumer)
     buf_done(&updated);
 }
 
-static void print_cursor(const json_t *consumer, struct buf *out)
+/* Appends the line that follows the table when a single consumer is shown. */
+static void append_cursor(const json_t *consumer, struct buf *out)
 {
     buf_append_string(out, "cursor: ");
     client_append_plain(bytes_of_string(jtree_get_text(consumer, "cursor", "?")), out);
     buf_put_u8(out, '\n');
 }
 
-static const char *const heads[] = {"NAME", ">TYPE", "PREFIX", "OWNER", "STATE", ">LAG", "UPDATED"};
-static const struct ctl_named consumers = {
+static const char *const headings[] = {"NAME", ">TYPE", "PREFIX", "OWNER", "STATE", ">LAG", "UPDATED"};
+static const struct ctl_named_kind consumers = {
     .path = "/v1/consumers",
     .list = "consumers",
-    .heads = heads,
-    .heads_count = ARRAY_LEN(heads),
+    .headings = headings,
+    .headings_count = ARRAY_LEN(headings),
     .add_row = add_row,
-    .print_details = print_cursor,
+    .print_details = append_cursor,
 };
 
 int ctl_run_consumer_list(struct ctl *ctl)
@@ -44,7 +47,7 @@ int ctl_run_consumer_list(struct ctl *ctl)
 
 int ctl_run_consumer_show(struct ctl *ctl)
 {
-    return ctl_named_show(ctl, &consumers, CLIENT_GET, NULL);
+    return ctl_named_show(ctl, &consumers, CLIENT_GET, /* body */ NULL);
 }
 
 int ctl_run_consumer_set(struct ctl *ctl)

@@ -1,7 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `delete-log list` lists the newest deletes, and `delete-log show` shows the state of one delete on each replica.
  * The server lists the delete log by slot, not by time. So the list reads the whole log, and keeps and sorts the
- * newest records. With -o ndjson or csv, it writes the server's list unsorted. */
+ * newest records. With -o ndjson or csv, it writes the server's list unsorted.
+ *
+ * Terms: the delete log has a record of every delete and edit. A slot is a shard of the channels, and a replica is
+ * its copy on one node. A replica has applied a delete when it no longer serves the messages, and has purged it when
+ * their bytes are gone from its files. A delete is confirmed when the consumers, the registered readers of the
+ * cluster's changes, have reported that they have applied it. An int result is an exit code (enum ctl_exit). */
 #include "base/alloc.h"
 #include "client/url.h"
 #include "ctl/common/plain.h"
@@ -22,12 +27,11 @@ struct listed_delete {
     char *json; /* owned; the record as JSON text, which takes much less memory than a tree */
 };
 
-/* The newest records that have been read so far. `kept` is how many will be shown, and is_cut says that older ones
- * were dropped. */
+/* The newest records that have been read so far. At most `limit` of them will be shown. */
 struct newest {
     struct listed_delete *records; /* owned; has space for 2 * kept records */
-    size_t count, kept;
-    bool is_cut;
+    size_t count, limit;
+    bool has_dropped_older;
 };
 
 /* Orders records by time, the newest first. */
@@ -39,16 +43,17 @@ static int compare_records(const void *a, const void *b)
     return strcmp(one->json, two->json);
 }
 
-/* Sorts the records, and frees all but the newest `kept`. */
+/* Sorts the records, and frees all but the newest `limit`. */
 static void drop_old(struct newest *newest)
 {
     qsort(newest->records, newest->count, sizeof(*newest->records), compare_records);
-    while (newest->count > newest->kept) {
+    while (newest->count > newest->limit) {
         free(newest->records[--newest->count].json);
-        newest->is_cut = true;
+        newest->has_dropped_older = true;
     }
 }
 
+/* The callback of list_newest for each record of the delete log: keeps a copy in the struct newest at arg. */
 static int add_record(const json_t *record, void *arg)
 {
     struct newest *newest = arg;
@@ -59,7 +64,7 @@ static int add_record(const json_t *record, void *arg)
     buf_done(&json);
 
     /* Sorting only when the array is full keeps the memory bounded, without a sort for each record. */
-    if (newest->count == 2 * newest->kept)
+    if (newest->count == 2 * newest->limit)
         drop_old(newest);
     return CTL_OK;
 }
@@ -67,10 +72,10 @@ static int add_record(const json_t *record, void *arg)
 static void add_row(struct client_table *table, const json_t *record)
 {
     struct buf time = BUF_INIT, ranges = BUF_INIT;
-    ctl_print_time(jtree_get_u64(record, "deleted_at", 0), &time);
+    ctl_append_time(jtree_get_u64(record, "deleted_at", 0), &time);
     JTREE_EACH (range, json_object_get(record, "ranges")) {
         buf_append_string(&ranges, ranges.len > 0 ? " " : "");
-        ctl_print_range(jtree_get_u64(range, "start_seq", 0), jtree_get_u64(range, "end_seq", 0), &ranges);
+        ctl_append_range(jtree_get_u64(range, "start_seq", 0), jtree_get_u64(range, "end_seq", 0), &ranges);
     }
 
     client_table_add(table, buf_bytes(&time));
@@ -78,6 +83,8 @@ static void add_row(struct client_table *table, const json_t *record)
     client_table_addf(table, "%" PRIu64 "/%s", jtree_get_u64(record, "channel_type", 0),
                       jtree_get_text(record, "channel_id", "?"));
     client_table_add(table, buf_bytes(&ranges));
+
+    /* The record of an edit has the version that was replaced, in place of a number of messages. */
     if (json_object_get(record, "replaced_version") != NULL)
         client_table_addf(table, "version %" PRIu64, jtree_get_u64(record, "replaced_version", 0));
     else
@@ -93,9 +100,9 @@ static void add_row(struct client_table *table, const json_t *record)
 /* Prints the records, the oldest first, as a table or as JSON. */
 static int show_newest(struct ctl *ctl, const struct newest *newest)
 {
-    static const char *const heads[] = {"TIME",     "OPERATOR", "CHANNEL", "SEQS",
-                                        ">DELETED", "REASON",   "DELETE",  "REQUEST"};
-    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    static const char *const headings[] = {"TIME",     "OPERATOR", "CHANNEL", "SEQS",
+                                           ">DELETED", "REASON",   "DELETE",  "REQUEST"};
+    struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     struct buf json = BUF_INIT, out = BUF_INIT;
 
     buf_append_string(&json, "{\"deletes\":[");
@@ -107,15 +114,15 @@ static int show_newest(struct ctl *ctl, const struct newest *newest)
         json_decref(record);
         buf_printf(&json, "%s%s", newest->records[i].json, i > 0 ? "," : "");
     }
-    buf_printf(&json, "],\"more\":%s}", newest->is_cut ? "true" : "false");
+    buf_printf(&json, "],\"more\":%s}", newest->has_dropped_older ? "true" : "false");
 
     if (ctl->is_json)
-        ctl_append_json(ctl, buf_bytes(&json), NULL, &out);
+        ctl_append_json(ctl, buf_bytes(&json), /* list */ NULL, &out);
     else
         client_table_print(table, &out);
     int code = ctl_write(buf_bytes(&out));
-    if (newest->is_cut)
-        ctl_fail(CTL_OK, "older deletes are not shown: raise --limit (%zu), or use -o ndjson", newest->kept);
+    if (newest->has_dropped_older)
+        ctl_notice("older deletes are not shown: raise --limit (%zu), or use -o ndjson", newest->limit);
 
     client_table_free(table);
     buf_done(&json);
@@ -123,15 +130,17 @@ static int show_newest(struct ctl *ctl, const struct newest *newest)
     return code;
 }
 
+/* Reads all records of the list at path, and prints the newest ones: --limit of them, or SHOWN_DEFAULT. */
 static int list_newest(struct ctl *ctl, const char *path)
 {
-    uint64_t kept = ctl->flags.has_limit ? ctl->flags.limit : SHOWN_DEFAULT;
-    if (kept > SHOWN_MAX)
+    uint64_t limit = ctl->flags.has_limit ? ctl->flags.limit : SHOWN_DEFAULT;
+    if (limit > SHOWN_MAX)
         return ctl_fail(CTL_USAGE, "--limit is at most %d; use -o ndjson for more", SHOWN_MAX);
 
-    struct newest newest = {.kept = (size_t)kept,
-                            .records = alloc_zero(2 * (size_t)kept * sizeof(struct listed_delete))};
-    int code = ctl_each(ctl, path, "deletes", UINT64_MAX, add_record, &newest, NULL);
+    struct newest newest = {.limit = (size_t)limit,
+                            .records = alloc_zero(2 * (size_t)limit * sizeof(struct listed_delete))};
+    int code =
+        ctl_each_list_item(ctl, path, "deletes", /* limit */ UINT64_MAX, add_record, &newest, /* ret_more */ NULL);
     drop_old(&newest);
     if (code == CTL_OK)
         code = show_newest(ctl, &newest);
@@ -142,6 +151,7 @@ static int list_newest(struct ctl *ctl, const char *path)
     return code;
 }
 
+/* Lists the records that the flags select. If channel is not NULL, lists only those of that channel. */
 static int list_deletes(struct ctl *ctl, const struct ctl_channel *channel)
 {
     const struct ctl_flags *flags = &ctl->flags;
@@ -176,7 +186,7 @@ int ctl_run_delete_log_list(struct ctl *ctl)
     struct ctl_channel channel;
     struct why why = {0};
     if (ctl->words_count == 0)
-        return list_deletes(ctl, NULL);
+        return list_deletes(ctl, /* channel */ NULL);
 
     if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
@@ -188,7 +198,7 @@ int ctl_run_delete_log_list(struct ctl *ctl)
 /* ---- one delete --------------------------------------------------------------------------------- */
 
 /* Returns how many replicas have applied the delete, or with --purged, have purged its messages from their files. */
-static size_t count_done(const struct ctl *ctl, const json_t *replicas)
+static size_t count_replicas_in_state(const struct ctl *ctl, const json_t *replicas)
 {
     size_t count = 0;
     JTREE_EACH (replica, replicas) {
@@ -204,39 +214,43 @@ static size_t count_done(const struct ctl *ctl, const json_t *replicas)
 }
 
 /* Returns the state that the flags ask about, as the API names it. */
-static const char *awaited(const struct ctl *ctl)
+static const char *awaited_state(const struct ctl *ctl)
 {
     if (ctl->flags.is_confirmed)
         return "confirmed";
     return ctl->flags.is_purged ? "purged" : "applied";
 }
 
-static bool is_done(const struct ctl *ctl, const json_t *root)
+/* Returns whether the delete has the awaited state everywhere. `root` is the reply to GET /v1/deletes/ID, which has
+ * members such as "purged_everywhere". */
+static bool has_reached_state(const struct ctl *ctl, const json_t *root)
 {
     char key[32];
-    snprintf(key, sizeof(key), "%s_everywhere", awaited(ctl));
+    snprintf(key, sizeof(key), "%s_everywhere", awaited_state(ctl));
     return jtree_get_bool(root, key, false);
 }
 
-/* Formats the progress of a delete, such as "applied on 2 of 3 replicas". */
-static const char *describe(const struct ctl *ctl, const json_t *root, char *text, size_t size)
+/* Formats the progress of a delete, such as "applied on 2 of 3 replicas", and returns `text`. */
+static const char *format_progress(const struct ctl *ctl, const json_t *root, char *text, size_t size)
 {
     const json_t *replicas = json_object_get(root, "replicas");
-    size_t done = count_done(ctl, replicas), count = json_array_size(replicas);
-    const char *verb = awaited(ctl);
+    size_t done = count_replicas_in_state(ctl, replicas), count = json_array_size(replicas);
+    const char *verb = awaited_state(ctl);
     if (ctl->flags.is_confirmed)
-        snprintf(text, size, "%sconfirmed by all consumers", is_done(ctl, root) ? "" : "not yet ");
-    else if (is_done(ctl, root))
+        snprintf(text, size, "%sconfirmed by all consumers", has_reached_state(ctl, root) ? "" : "not yet ");
+    else if (has_reached_state(ctl, root))
         snprintf(text, size, "%s on all replicas", verb);
     else
         snprintf(text, size, "%s on %zu of %s", verb, done, client_plural(count, "replica").text);
     return text;
 }
 
+/* Prints the progress of a delete, a table of its replicas, and its consumers. `root` is the reply to GET
+ * /v1/deletes/ID. */
 static int show_one_delete(const struct ctl *ctl, const json_t *root)
 {
-    static const char *const heads[] = {">NODE", "STATE", "NOT PURGED BECAUSE"};
-    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    static const char *const headings[] = {">NODE", "STATE", "NOT PURGED BECAUSE"};
+    struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     JTREE_EACH (replica, json_object_get(root, "replicas")) {
         ctl_add_u64(table, replica, "node");
         ctl_add_text(table, replica, "state");
@@ -247,9 +261,9 @@ static int show_one_delete(const struct ctl *ctl, const json_t *root)
     struct buf out = BUF_INIT;
     char text[80];
     buf_printf(&out, "delete %s: %s\n", jtree_get_text(root, "delete_id", "?"),
-               describe(ctl, root, text, sizeof(text)));
+               format_progress(ctl, root, text, sizeof(text)));
     client_table_print(table, &out);
-    ctl_print_consumers(root, &out);
+    ctl_append_consumers(root, &out);
 
     int code = ctl_write(buf_bytes(&out));
     client_table_free(table);
@@ -264,12 +278,12 @@ static void append_wait(const struct ctl *ctl, uint64_t until_ms, struct buf *pa
     uint64_t now_ms = clock_mono_ms();
     uint64_t left_ms = until_ms > now_ms ? until_ms - now_ms : 0;
     uint64_t wait_ms = MIN(left_ms + 1, WAIT_STEP_MS);
-    buf_printf(path, "?wait_for=%s&wait=%" PRIu64 "ms", awaited(ctl), wait_ms);
+    buf_printf(path, "?wait_for=%s&wait=%" PRIu64 "ms", awaited_state(ctl), wait_ms);
 }
 
-/* Gets the state of the delete. With --wait, repeats the request until the delete is applied everywhere (or purged
- * or confirmed, depending on the flags), or the time is up. */
-static int get_delete(struct ctl *ctl, json_t **ret_root)
+/* Gets the state of the delete that the first argument names. With --wait, repeats the request until the delete has
+ * the awaited state everywhere, or the time is up. *ret_root must be NULL at first, and gets the last reply. */
+static int poll_delete(struct ctl *ctl, json_t **ret_root)
 {
     struct client_line line;
     uint64_t until_ms = clock_mono_ms() + ctl->flags.wait_ms;
@@ -278,7 +292,8 @@ static int get_delete(struct ctl *ctl, json_t **ret_root)
 
     bool is_first = true, is_last = !ctl->flags.has_wait;
     for (;;) {
-        /* The first request does not wait, so that the state is shown at once. The last one has no time left. */
+        /* The server may delay its reply until the state is reached. The first request does not ask for that, so
+         * that the state is shown at once. The last one has no time left. */
         struct buf path = BUF_INIT;
         buf_append_string(&path, "/v1/deletes/");
         client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
@@ -289,11 +304,11 @@ static int get_delete(struct ctl *ctl, json_t **ret_root)
         *ret_root = NULL;
         code = ctl_get(ctl, buf_string(&path), ret_root);
         buf_done(&path);
-        if (code != CTL_OK || is_last || is_done(ctl, *ret_root))
+        if (code != CTL_OK || is_last || has_reached_state(ctl, *ret_root))
             break;
 
         char text[160], state[80];
-        (void)describe(ctl, *ret_root, state, sizeof(state));
+        (void)format_progress(ctl, *ret_root, state, sizeof(state));
         snprintf(text, sizeof(text), "delete %.60s: %s", ctl->words[0], state);
         client_line_set(&line, state, text);
 
@@ -311,11 +326,11 @@ int ctl_run_delete_log_show(struct ctl *ctl)
     if (ctl->flags.is_purged && ctl->flags.is_confirmed)
         return ctl_fail(CTL_USAGE, "give --purged or --confirmed, not both");
 
-    int code = get_delete(ctl, &root);
+    int code = poll_delete(ctl, &root);
     if (code == CTL_OK)
-        code = ctl->is_json ? ctl_write_tree(ctl, root, NULL) : show_one_delete(ctl, root);
+        code = ctl->is_json ? ctl_write_tree(ctl, root, /* list */ NULL) : show_one_delete(ctl, root);
 
-    bool is_reached = is_done(ctl, root);
+    bool is_reached = has_reached_state(ctl, root);
     json_decref(root);
     if (code == CTL_OK && ctl->flags.has_wait && !is_reached)
         return CTL_NOT_YET;

@@ -1,7 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The command `delete`. A dry run first turns the command line into ranges of seqs. Unless --yes is given, the
  * command shows them and asks for confirmation. It then deletes exactly these ranges. So messages that arrive
- * meanwhile are never deleted, and the request can be repeated if its outcome is unknown. */
+ * meanwhile are never deleted, and the request can be repeated if its outcome is unknown.
+ *
+ * Terms: a seq is the number of a message in its channel. In a dry run, the server deletes nothing, and replies what
+ * it would delete. An undo is a restore from a backup that takes back a delete. A forgotten channel is one that was
+ * removed together with its name. To purge is to remove the bytes of deleted messages from a node's files.
+ *
+ * ctl->words has the channel, and then the seqs and ranges of the command line. An int result is an exit code (enum
+ * ctl_exit). */
 #include "client/json.h"
 #include "client/url.h"
 #include "ctl/common/show.h"
@@ -16,7 +23,7 @@
 enum { TRIES_MAX = 3, RETRY_MS = 500 };
 
 /* Counts the ways in which the command line selects messages. */
-static unsigned forms_used(const struct ctl *ctl)
+static unsigned count_selection_forms(const struct ctl *ctl)
 {
     const struct ctl_flags *flags = &ctl->flags;
     return (unsigned)(ctl->words_count > 1) + flags->has_keep + (flags->before != NULL) + flags->is_all;
@@ -40,7 +47,7 @@ static enum err append_ranges(struct ctl *ctl, struct buf *body, struct why *why
 }
 
 /* Appends the member for --keep, --all or --before. Deleting all messages is the same as keeping none. */
-static void append_number_or_time(const struct ctl *ctl, struct buf *body)
+static void append_keep_or_before(const struct ctl *ctl, struct buf *body)
 {
     const struct ctl_flags *flags = &ctl->flags;
     if (flags->has_keep || flags->is_all)
@@ -50,16 +57,17 @@ static void append_number_or_time(const struct ctl *ctl, struct buf *body)
 }
 
 /* Appends the member that selects the messages, in the form that the command line uses. */
-static enum err append_form(struct ctl *ctl, struct buf *body, struct why *why)
+static enum err append_selection(struct ctl *ctl, struct buf *body, struct why *why)
 {
     if (ctl->words_count > 1)
         return append_ranges(ctl, body, why);
-    append_number_or_time(ctl, body);
+    append_keep_or_before(ctl, body);
     return OK;
 }
 
-/* Posts a delete request for the channel. The caller frees *ret_node, the JSON of the reply. */
-static int post(struct ctl *ctl, const struct ctl_channel *channel, const struct buf *body, struct jvalue **ret_node)
+/* Posts a delete request for the channel. The caller frees *ret_json, the JSON of the reply. */
+static int post_delete(struct ctl *ctl, const struct ctl_channel *channel, const struct buf *body,
+                       struct jvalue **ret_json)
 {
     struct buf path = BUF_INIT;
     struct client_reply reply;
@@ -74,7 +82,7 @@ static int post(struct ctl *ctl, const struct ctl_channel *channel, const struct
                                            .may_repeat = true};
 
     int code = ctl_call(ctl, &request, &reply);
-    if (code == CTL_OK && client_json_read(buf_bytes(&reply.body), ret_node, &why) != OK)
+    if (code == CTL_OK && client_json_read(buf_bytes(&reply.body), ret_json, &why) != OK)
         code = ctl_fail(CTL_REFUSED, "%s: the reply is %s", reply.server, why.text);
 
     client_reply_done(&reply);
@@ -82,41 +90,41 @@ static int post(struct ctl *ctl, const struct ctl_channel *channel, const struct
     return code;
 }
 
-/* Sends the dry run. Its reply, *ret_node, has the ranges that the command line selects at present. */
-static int preview(struct ctl *ctl, const struct ctl_channel *channel, struct jvalue **ret_node)
+/* Sends the dry run. Its reply, *ret_json, has the ranges that the command line selects at present. */
+static int send_dry_run(struct ctl *ctl, const struct ctl_channel *channel, struct jvalue **ret_json)
 {
     struct buf body = BUF_INIT;
     struct why why = {0};
     buf_append_string(&body, "{");
-    enum err err = append_form(ctl, &body, &why);
+    enum err err = append_selection(ctl, &body, &why);
     if (ctl->flags.is_clamped)
         jwrite_member_bool(&body, "clamp", true);
     if (ctl->flags.is_erasing)
         jwrite_member_bool(&body, "erase", true);
     buf_append_string(&body, ",\"dry_run\":true}");
 
-    int code = err != OK ? ctl_fail(CTL_USAGE, "%s", why.text) : post(ctl, channel, &body, ret_node);
+    int code = err != OK ? ctl_fail(CTL_USAGE, "%s", why.text) : post_delete(ctl, channel, &body, ret_json);
     buf_done(&body);
     return code;
 }
 
-static bool selects_seqs(const struct ctl *ctl)
+static bool has_seq_arguments(const struct ctl *ctl)
 {
     return ctl->words_count > 1;
 }
 
-/* Deletes the ranges of the dry run. These cover only the messages that the dry run has found. So the request also
- * repeats what the command line has asked for, and the server records that too. An undo of an earlier delete then
- * does not bring back messages that this command would have deleted. */
+/* Deletes `ranges`, the JSON array from the reply to the dry run. These cover only the messages that still exist. So
+ * the request also repeats --keep, --all or --before, and the server records that too. An undo of an earlier delete
+ * then does not bring back messages that this command would have deleted. The caller frees *ret_json. */
 static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, const struct jvalue *ranges,
-                         struct jvalue **ret_node)
+                         struct jvalue **ret_json)
 {
     struct buf body = BUF_INIT;
     buf_append_string(&body, "{\"ranges\":");
     buf_append_bytes(&body, ranges->raw);
-    if (!selects_seqs(ctl))
-        append_number_or_time(ctl, &body);
-    else if (client_json_count(ranges) == 0) /* the channel may be forgotten, and its seqs are unknown */
+    if (!has_seq_arguments(ctl))
+        append_keep_or_before(ctl, &body);
+    else if (client_json_count(ranges) == 0) /* it may be a forgotten channel, with unknown seqs: ask for all */
         jwrite_member_u64(&body, "keep", 0);
 
     if (ctl->flags.reason != NULL)
@@ -128,10 +136,10 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, con
     buf_append_string(&body, "}");
 
     /* The ranges are fixed, so repeating the request cannot delete newer messages. */
-    int code = post(ctl, channel, &body, ret_node);
+    int code = post_delete(ctl, channel, &body, ret_json);
     for (int tries = 1; code == CTL_UNKNOWN && tries < TRIES_MAX; tries++) {
         usleep(RETRY_MS * 1000);
-        code = post(ctl, channel, &body, ret_node);
+        code = post_delete(ctl, channel, &body, ret_json);
     }
 
     buf_done(&body);
@@ -139,49 +147,51 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, con
 }
 
 /* Appends a line about the reply to a delete or its dry run. verb is "deleted" or "would delete". */
-static void print_delete(const struct ctl *ctl, const char *verb, const struct jvalue *node, struct buf *out)
+static void append_delete(const struct ctl *ctl, const char *verb, const struct jvalue *reply, struct buf *out)
 {
     char count[CLIENT_COUNT_SIZE];
-    buf_printf(out, "%s %s of %s", verb, client_plural(client_json_u64(node, "deleted_count", 0), "message").text,
+    buf_printf(out, "%s %s of %s", verb, client_plural(client_json_u64(reply, "deleted_count", 0), "message").text,
                ctl->words[0]);
-    if (client_json_u64(node, "end_seq", 0) != 0)
-        buf_printf(out, ", seq %" PRIu64 " to %" PRIu64, client_json_u64(node, "start_seq", 0),
-                   client_json_u64(node, "end_seq", 0));
+    if (client_json_u64(reply, "end_seq", 0) != 0)
+        buf_printf(out, ", seq %" PRIu64 " to %" PRIu64, client_json_u64(reply, "start_seq", 0),
+                   client_json_u64(reply, "end_seq", 0));
 
-    uint64_t already = client_json_u64(node, "already_deleted_count", 0);
+    uint64_t already = client_json_u64(reply, "already_deleted_count", 0);
     if (already != 0)
         buf_printf(out, " (%s of them %s already deleted)", client_count_text(already, count),
                    already == 1 ? "was" : "were");
-    if (ctl->flags.is_erasing && !client_json_bool(node, "purged_everywhere", true))
+    if (ctl->flags.is_erasing && !client_json_bool(reply, "purged_everywhere", true))
         buf_append_string(out, ", purge pending");
 
-    /* A request with very many ranges becomes several deletes. Then the first and the last id are shown. */
-    const struct jvalue *ids = client_json_find(node, "delete_ids");
+    /* A request with very many ranges becomes several deletes. Then the first id is shown, and the last
+     * ("delete_id"). */
+    const struct jvalue *ids = client_json_find(reply, "delete_ids");
     if (client_json_count(ids) > 1)
         buf_printf(out, ", %s from %.*s", client_plural(client_json_count(ids), "delete").text,
                    (int)ids->first->string.len, (const char *)ids->first->string.data);
-    const char *id = client_json_text(node, "delete_id", NULL);
+    const char *id = client_json_text(reply, "delete_id", NULL);
     if (id != NULL)
         buf_printf(out, client_json_count(ids) > 1 ? " to %s" : ", delete %s", id);
     buf_append_string(out, "\n");
 }
 
-static int show_delete(struct ctl *ctl, const char *verb, const struct jvalue *node)
+static int show_delete(struct ctl *ctl, const char *verb, const struct jvalue *reply)
 {
     if (ctl->is_json)
-        return ctl_write_json(ctl, node->raw, NULL);
+        return ctl_write_json(ctl, reply->raw, /* list */ NULL);
 
     struct buf out = BUF_INIT;
-    print_delete(ctl, verb, node, &out);
+    append_delete(ctl, verb, reply, &out);
     int code = ctl_write(buf_bytes(&out));
     buf_done(&out);
     return code;
 }
 
-static int confirm(struct ctl *ctl, const struct jvalue *planned)
+/* Shows what `planned`, the reply to the dry run, would delete, and asks for confirmation. */
+static int confirm_delete(struct ctl *ctl, const struct jvalue *planned)
 {
     struct buf text = BUF_INIT;
-    print_delete(ctl, "would delete", planned, &text);
+    append_delete(ctl, "would delete", planned, &text);
     text.len--; /* remove the final newline */
     int code = ctl_confirm(ctl, buf_string(&text), "Delete them permanently?");
     buf_done(&text);
@@ -197,35 +207,36 @@ static bool needs_request(const struct ctl *ctl, const struct jvalue *planned)
     if (client_json_count(ranges) > 0)
         return true;
 
-    /* The messages are gone already. The server must still hear of a delete by number or time, and of one in a
-     * channel that may be forgotten (see delete_ranges). */
-    return !selects_seqs(ctl) || client_json_u64(planned, "last_seq", 0) == 0;
+    /* The messages are gone already. The server must still record a delete with --keep, --all or --before, and one
+     * in a channel that may be forgotten (it has no last seq). Otherwise an undo of an earlier delete could bring
+     * back messages that this command asks to delete. */
+    return !has_seq_arguments(ctl) || client_json_u64(planned, "last_seq", 0) == 0;
 }
 
 int ctl_run_delete(struct ctl *ctl)
 {
     struct ctl_channel channel;
     struct why why = {0};
-    struct jvalue *planned = NULL, *done = NULL;
+    struct jvalue *planned = NULL, *deleted = NULL;
     if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
-    if (forms_used(ctl) != 1)
+    if (count_selection_forms(ctl) != 1)
         return ctl_fail(CTL_USAGE, "select messages in one way: SEQ or START-END, --keep, --before or --all");
 
-    int code = preview(ctl, &channel, &planned);
+    int code = send_dry_run(ctl, &channel, &planned);
     if (code == CTL_OK && (ctl->flags.is_dry_run || !needs_request(ctl, planned))) {
         code = show_delete(ctl, ctl->flags.is_dry_run ? "would delete" : "deleted", planned);
     } else if (code == CTL_OK) {
         const struct jvalue *ranges = client_json_find(planned, "ranges");
         if (client_json_count(ranges) > 0)
-            code = confirm(ctl, planned);
+            code = confirm_delete(ctl, planned);
         if (code == CTL_OK)
-            code = delete_ranges(ctl, &channel, ranges, &done);
+            code = delete_ranges(ctl, &channel, ranges, &deleted);
         if (code == CTL_OK)
-            code = show_delete(ctl, "deleted", done);
+            code = show_delete(ctl, "deleted", deleted);
     }
 
     client_json_free(planned);
-    client_json_free(done);
+    client_json_free(deleted);
     return code;
 }

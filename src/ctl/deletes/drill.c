@@ -10,7 +10,13 @@
  *
  * The first message is edited twice. Its earlier versions must disappear while the other messages still exist. After
  * the deletes, the first message and that of the blocked user are sent again, and then the user and the channel are
- * erased. The last search also looks for hashes of the payloads. */
+ * erased. The last search also looks for hashes of the payloads.
+ *
+ * Terms: a payload is the content of a message, and a client_msg_no is an id by which the server recognizes a
+ * repeated send. A blocked user is one whose messages are refused. To purge is to remove the bytes of deleted
+ * messages from a node's files, including its Raft logs, which hold recent requests. To erase is to delete and purge
+ * at once. A certificate is the nodes' signed statement that the purge is complete. An int result is an exit code
+ * (enum ctl_exit). */
 #include "base/alloc.h"
 #include "base/hash.h"
 #include "client/url.h"
@@ -26,16 +32,16 @@
 #include <string.h>
 
 enum {
-    PER_FORM = 10, /* messages removed by each form of delete request (see delete_with) */
-    FORMS = 8,
-    MESSAGES = FORMS * PER_FORM,
+    MESSAGES_PER_FORM = 10, /* messages removed by each form of delete request (see delete_with_form) */
+    DELETE_FORMS = 8,
+    MESSAGES = DELETE_FORMS * MESSAGES_PER_FORM,
     /* Messages in the first batch. The first six forms of delete remove them; the sixth selects by time (`before`). */
     OLD_MESSAGES = 60,
     /* Indexes into drill.values. The payloads of the stored messages come first, at 0 to MESSAGES - 1. PAYLOADS and
      * VALUES are counts. */
-    REFUSED = MESSAGES,
-    BLOCKED,
-    EDITED, /* version 2 of the first message */
+    REFUSED = MESSAGES, /* a payload that the server refuses */
+    BLOCKED,            /* the payload of the blocked user */
+    EDITED,             /* version 2 of the first message */
     PAYLOADS,
     USER = PAYLOADS,
     CHANNEL,
@@ -44,7 +50,7 @@ enum {
     PAYLOAD_BYTES = 256, /* size of each value; a name is repeated to fill this size */
     NAME_BYTES = 32,
     HASHES_BYTES = 96, /* size of all encoded hashes of one payload */
-    FIND_MS = 10000,
+    FIND_TIMEOUT_MS = 10000,
     RETRY_MS = 100,
     WAIT_STEP_MS = 9000
 };
@@ -60,15 +66,16 @@ struct drill {
     struct ctl_search *search, *hashes;
 };
 
-/* Sends a write to a path of the channel. The caller frees *ret_node. */
-static int send_to(const struct drill *drill, enum client_method method, const char *suffix, const char *body,
-                   json_t **ret_node)
+/* Sends a write to the path of the drill's channel followed by suffix. body is JSON text, or NULL. The caller frees
+ * *ret_json. */
+static int send_to_channel(const struct drill *drill, enum client_method method, const char *suffix, const char *body,
+                           json_t **ret_json)
 {
     struct buf path = BUF_INIT;
     ctl_channel_path(&drill->channel, suffix, &path);
     json_t *tree = body == NULL ? NULL : json_loads(body, 0, NULL);
     assert(body == NULL || tree != NULL);
-    int code = ctl_send(drill->ctl, method, buf_string(&path), tree, NULL, ret_node);
+    int code = ctl_send(drill->ctl, method, buf_string(&path), tree, /* ret_location */ NULL, ret_json);
     buf_done(&path);
     return code;
 }
@@ -83,8 +90,9 @@ static void make_name(uint8_t value[PAYLOAD_BYTES])
     buf_done(&name);
 }
 
-/* Appends 8 bytes of each form in which a node stores numbers: little-endian, big-endian, and LEB128. */
-static void append_forms(struct buf *out, uint64_t number)
+/* Appends 8 bytes of each encoding in which a node stores numbers: little-endian, big-endian, and LEB128. LEB128 has
+ * 7 bits in each byte, the lowest first, and sets the top bit if more bytes follow; these are its first 8 bytes. */
+static void append_encodings(struct buf *out, uint64_t number)
 {
     buf_put_le64(out, number);
     buf_put_le64(out, __builtin_bswap64(number));
@@ -94,16 +102,18 @@ static void append_forms(struct buf *out, uint64_t number)
 
 /* Creates a search for the hashes of the payloads. A node computes such hashes to recognize retries and to compare
  * rows. A hash that stays on disk would let someone confirm a guess of the erased payload. */
-static struct ctl_search *search_for_hashes(const struct drill *drill)
+static struct ctl_search *new_hash_search(const struct drill *drill)
 {
-    static const uint64_t keys[] = {0x4c53564c4c544802ull, 0x4c65746865536c63ull}; /* the hash keys that nodes use */
+    /* The hash keys that nodes use: MSG_KEY_REQUEST in msg/apply/state.h, and KEY_SLICE in store/rowhash.c. */
+    static const uint64_t keys[] = {0x4c53564c4c544802ull, 0x4c65746865536c63ull};
     struct buf all = BUF_INIT;
 
+    /* Hash each payload with each key. The hashes of one payload are adjacent, and form one value of the search. */
     for (size_t i = 0; i < PAYLOADS * ARRAY_LEN(keys); i++) {
         struct bytes payload = bytes_of(drill->values[i / ARRAY_LEN(keys)], PAYLOAD_BYTES);
         struct hash128 hash = hash128_of(payload, keys[i % ARRAY_LEN(keys)]);
-        append_forms(&all, hash.low);
-        append_forms(&all, hash.high);
+        append_encodings(&all, hash.low);
+        append_encodings(&all, hash.high);
     }
     assert(all.len == PAYLOADS * HASHES_BYTES);
 
@@ -112,8 +122,8 @@ static struct ctl_search *search_for_hashes(const struct drill *drill)
     return search;
 }
 
-/* Appends the JSON of the message with this value. The value REFUSED reuses the client_msg_no of the first message
- * with another payload, so it enters the Raft log but is not stored. */
+/* Appends the JSON of the message whose payload is drill->values[value]. The value REFUSED reuses the client_msg_no
+ * of the first message with another payload, so it enters the Raft log but is not stored. */
 static void append_message(const struct drill *drill, size_t value, struct buf *body)
 {
     const char *user = value == BLOCKED ? drill->blocked_user : (const char *)drill->values[USER];
@@ -125,10 +135,10 @@ static void append_message(const struct drill *drill, size_t value, struct buf *
     buf_append_string(body, "\",\"payload_encoding\":\"base64\"}");
 }
 
-/* Sends the values [first, first + count) in one batch, and checks that the server accepts exactly `stored` of them.
- * *ret_ms gets the timestamp of the first. Each batch also has the blocked user's message (BLOCKED), which is
- * refused. */
-static int send_values(const struct drill *drill, size_t first, size_t count, size_t stored, uint64_t *ret_ms)
+/* Sends the payloads drill->values[first] to [first + count - 1] in one batch, and checks that the server accepts
+ * exactly `expected` of them. *ret_ms gets the timestamp of the first. Each batch also has the blocked user's
+ * message (BLOCKED), which is refused. */
+static int send_values(const struct drill *drill, size_t first, size_t count, size_t expected, uint64_t *ret_ms)
 {
     struct buf body = BUF_INIT;
     json_t *reply = NULL;
@@ -141,13 +151,13 @@ static int send_values(const struct drill *drill, size_t first, size_t count, si
     append_message(drill, BLOCKED, &body);
     buf_append_string(&body, "]}");
 
-    int code = send_to(drill, CLIENT_POST, "/messages:batch", buf_string(&body), &reply);
-    uint64_t ok = jtree_get_u64(reply, "ok_count", 0);
+    int code = send_to_channel(drill, CLIENT_POST, "/messages:batch", buf_string(&body), &reply);
+    uint64_t accepted = jtree_get_u64(reply, "ok_count", 0);
     *ret_ms = jtree_get_u64(json_array_get(json_object_get(reply, "results"), 0), "timestamp", 0);
 
-    if (code == CTL_OK && ok != stored)
-        code =
-            ctl_fail(CTL_REFUSED, "the server accepted %s instead of %zu", client_plural(ok, "message").text, stored);
+    if (code == CTL_OK && accepted != expected)
+        code = ctl_fail(CTL_REFUSED, "the server accepted %s instead of %zu", client_plural(accepted, "message").text,
+                        expected);
 
     json_decref(reply);
     buf_done(&body);
@@ -169,7 +179,7 @@ static json_t *found_json(const char *dir, const struct ctl_found *found)
                         {"first_in", found->payloads > 0 ? jtree_bytes(buf_bytes(&found->place)) : NULL});
 }
 
-static void print_found(const char *dir, const struct ctl_found *found, struct buf *out)
+static void append_found(const char *dir, const struct ctl_found *found, struct buf *out)
 {
     char size[CLIENT_COUNT_SIZE];
     buf_printf(out, "%s: %zu of %d values found in %s (%s)", dir, found->payloads, VALUES,
@@ -179,9 +189,9 @@ static void print_found(const char *dir, const struct ctl_found *found, struct b
     buf_append_string(out, "\n");
 }
 
-/* Searches a directory for hashes of payloads, and adds the result to out and to json. Sets *ret_result to
+/* Searches a directory for hashes of payloads, and adds the result to out and to json. Sets *ret_verdict to
  * CTL_REFUSED if a hash is found. */
-static int search_hashes(const struct drill *drill, const char *dir, struct buf *out, json_t *json, int *ret_result)
+static int search_hashes(const struct drill *drill, const char *dir, struct buf *out, json_t *json, int *ret_verdict)
 {
     struct ctl_found found = {.place = BUF_INIT};
     int code = search_dir(drill->hashes, dir, &found);
@@ -193,27 +203,27 @@ static int search_hashes(const struct drill *drill, const char *dir, struct buf 
     }
 
     if (found.payloads > 0)
-        *ret_result = CTL_REFUSED;
+        *ret_verdict = CTL_REFUSED;
     buf_done(&found.place);
     return code;
 }
 
-/* Returns whether a search has found what it should. Before the deletes, a node has all values except BLOCKED, which
- * the leader keeps out of the log. Afterwards it has none. */
-static bool is_expected(const struct ctl_found *found, bool is_deleted)
+/* Returns whether a search has found what it should. Before the deletes, a node has all values except one: BLOCKED
+ * is refused before it reaches the Raft log. Afterwards it has none. */
+static bool is_expected(const struct ctl_found *found, bool is_after_deletes)
 {
-    return is_deleted ? found->payloads == 0 : found->payloads >= VALUES - 1;
+    return is_after_deletes ? found->payloads == 0 : found->payloads >= VALUES - 1;
 }
 
 /* Searches one directory for the values, again and again until the result is as expected or until_ms has passed. */
-static int search_until(const struct drill *drill, const char *dir, bool is_deleted, uint64_t until_ms,
+static int search_until(const struct drill *drill, const char *dir, bool is_after_deletes, uint64_t until_ms,
                         struct ctl_found *ret)
 {
     for (;;) {
         int code = search_dir(drill->search, dir, ret);
         if (code != CTL_OK)
             return code;
-        if (is_expected(ret, is_deleted) || clock_mono_ms() >= until_ms)
+        if (is_expected(ret, is_after_deletes) || clock_mono_ms() >= until_ms)
             return CTL_OK;
 
         buf_done(&ret->place);
@@ -221,30 +231,31 @@ static int search_until(const struct drill *drill, const char *dir, bool is_dele
     }
 }
 
-/* Searches all data directories for the values. Before the deletes, waits until each directory has them.
- * Afterwards (is_deleted), none may be found. */
-static int search_all(struct drill *drill, bool is_deleted)
+/* Searches all data directories for the values, and reports what it finds. Before the deletes, waits until each
+ * directory has them. After the deletes, neither they nor their hashes may be found. Returns CTL_REFUSED if a
+ * directory is not as expected. */
+static int search_all(struct drill *drill, bool is_after_deletes)
 {
     const struct flag_list *dirs = &drill->ctl->flags.data_dirs;
-    uint64_t until_ms = clock_mono_ms() + (is_deleted ? 0 : FIND_MS);
+    uint64_t until_ms = clock_mono_ms() + (is_after_deletes ? 0 : FIND_TIMEOUT_MS);
     struct buf out = BUF_INIT;
-    int code = CTL_OK;   /* whether the search itself works */
-    int result = CTL_OK; /* whether it finds what it should */
+    int code = CTL_OK;    /* whether the search itself works */
+    int verdict = CTL_OK; /* whether it finds what it should */
     json_t *list = json_array();
-    json_object_set_new(drill->json, is_deleted ? "after" : "before", list);
+    json_object_set_new(drill->json, is_after_deletes ? "after" : "before", list);
 
     for (size_t i = 0; i < dirs->count && code == CTL_OK; i++) {
         struct ctl_found found = {.place = BUF_INIT};
-        code = search_until(drill, dirs->items[i], is_deleted, until_ms, &found);
+        code = search_until(drill, dirs->items[i], is_after_deletes, until_ms, &found);
 
         if (code == CTL_OK) {
-            print_found(dirs->items[i], &found, &out);
+            append_found(dirs->items[i], &found, &out);
             json_array_append_new(list, found_json(dirs->items[i], &found));
         }
-        if (code == CTL_OK && is_deleted)
-            code = search_hashes(drill, dirs->items[i], &out, json_array_get(list, i), &result);
-        if (!is_expected(&found, is_deleted))
-            result = CTL_REFUSED;
+        if (code == CTL_OK && is_after_deletes)
+            code = search_hashes(drill, dirs->items[i], &out, json_array_get(list, i), &verdict);
+        if (!is_expected(&found, is_after_deletes))
+            verdict = CTL_REFUSED;
         buf_done(&found.place);
     }
 
@@ -252,18 +263,20 @@ static int search_all(struct drill *drill, bool is_deleted)
     buf_done(&out);
     if (code != CTL_OK)
         return code;
-    return written != CTL_OK ? written : result;
+    return written != CTL_OK ? written : verdict;
 }
 
 /* ---- deleting ----------------------------------------------------------------------------------- */
 
-/* Deletes the next PER_FORM messages with one form of delete request, with the option `erase`. */
-static int delete_with(struct drill *drill, unsigned form)
+/* Erases the next MESSAGES_PER_FORM messages with the form of delete request that has the index `form`. The forms
+ * must be used in order, because each one counts on the earlier ones. Saves the id of the delete in
+ * drill->delete_id. */
+static int delete_with_form(struct drill *drill, unsigned form)
 {
     static const struct {
         enum client_method method;
         const char *suffix, *body;
-    } forms[FORMS] = {
+    } forms[DELETE_FORMS] = {
         {CLIENT_POST, "/deletes", "{\"erase\":true,\"ranges\":[{\"start_seq\":1,\"end_seq\":10}]}"},
         {CLIENT_DELETE, "/messages?erase=true&start_seq=11&end_seq=20", NULL},
         {CLIENT_POST, "/deletes", "{\"erase\":true,\"start_seq\":21,\"end_seq\":30}"},
@@ -277,14 +290,17 @@ static int delete_with(struct drill *drill, unsigned form)
     char body[128] = "";
     json_t *reply = NULL;
     bool has_body = forms[form].body != NULL;
+
+    /* The body is a format for snprintf. Only the form with `before` uses the argument: the time of the second
+     * batch. */
     if (has_body)
         snprintf(body, sizeof(body), forms[form].body, drill->newer_ms);
 
-    int code = send_to(drill, forms[form].method, forms[form].suffix, has_body ? body : NULL, &reply);
+    int code = send_to_channel(drill, forms[form].method, forms[form].suffix, has_body ? body : NULL, &reply);
     uint64_t count = jtree_get_u64(reply, "deleted_count", 0);
-    if (code == CTL_OK && count != PER_FORM)
+    if (code == CTL_OK && count != MESSAGES_PER_FORM)
         code = ctl_fail(CTL_REFUSED, "%s %s %s deleted %s instead of %d", has_body ? "POST" : "DELETE",
-                        forms[form].suffix, body, client_plural(count, "message").text, PER_FORM);
+                        forms[form].suffix, body, client_plural(count, "message").text, MESSAGES_PER_FORM);
 
     buf_clear(&drill->delete_id);
     buf_append_string(&drill->delete_id, jtree_get_text(reply, "delete_id", ""));
@@ -292,7 +308,7 @@ static int delete_with(struct drill *drill, unsigned form)
     return code;
 }
 
-/* Waits until all replicas have purged the last delete, and so also those before it. */
+/* Waits until all replicas have purged the last delete, and so also those before it. Reports how long that took. */
 static int wait_until_purged(struct drill *drill)
 {
     uint64_t began_ms = clock_mono_ms(), until_ms = began_ms + drill->ctl->flags.wait_ms;
@@ -300,11 +316,14 @@ static int wait_until_purged(struct drill *drill)
     bool is_purged = false;
     int code = CTL_OK;
 
+    /* The server delays each reply until the delete is purged, or for WAIT_STEP_MS. */
     buf_printf(&path, "/v1/deletes/%s?wait_for=purged&wait=%dms", buf_string(&drill->delete_id), WAIT_STEP_MS);
     while (code == CTL_OK && !is_purged && clock_mono_ms() < until_ms) {
         json_t *state = NULL;
         code = ctl_get(drill->ctl, buf_string(&path), &state);
         is_purged = jtree_get_bool(state, "purged_everywhere", false);
+
+        /* Keep the states of the replicas for the error message. */
         const json_t *replicas = json_object_get(state, "replicas");
         buf_clear(&text);
         if (replicas != NULL)
@@ -319,7 +338,7 @@ static int wait_until_purged(struct drill *drill)
     uint64_t took_ms = clock_mono_ms() - began_ms;
     buf_clear(&text);
     buf_append_string(&text, "deleted in 8 ways, and purged on all replicas after ");
-    ctl_print_duration(took_ms, &text);
+    ctl_append_duration(took_ms, &text);
     buf_append_string(&text, "\n");
     if (code == CTL_OK)
         json_object_set_new(drill->json, "purged_after_ms", jtree_u64(took_ms));
@@ -341,7 +360,7 @@ static int wait_for_certificate(const struct drill *drill, const char *kind, con
     json_t *certificate = NULL;
     buf_printf(&path, "/v1/%ss/%s/certificate", kind, id);
 
-    while (ctl_ask(drill->ctl, buf_string(&path), &certificate) != 200 && clock_mono_ms() < until_ms)
+    while (ctl_get_quietly(drill->ctl, buf_string(&path), &certificate) != 200 && clock_mono_ms() < until_ms)
         ctl_sleep_ms(RETRY_MS);
     int code = CTL_OK;
     if (certificate == NULL)
@@ -353,20 +372,20 @@ static int wait_for_certificate(const struct drill *drill, const char *kind, con
     return code;
 }
 
-/* Blocks or unblocks drill->blocked_user. The drill does not search for this user's name, because the block itself
- * stores it. */
-static int set_block(const struct drill *drill, bool blocks)
+/* Blocks or unblocks drill->blocked_user. The API creates a block only as an option of a delete of the user's
+ * messages. The drill does not search for this user's name, because the block itself stores it. */
+static int set_block(const struct drill *drill, bool is_blocked)
 {
     struct buf path = BUF_INIT;
     json_t *reply = NULL;
     int code;
 
-    if (blocks) {
+    if (is_blocked) {
         json_t *body = JTREE_OBJECT({"from_uid", jtree_text(drill->blocked_user)}, {"block", json_true()});
-        code = ctl_send(drill->ctl, CLIENT_POST, "/v1/messages:delete", body, NULL, &reply);
+        code = ctl_send(drill->ctl, CLIENT_POST, "/v1/messages:delete", body, /* ret_location */ NULL, &reply);
     } else {
         buf_printf(&path, "/v1/blocks/%s", drill->blocked_user);
-        code = ctl_send(drill->ctl, CLIENT_DELETE, buf_string(&path), NULL, NULL, &reply);
+        code = ctl_send(drill->ctl, CLIENT_DELETE, buf_string(&path), /* body */ NULL, /* ret_location */ NULL, &reply);
     }
 
     json_decref(reply);
@@ -379,14 +398,14 @@ static int set_block(const struct drill *drill, bool blocks)
 static int erase_user(const struct drill *drill)
 {
     json_t *reply = NULL;
-    uint64_t sent_ms;
-    int code = send_values(drill, 0, 1, 1, &sent_ms);
+    uint64_t sent_ms; /* not used */
+    int code = send_values(drill, /* first */ 0, /* count */ 1, /* expected */ 1, &sent_ms);
     if (code != CTL_OK)
         return code;
 
     json_t *body = JTREE_OBJECT({"from_uid", jtree_bytes(bytes_of(drill->values[USER], NAME_BYTES))},
                                 {"forget_channels", json_true()}, {"erase", json_true()});
-    code = ctl_send(drill->ctl, CLIENT_POST, "/v1/messages:delete", body, NULL, &reply);
+    code = ctl_send(drill->ctl, CLIENT_POST, "/v1/messages:delete", body, /* ret_location */ NULL, &reply);
     if (code == CTL_OK)
         code = wait_for_certificate(drill, "job", jtree_get_text(reply, "id", ""));
 
@@ -402,7 +421,7 @@ static int erase_user(const struct drill *drill)
 
 /* Edits the first message, whose current version must be `version`. Only the second edit uses `erase`, so that the
  * search between the two edits still finds version 1. */
-static int edit_first(struct drill *drill, unsigned version, struct bytes payload)
+static int edit_first_message(struct drill *drill, unsigned version, struct bytes payload)
 {
     struct buf body = BUF_INIT;
     json_t *reply = NULL;
@@ -410,7 +429,7 @@ static int edit_first(struct drill *drill, unsigned version, struct bytes payloa
     buf_printf(&body, "{\"expected_version\":%u,\"payload_encoding\":\"base64\",\"payload\":\"", version);
     base64_append(&body, payload);
     buf_append_string(&body, version == 1 ? "\"}" : "\",\"erase\":true}");
-    int code = send_to(drill, CLIENT_PUT, "/messages/1", buf_string(&body), &reply);
+    int code = send_to_channel(drill, CLIENT_PUT, "/messages/1", buf_string(&body), &reply);
 
     buf_clear(&drill->delete_id);
     buf_append_string(&drill->delete_id, jtree_get_text(reply, "delete_id", ""));
@@ -439,7 +458,7 @@ static int expect_gone(const struct drill *drill, const uint8_t *payloads, size_
 }
 
 /* Fails if a data directory still has version 1 or 2 of the first message. */
-static int search_versions(const struct drill *drill)
+static int expect_versions_gone(const struct drill *drill)
 {
     uint8_t versions[2][PAYLOAD_BYTES];
     memcpy(versions[0], drill->values[0], PAYLOAD_BYTES);
@@ -452,14 +471,14 @@ static int search_versions(const struct drill *drill)
  * puts version 1 into the Raft logs again, and the purge after the edit must remove this copy too. */
 static int erase_versions(struct drill *drill)
 {
-    uint64_t sent_ms;
-    int code = send_values(drill, 0, 1, 1, &sent_ms);
+    uint64_t sent_ms; /* not used */
+    int code = send_values(drill, /* first */ 0, /* count */ 1, /* expected */ 1, &sent_ms);
     if (code == CTL_OK)
-        code = edit_first(drill, 2, bytes_of_string("edited"));
+        code = edit_first_message(drill, /* version */ 2, bytes_of_string("edited"));
     if (code == CTL_OK)
         code = wait_for_certificate(drill, "delete", buf_string(&drill->delete_id));
     if (code == CTL_OK)
-        code = search_versions(drill);
+        code = expect_versions_gone(drill);
 
     if (code == CTL_OK)
         json_object_set_new(drill->json, "earlier_versions", jtree_u64(0));
@@ -469,41 +488,42 @@ static int erase_versions(struct drill *drill)
 }
 
 /* Runs the steps of the drill, while drill->blocked_user is blocked. */
-static int run(struct drill *drill)
+static int run_steps(struct drill *drill)
 {
     enum { NEW_MESSAGES = MESSAGES - OLD_MESSAGES };
     uint64_t older_ms = 0;
-    int code = send_values(drill, 0, OLD_MESSAGES, OLD_MESSAGES, &older_ms);
+    int code = send_values(drill, /* first */ 0, /* count */ OLD_MESSAGES, /* expected */ OLD_MESSAGES, &older_ms);
     ctl_sleep_ms(RETRY_MS); /* the second batch needs a later timestamp, for the delete with `before` */
 
     /* The second batch ends with the value REFUSED, which is not stored. */
     if (code == CTL_OK)
-        code = send_values(drill, OLD_MESSAGES, NEW_MESSAGES + 1, NEW_MESSAGES, &drill->newer_ms);
+        code = send_values(drill, /* first */ OLD_MESSAGES, /* count */ NEW_MESSAGES + 1, /* expected */ NEW_MESSAGES,
+                           &drill->newer_ms);
     if (code == CTL_OK)
-        code = edit_first(drill, 1, bytes_of(drill->values[EDITED], PAYLOAD_BYTES));
+        code = edit_first_message(drill, /* version */ 1, bytes_of(drill->values[EDITED], PAYLOAD_BYTES));
     if (code != CTL_OK)
         return code;
 
     /* A search that finds nothing after the deletes proves something only if it finds the values before them. */
-    if (search_all(drill, false) != CTL_OK)
+    if (search_all(drill, /* is_after_deletes */ false) != CTL_OK)
         return ctl_fail(CTL_UNPROVEN,
                         "the messages were not found before the delete: name data "
                         "directories of nodes with channel %d/%s",
                         drill->channel.type, drill->id);
 
     code = erase_versions(drill);
-    for (unsigned form = 0; form < FORMS && code == CTL_OK; form++)
-        code = delete_with(drill, form);
+    for (unsigned form = 0; form < DELETE_FORMS && code == CTL_OK; form++)
+        code = delete_with_form(drill, form);
     if (code == CTL_OK)
         code = wait_until_purged(drill);
 
-    /* Search before the user is erased. That erasure forgets the channel, and so purges its whole slot, which would
-     * hide what the deletes have missed. */
+    /* Search before the user is erased. That erasure also removes the channel, and so purges the whole shard that
+     * had it, which would hide what the deletes have missed. */
     if (code == CTL_OK)
         code = expect_gone(drill, (const uint8_t *)drill->values, MESSAGES, "an erased message");
     if (code == CTL_OK)
         code = erase_user(drill);
-    return code == CTL_OK ? search_all(drill, true) : code;
+    return code == CTL_OK ? search_all(drill, /* is_after_deletes */ true) : code;
 }
 
 int ctl_run_erase_drill(struct ctl *ctl)
@@ -521,21 +541,21 @@ int ctl_run_erase_drill(struct ctl *ctl)
     drill.channel = (struct ctl_channel){.type = 1, .id = drill.id};
 
     drill.search = ctl_search_new((const uint8_t *)drill.values, VALUES, PAYLOAD_BYTES);
-    drill.hashes = search_for_hashes(&drill);
+    drill.hashes = new_hash_search(&drill);
 
     uint64_t number;
     random_fill(&number, sizeof(number));
     snprintf(drill.blocked_user, sizeof(drill.blocked_user), "erase-drill-%016" PRIx64, number);
-    int code = set_block(&drill, true);
+    int code = set_block(&drill, /* is_blocked */ true);
     if (code == CTL_OK) {
-        code = run(&drill);
+        code = run_steps(&drill);
 
         /* The block is removed even if the drill has failed. */
-        int ended = set_block(&drill, false);
-        code = code == CTL_OK ? ended : code;
+        int unblock_code = set_block(&drill, /* is_blocked */ false);
+        code = code == CTL_OK ? unblock_code : code;
     }
 
-    int written = ctl->is_json ? ctl_write_tree(ctl, drill.json, NULL) : CTL_OK;
+    int written = ctl->is_json ? ctl_write_tree(ctl, drill.json, /* list */ NULL) : CTL_OK;
     code = code == CTL_OK ? written : code;
 
     ctl_search_free(drill.search);

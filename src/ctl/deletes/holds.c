@@ -1,10 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `hold list`, `set` and `lift`. A legal hold makes the server keep all messages of some channels. */
+/* The commands `hold list`, `set` and `lift`. A legal hold makes the server keep all messages of some channels.
+ *
+ * The filter of a hold says which channels: by type, and by id or prefix of the id. The server stores a hold in each
+ * slot (a shard of the channels), so a change can succeed in only some of them. To lift a hold is to remove it. In a
+ * dry run, the server changes nothing, and counts the messages that the request would affect. The first argument of
+ * the command, ctl->words[0], is the name of the hold. An int result is an exit code (enum ctl_exit). */
 #include "client/url.h"
 #include "ctl/deletes/named.h"
 
 /* Appends the channels of a hold: "2/room-1", or with a star for each part that may differ. */
-static void print_filter(const json_t *hold, struct buf *out)
+static void append_filter(const json_t *hold, struct buf *out)
 {
     const char *id = jtree_get_text(hold, "channel_id", NULL);
     if (json_is_integer(json_object_get(hold, "channel_type")))
@@ -16,6 +21,8 @@ static void print_filter(const json_t *hold, struct buf *out)
         buf_put_u8(out, '*');
 }
 
+/* Returns the text for the column STATE. The member "complete" says whether all slots have the hold. It is null if a
+ * slot cannot be read. */
 static const char *state_of(const json_t *hold)
 {
     const json_t *is_complete = json_object_get(hold, "complete");
@@ -27,8 +34,8 @@ static const char *state_of(const json_t *hold)
 static void add_row(struct client_table *table, const json_t *hold)
 {
     struct buf filter = BUF_INIT, since = BUF_INIT;
-    print_filter(hold, &filter);
-    ctl_print_time(jtree_get_u64(hold, "set_at", 0), &since);
+    append_filter(hold, &filter);
+    ctl_append_time(jtree_get_u64(hold, "set_at", 0), &since);
 
     ctl_add_text(table, hold, "name");
     client_table_add(table, buf_bytes(&filter));
@@ -41,12 +48,12 @@ static void add_row(struct client_table *table, const json_t *hold)
     buf_done(&since);
 }
 
-static const char *const heads[] = {"NAME", "CHANNELS", "STATE", "SINCE", "OPERATOR", "REASON"};
-static const struct ctl_named holds = {
+static const char *const headings[] = {"NAME", "CHANNELS", "STATE", "SINCE", "OPERATOR", "REASON"};
+static const struct ctl_named_kind holds = {
     .path = "/v1/admin/holds",
     .list = "holds",
-    .heads = heads,
-    .heads_count = ARRAY_LEN(heads),
+    .headings = headings,
+    .headings_count = ARRAY_LEN(headings),
     .add_row = add_row,
     .if_unknown = "some slots may lack the hold, and still delete its messages: repeat the command until it succeeds",
 };
@@ -56,11 +63,11 @@ int ctl_run_hold_list(struct ctl *ctl)
     return ctl_named_list(ctl, &holds);
 }
 
-/* Sends the hold that the flags describe. */
+/* Sends the request that sets the hold which the flags describe. The caller frees *ret_reply. */
 static int put_hold(struct ctl *ctl, bool is_dry_run, json_t **ret_reply)
 {
     json_t *body = NULL;
-    int code = ctl_selector(ctl, &body);
+    int code = ctl_build_selector(ctl, &body);
     if (code != CTL_OK)
         return code;
 
@@ -70,10 +77,10 @@ static int put_hold(struct ctl *ctl, bool is_dry_run, json_t **ret_reply)
 }
 
 /* Appends the channels of a hold, and what they contain. `counts` is the reply to a dry run. */
-static void print_counts(const json_t *counts, struct buf *out)
+static void append_counts(const json_t *counts, struct buf *out)
 {
     char size[CLIENT_COUNT_SIZE];
-    print_filter(counts, out);
+    append_filter(counts, out);
     buf_printf(out, ": now %s in %s, %s", client_plural(jtree_get_u64(counts, "message_count", 0), "message").text,
                client_plural(jtree_get_u64(counts, "channel_count", 0), "channel").text,
                client_size_text(jtree_get_u64(counts, "bytes", 0), size));
@@ -84,8 +91,8 @@ static void print_counts(const json_t *counts, struct buf *out)
 static void warn_if_empty(const json_t *counts)
 {
     if (jtree_get_u64(counts, "message_count", 0) == 0)
-        ctl_fail(CTL_OK, "warning: the hold covers no message now; check its filter. For the channel 2/sales-1, "
-                         "--channel-type is 2, and --channel-id and --channel-prefix refer to sales-1");
+        ctl_notice("warning: the hold covers no message now; check its filter. For the channel 2/sales-1, "
+                   "--channel-type is 2, and --channel-id and --channel-prefix refer to sales-1");
 }
 
 static int show_dry_run(struct ctl *ctl, const json_t *counts)
@@ -93,29 +100,29 @@ static int show_dry_run(struct ctl *ctl, const json_t *counts)
     struct buf out = BUF_INIT;
     warn_if_empty(counts);
     if (ctl->is_json)
-        return ctl_write_tree(ctl, counts, NULL);
+        return ctl_write_tree(ctl, counts, /* list */ NULL);
 
     buf_append_string(&out, "would hold ");
-    print_counts(counts, &out);
+    append_counts(counts, &out);
     buf_put_u8(&out, '\n');
     return ctl_write_take(&out);
 }
 
 /* Prints what a new hold covers, so that a typing error in its filter is noticed. The messages are counted only
  * after the hold is set, because counting can take long, and messages could expire meanwhile. */
-static int show_set(struct ctl *ctl, const json_t *hold)
+static int show_new_hold(struct ctl *ctl, const json_t *hold)
 {
     struct buf out = BUF_INIT;
     json_t *counts = NULL;
     if (ctl->is_json)
-        return ctl_write_tree(ctl, hold, NULL);
+        return ctl_write_tree(ctl, hold, /* list */ NULL);
 
     buf_printf(&out, "the hold %s is in force for ", jtree_get_text(hold, "name", "?"));
-    if (put_hold(ctl, true, &counts) == CTL_OK) {
-        print_counts(counts, &out);
+    if (put_hold(ctl, /* is_dry_run */ true, &counts) == CTL_OK) {
+        append_counts(counts, &out);
         warn_if_empty(counts);
     } else {
-        print_filter(hold, &out);
+        append_filter(hold, &out);
     }
     buf_put_u8(&out, '\n');
 
@@ -131,11 +138,12 @@ int ctl_run_hold_set(struct ctl *ctl)
 
     int code = put_hold(ctl, ctl->flags.is_dry_run, &reply);
     if (code == CTL_OK)
-        code = ctl->flags.is_dry_run ? show_dry_run(ctl, reply) : show_set(ctl, reply);
+        code = ctl->flags.is_dry_run ? show_dry_run(ctl, reply) : show_new_hold(ctl, reply);
     json_decref(reply);
     return code;
 }
 
+/* Sends the request that lifts the hold. The caller frees *ret_reply. */
 static int delete_hold(struct ctl *ctl, bool is_dry_run, json_t **ret_reply)
 {
     struct buf path = BUF_INIT;
@@ -146,17 +154,17 @@ static int delete_hold(struct ctl *ctl, bool is_dry_run, json_t **ret_reply)
     if (is_dry_run)
         client_url_append_query(&path, "dry_run", "true");
 
-    int code = ctl_send(ctl, CLIENT_DELETE, buf_string(&path), NULL, NULL, ret_reply);
+    int code = ctl_send(ctl, CLIENT_DELETE, buf_string(&path), /* body */ NULL, /* ret_location */ NULL, ret_reply);
     buf_done(&path);
     return code;
 }
 
-/* Counts what lifting the hold would delete. With --dry-run, prints the count. Otherwise asks for confirmation, even if
- * the count is 0, because the channels lose their protection. */
+/* Counts the messages that would expire if the hold were lifted. With --dry-run, prints the count. Otherwise asks
+ * for confirmation, even if the count is 0, because the channels lose their protection. */
 static int preview_lift(struct ctl *ctl)
 {
     json_t *counts = NULL;
-    int code = delete_hold(ctl, true, &counts);
+    int code = delete_hold(ctl, /* is_dry_run */ true, &counts);
     if (code != CTL_OK) {
         json_decref(counts);
         return code;
@@ -168,7 +176,7 @@ static int preview_lift(struct ctl *ctl)
                client_plural(jtree_get_u64(counts, "channel_count", 0), "channel").text);
     if (ctl->flags.is_dry_run) {
         buf_put_u8(&text, '\n');
-        code = ctl->is_json ? ctl_write_tree(ctl, counts, NULL) : ctl_write(buf_bytes(&text));
+        code = ctl->is_json ? ctl_write_tree(ctl, counts, /* list */ NULL) : ctl_write(buf_bytes(&text));
     } else {
         code = ctl_confirm(ctl, buf_string(&text), "Lift the hold, and delete them permanently?");
     }
@@ -190,13 +198,13 @@ int ctl_run_hold_lift(struct ctl *ctl)
         return code;
 
     json_t *hold = NULL;
-    code = delete_hold(ctl, false, &hold);
+    code = delete_hold(ctl, /* is_dry_run */ false, &hold);
     if (code == CTL_UNKNOWN)
         ctl_fail(code,
                  "some slots may still have the hold: repeat the command until it succeeds, or finds no such hold");
 
     if (code == CTL_OK && ctl->is_json)
-        code = ctl_write_tree(ctl, hold, NULL);
+        code = ctl_write_tree(ctl, hold, /* list */ NULL);
     else if (code == CTL_OK)
         code = ctl_write(bytes_of_string("lifted; repeat the erasures that 'job list --state held' shows\n"));
     json_decref(hold);

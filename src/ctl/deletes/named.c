@@ -1,17 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements named.h, the code that the consumer, retention and hold commands share. */
+/* Implements named.h, the code that the consumer, retention and hold commands share.
+ *
+ * Each of these is a named resource of the API. `kind` has the path of its list and the columns of its table. The
+ * first argument of the command, ctl->words[0], is the name. An int result is an exit code (enum ctl_exit). */
 #include "ctl/deletes/named.h"
 
 #include "client/url.h"
 
 /* Prints a reply, which is either one item or a list of items. */
-static int show(const struct ctl *ctl, const struct ctl_named *kind, const json_t *root)
+static int show_reply(const struct ctl *ctl, const struct ctl_named_kind *kind, const json_t *root)
 {
     const json_t *list = json_object_get(root, kind->list);
     if (ctl->is_json)
         return ctl_write_tree(ctl, root, list != NULL ? kind->list : NULL);
 
-    struct client_table *table = client_table_new(kind->heads, kind->heads_count);
+    struct client_table *table = client_table_new(kind->headings, kind->headings_count);
     struct buf out = BUF_INIT;
     JTREE_EACH (item, list)
         kind->add_row(table, item);
@@ -25,7 +28,7 @@ static int show(const struct ctl *ctl, const struct ctl_named *kind, const json_
     return ctl_write_take(&out);
 }
 
-int ctl_named_call(struct ctl *ctl, const struct ctl_named *kind, enum client_method method, json_t *body,
+int ctl_named_call(struct ctl *ctl, const struct ctl_named_kind *kind, enum client_method method, json_t *body,
                    json_t **ret_root)
 {
     struct buf path = BUF_INIT;
@@ -33,41 +36,41 @@ int ctl_named_call(struct ctl *ctl, const struct ctl_named *kind, enum client_me
     client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
 
     int code = method == CLIENT_GET ? ctl_get(ctl, buf_string(&path), ret_root)
-                                    : ctl_send(ctl, method, buf_string(&path), body, NULL, ret_root);
+                                    : ctl_send(ctl, method, buf_string(&path), body, /* ret_location */ NULL, ret_root);
     if (code == CTL_UNKNOWN && kind->if_unknown != NULL)
         ctl_fail(code, "%s", kind->if_unknown);
     buf_done(&path);
     return code;
 }
 
-int ctl_named_show(struct ctl *ctl, const struct ctl_named *kind, enum client_method method, json_t *body)
+int ctl_named_show(struct ctl *ctl, const struct ctl_named_kind *kind, enum client_method method, json_t *body)
 {
     json_t *root = NULL;
     int code = ctl_named_call(ctl, kind, method, body, &root);
     if (code == CTL_OK)
-        code = show(ctl, kind, root);
+        code = show_reply(ctl, kind, root);
     json_decref(root);
     return code;
 }
 
-int ctl_named_list(struct ctl *ctl, const struct ctl_named *kind)
+int ctl_named_list(struct ctl *ctl, const struct ctl_named_kind *kind)
 {
     json_t *root = NULL;
     int code = ctl_get(ctl, kind->path, &root);
     if (code == CTL_OK)
-        code = show(ctl, kind, root);
+        code = show_reply(ctl, kind, root);
     json_decref(root);
     return code;
 }
 
-int ctl_named_remove(struct ctl *ctl, const struct ctl_named *kind, const char *consequence, const char *question)
+int ctl_named_remove(struct ctl *ctl, const struct ctl_named_kind *kind, const char *consequence, const char *question)
 {
     json_t *root = NULL;
     int code = ctl_confirm(ctl, consequence, question);
     if (code == CTL_OK)
-        code = ctl_named_call(ctl, kind, CLIENT_DELETE, NULL, &root);
+        code = ctl_named_call(ctl, kind, CLIENT_DELETE, /* body */ NULL, &root);
     if (code == CTL_OK)
-        code = ctl->is_json ? ctl_write_tree(ctl, root, NULL) : ctl_write(bytes_of_string("removed\n"));
+        code = ctl->is_json ? ctl_write_tree(ctl, root, /* list */ NULL) : ctl_write(bytes_of_string("removed\n"));
     json_decref(root);
     return code;
 }

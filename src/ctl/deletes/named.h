@@ -7,11 +7,12 @@
 
 #include "ctl/common/show.h"
 
-struct ctl_named {
+/* Describes one kind of named resource: consumers, retention rules or holds. */
+struct ctl_named_kind {
     const char *path; /* API path of the list, such as "/v1/consumers" */
     const char *list; /* name of the array in the reply to GET path */
-    const char *const *heads;
-    size_t heads_count;
+    const char *const *headings;
+    size_t headings_count;
     void (*add_row)(struct client_table *table, const json_t *item);
     /* prints more lines when one item is shown; may be NULL */
     void (*print_details)(const json_t *item, struct buf *out);
@@ -19,12 +20,12 @@ struct ctl_named {
 };
 
 /* Sends a request to PATH/NAME, like ctl_send, or like ctl_get for CLIENT_GET. */
-int ctl_named_call(struct ctl *ctl, const struct ctl_named *kind, enum client_method method, json_t *body,
+int ctl_named_call(struct ctl *ctl, const struct ctl_named_kind *kind, enum client_method method, json_t *body,
                    json_t **ret_root);
 /* Like ctl_named_call, and prints the item that the server returns. */
-int ctl_named_show(struct ctl *ctl, const struct ctl_named *kind, enum client_method method, json_t *body);
-int ctl_named_list(struct ctl *ctl, const struct ctl_named *kind);
+int ctl_named_show(struct ctl *ctl, const struct ctl_named_kind *kind, enum client_method method, json_t *body);
+int ctl_named_list(struct ctl *ctl, const struct ctl_named_kind *kind);
 /* Asks for confirmation with ctl_confirm, and deletes the item. */
-int ctl_named_remove(struct ctl *ctl, const struct ctl_named *kind, const char *consequence, const char *question);
+int ctl_named_remove(struct ctl *ctl, const struct ctl_named_kind *kind, const char *consequence, const char *question);
 
 #endif

@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `retention list`, `set`, `limit` and `remove`. Rules and limits make the server delete old messages. */
+/* The commands `retention list`, `set`, `limit` and `remove`. Rules and limits make the server delete old messages.
+ *
+ * Limits on the age, number or size of messages belong to one channel. A rule has a name, and sets limits for all
+ * channels that match its filter. In a dry run, the server changes nothing, and counts the messages that the change
+ * would delete at once. ctl->words has the arguments of the command. An int result is an exit code (enum ctl_exit). */
 #include "client/url.h"
 #include "ctl/deletes/named.h"
 
@@ -11,12 +15,13 @@ static void add_row(struct client_table *table, const json_t *rule)
         ctl_add_value(table, json_object_get(rule, members[i]));
 }
 
-static const char *const heads[] = {"NAME", ">TYPE", "PREFIX", ">MAX AGE", ">MAX MESSAGES", ">MAX BYTES", ">MAX IDLE"};
-static const struct ctl_named rules = {
+static const char *const headings[] = {"NAME",          ">TYPE",      "PREFIX",   ">MAX AGE",
+                                       ">MAX MESSAGES", ">MAX BYTES", ">MAX IDLE"};
+static const struct ctl_named_kind rules = {
     .path = "/v1/retention",
     .list = "rules",
-    .heads = heads,
-    .heads_count = ARRAY_LEN(heads),
+    .headings = headings,
+    .headings_count = ARRAY_LEN(headings),
     .add_row = add_row,
     .if_unknown = "the change may be in force in some slots: repeat the command until it succeeds",
 };
@@ -26,26 +31,28 @@ int ctl_run_retention_list(struct ctl *ctl)
     return ctl_named_list(ctl, &rules);
 }
 
-static json_t *if_given(const char *text)
+/* Returns text as a JSON string. Returns NULL for NULL, so that JTREE_OBJECT leaves out the member. */
+static json_t *text_if_given(const char *text)
 {
     return text == NULL ? NULL : jtree_text(text);
 }
 
 /* Builds the body of a request that sets the rule that the flags describe. */
-static json_t *rule_of(const struct ctl_flags *flags, bool is_dry_run)
+static json_t *rule_body(const struct ctl_flags *flags, bool is_dry_run)
 {
     return JTREE_OBJECT({"channel_type", flags->has_channel_type ? jtree_u64(flags->channel_type) : NULL},
-                        {"channel_prefix", if_given(flags->channel_prefix)},
-                        {"all", flags->is_all ? json_true() : NULL}, {"max_age", if_given(flags->max_age)},
-                        {"max_idle", if_given(flags->max_idle)},
+                        {"channel_prefix", text_if_given(flags->channel_prefix)},
+                        {"all", flags->is_all ? json_true() : NULL}, {"max_age", text_if_given(flags->max_age)},
+                        {"max_idle", text_if_given(flags->max_idle)},
                         {"max_messages", flags->max_messages != 0 ? jtree_u64(flags->max_messages) : NULL},
                         {"max_bytes", flags->max_bytes != 0 ? jtree_u64(flags->max_bytes) : NULL},
                         {"dry_run", is_dry_run ? json_true() : NULL});
 }
 
-/* Handles the server's count of the messages that a change would delete. With --dry-run, prints the count. Otherwise
- * asks for confirmation, unless the count is 0. */
-static int judge_counts(struct ctl *ctl, const json_t *counts, const char *question)
+/* Handles `counts`, the reply to a dry run. With --dry-run, prints how many messages the change would delete.
+ * Otherwise asks for confirmation, unless there are none. Held messages are those that a legal hold protects for
+ * now. */
+static int show_or_confirm(struct ctl *ctl, const json_t *counts, const char *question)
 {
     uint64_t messages = jtree_get_u64(counts, "message_count", 0),
              held = jtree_get_u64(counts, "held_message_count", 0);
@@ -61,7 +68,7 @@ static int judge_counts(struct ctl *ctl, const json_t *counts, const char *quest
 
     if (ctl->flags.is_dry_run) {
         buf_put_u8(&text, '\n');
-        code = ctl->is_json ? ctl_write_tree(ctl, counts, NULL) : ctl_write(buf_bytes(&text));
+        code = ctl->is_json ? ctl_write_tree(ctl, counts, /* list */ NULL) : ctl_write(buf_bytes(&text));
     } else if (messages > 0 || held > 0) {
         code = ctl_confirm(ctl, buf_string(&text), question);
     }
@@ -75,28 +82,29 @@ int ctl_run_retention_set(struct ctl *ctl)
     int code = CTL_OK;
     if (ctl->flags.is_dry_run || !ctl->flags.is_yes) {
         json_t *counts = NULL;
-        code = ctl_named_call(ctl, &rules, CLIENT_PUT, rule_of(&ctl->flags, true), &counts);
+        code = ctl_named_call(ctl, &rules, CLIENT_PUT, rule_body(&ctl->flags, /* is_dry_run */ true), &counts);
         if (code == CTL_OK)
-            code = judge_counts(ctl, counts, "Set the rule, and delete them permanently?");
+            code = show_or_confirm(ctl, counts, "Set the rule, and delete them permanently?");
         json_decref(counts);
     }
     if (code != CTL_OK || ctl->flags.is_dry_run)
         return code;
 
-    return ctl_named_show(ctl, &rules, CLIENT_PUT, rule_of(&ctl->flags, false));
+    return ctl_named_show(ctl, &rules, CLIENT_PUT, rule_body(&ctl->flags, /* is_dry_run */ false));
 }
 
+/* Sends the request that replaces the limits of the channel with those of the flags. The caller frees *ret_reply. */
 static int put_limits(struct ctl *ctl, const struct ctl_channel *channel, bool is_dry_run, json_t **ret_reply)
 {
     const struct ctl_flags *flags = &ctl->flags;
     struct buf path = BUF_INIT;
-    json_t *body = JTREE_OBJECT({"max_age", if_given(flags->max_age)},
+    json_t *body = JTREE_OBJECT({"max_age", text_if_given(flags->max_age)},
                                 {"max_messages", flags->max_messages != 0 ? jtree_u64(flags->max_messages) : NULL},
                                 {"max_bytes", flags->max_bytes != 0 ? jtree_u64(flags->max_bytes) : NULL},
                                 {"dry_run", is_dry_run ? json_true() : NULL});
 
     ctl_channel_path(channel, "/retention", &path);
-    int code = ctl_send(ctl, CLIENT_PUT, buf_string(&path), body, NULL, ret_reply);
+    int code = ctl_send(ctl, CLIENT_PUT, buf_string(&path), body, /* ret_location */ NULL, ret_reply);
     buf_done(&path);
     return code;
 }
@@ -111,17 +119,17 @@ int ctl_run_retention_limit(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "%s", why.text);
 
     if (ctl->flags.is_dry_run || !ctl->flags.is_yes) {
-        code = put_limits(ctl, &channel, true, &counts);
+        code = put_limits(ctl, &channel, /* is_dry_run */ true, &counts);
         if (code == CTL_OK)
-            code = judge_counts(ctl, counts, "Set the limits, and delete them permanently?");
+            code = show_or_confirm(ctl, counts, "Set the limits, and delete them permanently?");
         json_decref(counts);
     }
     if (code != CTL_OK || ctl->flags.is_dry_run)
         return code;
 
-    code = put_limits(ctl, &channel, false, &limits);
+    code = put_limits(ctl, &channel, /* is_dry_run */ false, &limits);
     if (code == CTL_OK)
-        code = ctl->is_json ? ctl_write_tree(ctl, limits, NULL) : ctl_write(bytes_of_string("limits set\n"));
+        code = ctl->is_json ? ctl_write_tree(ctl, limits, /* list */ NULL) : ctl_write(bytes_of_string("limits set\n"));
     json_decref(limits);
     return code;
 }

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The file search of `erase-drill`. Payloads are cut into pieces of 8 bytes, and every offset of every file is
  * compared with these pieces. So a payload is found even if a file contains only a part of it. A random piece
- * matches by chance once in 2^64 offsets. */
+ * matches by chance once in 2^64 offsets.
+ *
+ * A filter speeds this up: a bit set in which the hash of each piece selects one bit. If the bit for the 8 bytes at
+ * an offset is not set, they are no piece. */
 #include "ctl/deletes/search.h"
 
 #include "base/alloc.h"
@@ -15,32 +18,33 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { PIECE_BYTES = 8, PART_BYTES = 1 << 20, FILTER_BITS = 20 };
+enum { PIECE_BYTES = 8, BLOCK_BYTES = 1 << 20, FILTER_HASH_BITS = 20 };
 
 struct piece {
     uint64_t bytes;
-    size_t payload;
+    size_t payload; /* the index of the payload that it is part of */
 };
 
 struct ctl_search {
     struct piece *pieces; /* owned; ascending by bytes */
-    size_t count, payloads;
+    size_t piece_count, payload_count;
     uint8_t *filter; /* owned; a bit set of the pieces' hashes, which avoids most binary searches */
     bool *is_found;  /* owned; one flag per payload */
-    uint8_t *part;   /* owned; read buffer of PART_BYTES */
+    uint8_t *block;  /* owned; read buffer of BLOCK_BYTES */
 };
 
-static uint64_t load(const uint8_t *at)
+static uint64_t load_piece(const uint8_t *at)
 {
     uint64_t bytes;
     memcpy(&bytes, at, PIECE_BYTES);
     return bytes;
 }
 
-/* Returns the number of a piece's bit in the filter. */
-static uint32_t hash(uint64_t bytes)
+/* Returns the number of a piece's bit in the filter. This is Fibonacci hashing: the top bits of the product with
+ * 2^64 divided by the golden ratio. */
+static uint32_t filter_bit_of(uint64_t bytes)
 {
-    return (uint32_t)(bytes * 0x9e3779b97f4a7c15ull >> (64 - FILTER_BITS));
+    return (uint32_t)(bytes * 0x9e3779b97f4a7c15ull >> (64 - FILTER_HASH_BITS));
 }
 
 static int compare_pieces(const void *a, const void *b)
@@ -53,19 +57,19 @@ struct ctl_search *ctl_search_new(const uint8_t *payloads, size_t count, size_t 
 {
     assert(len % PIECE_BYTES == 0);
     struct ctl_search *search = alloc_zero(sizeof(*search));
-    search->payloads = count;
-    search->count = count * len / PIECE_BYTES;
-    search->pieces = alloc_array(search->count, sizeof(*search->pieces));
-    search->filter = alloc_zero((1 << FILTER_BITS) / 8);
+    search->payload_count = count;
+    search->piece_count = count * len / PIECE_BYTES;
+    search->pieces = alloc_array(search->piece_count, sizeof(*search->pieces));
+    search->filter = alloc_zero((1 << FILTER_HASH_BITS) / 8);
     search->is_found = alloc_array(count, sizeof(*search->is_found));
-    search->part = alloc(PART_BYTES);
+    search->block = alloc(BLOCK_BYTES);
 
-    for (size_t i = 0; i < search->count; i++) {
-        uint64_t bytes = load(payloads + i * PIECE_BYTES);
+    for (size_t i = 0; i < search->piece_count; i++) {
+        uint64_t bytes = load_piece(payloads + i * PIECE_BYTES);
         search->pieces[i] = (struct piece){bytes, i * PIECE_BYTES / len};
-        search->filter[hash(bytes) / 8] |= (uint8_t)(1 << hash(bytes) % 8);
+        search->filter[filter_bit_of(bytes) / 8] |= (uint8_t)(1 << filter_bit_of(bytes) % 8);
     }
-    qsort(search->pieces, search->count, sizeof(*search->pieces), compare_pieces);
+    qsort(search->pieces, search->piece_count, sizeof(*search->pieces), compare_pieces);
     return search;
 }
 
@@ -74,24 +78,24 @@ void ctl_search_free(struct ctl_search *search)
     free(search->pieces);
     free(search->filter);
     free(search->is_found);
-    free(search->part);
+    free(search->block);
     free(search);
 }
 
-/* Compares every offset of the first len bytes of search->part with the pieces, and adds the matches to *ret. These
+/* Compares every offset of the first len bytes of search->block with the pieces, and adds the matches to *ret. These
  * bytes were read from `path` at `offset`. */
 static void search_block(struct ctl_search *search, const char *path, uint64_t offset, size_t len,
                          struct ctl_found *ret)
 {
     for (size_t i = 0; i + PIECE_BYTES <= len; i++) {
-        struct piece wanted = {.bytes = load(search->part + i)};
-        uint32_t bit = hash(wanted.bytes);
+        struct piece wanted = {.bytes = load_piece(search->block + i)};
+        uint32_t bit = filter_bit_of(wanted.bytes);
         bool may_match = (search->filter[bit / 8] >> (bit % 8)) & 1;
         if (!may_match)
             continue;
 
         const struct piece *piece =
-            bsearch(&wanted, search->pieces, search->count, sizeof(*search->pieces), compare_pieces);
+            bsearch(&wanted, search->pieces, search->piece_count, sizeof(*search->pieces), compare_pieces);
         if (piece == NULL)
             continue;
 
@@ -103,6 +107,7 @@ static void search_block(struct ctl_search *search, const char *path, uint64_t o
     }
 }
 
+/* Searches one file block by block, and adds the matches and its size to *ret. */
 static enum err search_file(struct ctl_search *search, const char *path, struct ctl_found *ret, struct why *why)
 {
     int fd;
@@ -113,12 +118,12 @@ static enum err search_file(struct ctl_search *search, const char *path, struct 
         return err == ERR_NOT_FOUND ? OK : err; /* a running node may have removed the file since it was listed */
 
     do { /* consecutive reads overlap, so that a piece on their boundary is found */
-        err = file_pread(fd, search->part, PART_BYTES, offset, &len, why);
+        err = file_pread(fd, search->block, BLOCK_BYTES, offset, &len, why);
         if (err == OK)
             search_block(search, path, offset, len, ret);
-        ret->bytes += len == PART_BYTES ? len - PIECE_BYTES + 1 : len;
-        offset += PART_BYTES - PIECE_BYTES + 1;
-    } while (err == OK && len == PART_BYTES);
+        ret->bytes += len == BLOCK_BYTES ? len - PIECE_BYTES + 1 : len;
+        offset += BLOCK_BYTES - PIECE_BYTES + 1;
+    } while (err == OK && len == BLOCK_BYTES);
 
     ret->files++;
     close(fd);
@@ -131,9 +136,11 @@ enum err ctl_search_run(struct ctl_search *search, const char *dir, struct ctl_f
     FTS *tree = fts_open(roots, FTS_LOGICAL | FTS_NOCHDIR, NULL);
     enum err err = OK;
     *ret = (struct ctl_found){.place = BUF_INIT};
-    memset(search->is_found, 0, search->payloads);
+    memset(search->is_found, 0, search->payload_count);
 
     for (const FTSENT *entry = NULL; err == OK && (entry = fts_read(tree)) != NULL;) {
+        /* A running node may remove a file after it was listed, which is no error. But `dir` itself (level 0) must
+         * exist. */
         bool is_gone = entry->fts_errno == ENOENT && entry->fts_level > 0;
         bool is_unreadable = entry->fts_info == FTS_DNR || entry->fts_info == FTS_ERR || entry->fts_info == FTS_NS;
         if (entry->fts_info == FTS_F)

@@ -1,7 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Commands that act on messages in all channels. `user unblock` concerns one sender (`from_uid`).
  * `messages count`, `messages delete` and `erase` concern the messages that a selector matches. The export commands
- * are in messages/export.c. */
+ * are in messages/export.c.
+ *
+ * Terms:
+ * - A selector is a JSON object with conditions on users, channels and time.
+ * - A job is the server's work of deleting the matching messages, which goes on after the request is answered.
+ * - In a dry run, the server deletes nothing. `counts` is its reply to a dry run or to a count.
+ * - To purge is to remove the bytes of deleted messages from a node's files. To erase is to delete and purge at once.
+ * - A certificate is the nodes' signed statement that they have purged the messages of a job.
+ * - A salt is a random secret. The job keeps the names in its selector only as a hash with that salt.
+ * - A legal hold protects the messages of some channels from deletes.
+ * - A blocked user is one whose new messages are refused.
+ *
+ * ctl->words has the arguments of the command. An int result is an exit code (enum ctl_exit). */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -14,13 +26,13 @@
 #include "sys/clock.h"
 #include "sys/file.h"
 
-static void print_user(const struct ctl *ctl, struct buf *out)
+static void append_user(const struct ctl *ctl, struct buf *out)
 {
     client_append_plain(bytes_of_string(ctl->words[0]), out);
 }
 
 /* Appends " of NAME" if the command names a user. */
-static void print_sender(const struct ctl *ctl, struct buf *out)
+static void append_sender(const struct ctl *ctl, struct buf *out)
 {
     const char *name = ctl->words_count > 0 ? ctl->words[0] : ctl->flags.from_uid;
     if (name != NULL) {
@@ -30,7 +42,7 @@ static void print_sender(const struct ctl *ctl, struct buf *out)
 }
 
 /* Appends ": 2/room-1, 2/room-2, ..." if the reply has examples of channels. */
-static void print_examples(const json_t *counts, struct buf *out)
+static void append_examples(const json_t *counts, struct buf *out)
 {
     const json_t *examples = json_object_get(counts, "example_channels");
     for (size_t i = 0; i < json_array_size(examples); i++) {
@@ -43,19 +55,20 @@ static void print_examples(const json_t *counts, struct buf *out)
 }
 
 /* Appends a text such as "12 messages of ann in 3 channels, 4.5 KiB". */
-static void print_counts(const struct ctl *ctl, const json_t *counts, struct buf *out)
+static void append_counts(const struct ctl *ctl, const json_t *counts, struct buf *out)
 {
     char size[CLIENT_COUNT_SIZE];
     buf_append_string(out, client_plural(jtree_get_u64(counts, "message_count", 0), "message").text);
-    print_sender(ctl, out);
+    append_sender(ctl, out);
     buf_printf(out, " in %s, %s", client_plural(jtree_get_u64(counts, "channel_count", 0), "channel").text,
                client_size_text(jtree_get_u64(counts, "bytes", 0), size));
-    print_examples(counts, out);
+    append_examples(counts, out);
 }
 
-/* Appends a line about what a legal hold keeps, if anything. A count includes these messages in its total, but the
- * dry run of a delete does not. */
-static void print_held(const json_t *counts, struct buf *out)
+/* Appends a line about the messages or empty channels that a legal hold keeps, if there are any. The reply to a
+ * count includes these messages in its total, so they are some "of them". The reply to a dry run does not, so they
+ * are "more". */
+static void append_held(const json_t *counts, struct buf *out)
 {
     uint64_t messages = jtree_get_u64(counts, "held_message_count", 0);
     uint64_t channels = jtree_get_u64(counts, "held_empty_channel_count", 0);
@@ -80,13 +93,13 @@ int ctl_run_user_unblock(struct ctl *ctl)
     json_t *user = NULL;
     buf_append_string(&path, "/v1/blocks/");
     client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
-    int code = ctl_send(ctl, CLIENT_DELETE, buf_string(&path), NULL, NULL, &user);
+    int code = ctl_send(ctl, CLIENT_DELETE, buf_string(&path), /* body */ NULL, /* ret_location */ NULL, &user);
 
     if (code == CTL_OK && ctl->is_json) {
-        code = ctl_write_tree(ctl, user, NULL);
+        code = ctl_write_tree(ctl, user, /* list */ NULL);
     } else if (code == CTL_OK) {
         buf_append_string(&out, "messages of ");
-        print_user(ctl, &out);
+        append_user(ctl, &out);
         buf_append_string(&out, " are accepted\n");
         code = ctl_write(buf_bytes(&out));
     }
@@ -104,13 +117,13 @@ static int show_counts(struct ctl *ctl, const char *verb, const json_t *counts)
 {
     struct buf out = BUF_INIT;
     if (ctl->is_json)
-        return ctl_write_tree(ctl, counts, NULL);
+        return ctl_write_tree(ctl, counts, /* list */ NULL);
 
     buf_append_string(&out, verb);
-    print_counts(ctl, counts, &out);
+    append_counts(ctl, counts, &out);
     if (jtree_get_bool(counts, "blocked", false))
         buf_append_string(&out, "; new messages are refused");
-    print_held(counts, &out);
+    append_held(counts, &out);
     buf_put_u8(&out, '\n');
 
     int code = ctl_write(buf_bytes(&out));
@@ -119,14 +132,14 @@ static int show_counts(struct ctl *ctl, const char *verb, const json_t *counts)
 }
 
 /* Describes what the job would do, from `counts`, the reply to its dry run, and asks for confirmation. */
-static int confirm(struct ctl *ctl, const char *verb, const json_t *counts, const char *question)
+static int confirm_job(struct ctl *ctl, const char *verb, const json_t *counts, const char *question)
 {
     struct buf text = BUF_INIT;
     buf_append_string(&text, verb);
-    print_counts(ctl, counts, &text);
+    append_counts(ctl, counts, &text);
     if (ctl->flags.is_blocking)
         buf_append_string(&text, ", and refuse new ones");
-    print_held(counts, &text);
+    append_held(counts, &text);
     if (ctl->flags.is_forgetting)
         buf_append_string(
             &text, "\nSelected channels that are then empty are removed, with their names and retention limits.");
@@ -138,14 +151,15 @@ static int confirm(struct ctl *ctl, const char *verb, const json_t *counts, cons
     return code;
 }
 
+/* Prints the result of a delete job that has ended, and how to get its certificate. */
 static int show_deleted(struct ctl *ctl, const json_t *job)
 {
     struct buf out = BUF_INIT;
     if (ctl->is_json)
-        return ctl_write_tree(ctl, job, NULL);
+        return ctl_write_tree(ctl, job, /* list */ NULL);
 
     buf_printf(&out, "deleted %s", client_plural(jtree_get_u64(job, "message_count", 0), "message").text);
-    print_sender(ctl, &out);
+    append_sender(ctl, &out);
     buf_printf(&out,
                " on all nodes\nfor a certificate, when they are also removed from all files: "
                "lethectl certificate get %s\n",
@@ -159,11 +173,11 @@ static int show_deleted(struct ctl *ctl, const json_t *job)
 int ctl_run_messages_count(struct ctl *ctl)
 {
     json_t *selector = NULL, *counts = NULL;
-    int code = ctl_selector(ctl, &selector);
+    int code = ctl_build_selector(ctl, &selector);
     if (code == CTL_OK)
-        code = ctl_send(ctl, CLIENT_POST, "/v1/messages:count", selector, NULL, &counts);
+        code = ctl_send(ctl, CLIENT_POST, "/v1/messages:count", selector, /* ret_location */ NULL, &counts);
     if (code == CTL_OK)
-        code = show_counts(ctl, "", counts);
+        code = show_counts(ctl, /* verb */ "", counts);
     json_decref(counts);
     return code;
 }
@@ -172,17 +186,17 @@ int ctl_run_messages_count(struct ctl *ctl)
 
 static const char delete_path[] = "/v1/messages:delete";
 
-/* Builds the body of a delete request from the selector and the flags. `more`, if not NULL, names one more option to
- * set to true. */
-static json_t *delete_body(const struct ctl_flags *flags, json_t *selector, const char *more)
+/* Builds the body of a delete request from the selector, which is borrowed, and the flags. extra_option, if not
+ * NULL, names one more member to set to true, such as "dry_run". */
+static json_t *delete_body(const struct ctl_flags *flags, json_t *selector, const char *extra_option)
 {
     json_t *body = JTREE_OBJECT({"reason", flags->reason != NULL ? jtree_text(flags->reason) : NULL},
                                 {"operator", flags->operator_name != NULL ? jtree_text(flags->operator_name) : NULL},
                                 {"block", json_boolean(flags->is_blocking)},
                                 {"forget_channels", json_boolean(flags->is_forgetting)});
     json_object_update(body, selector);
-    if (more != NULL)
-        json_object_set_new(body, more, json_true());
+    if (extra_option != NULL)
+        json_object_set_new(body, extra_option, json_true());
     return body;
 }
 
@@ -191,7 +205,7 @@ static json_t *delete_body(const struct ctl_flags *flags, json_t *selector, cons
  * may_continue: an earlier run of this command has left its salt file (see save_salt). If the arguments are the
  * same, the request resumes that run's job, which spares messages that arrived after it began; so the count is only
  * an upper limit. With other arguments the request starts a new job, so confirmation is still needed. */
-static int preview(struct ctl *ctl, json_t *selector, bool may_continue)
+static int preview_and_confirm(struct ctl *ctl, json_t *selector, bool may_continue)
 {
     const struct ctl_flags *flags = &ctl->flags;
     const char *verb = may_continue ? "would delete at most " : "would delete ";
@@ -201,9 +215,10 @@ static int preview(struct ctl *ctl, json_t *selector, bool may_continue)
     if (flags->is_yes && !flags->is_dry_run)
         return CTL_OK;
 
-    int code = ctl_send(ctl, CLIENT_POST, delete_path, delete_body(flags, selector, "dry_run"), NULL, &counts);
+    int code = ctl_send(ctl, CLIENT_POST, delete_path, delete_body(flags, selector, "dry_run"), /* ret_location */ NULL,
+                        &counts);
     if (code == CTL_OK)
-        code = flags->is_dry_run ? show_counts(ctl, verb, counts) : confirm(ctl, verb, counts, question);
+        code = flags->is_dry_run ? show_counts(ctl, verb, counts) : confirm_job(ctl, verb, counts, question);
     json_decref(counts);
     return code;
 }
@@ -211,12 +226,13 @@ static int preview(struct ctl *ctl, json_t *selector, bool may_continue)
 int ctl_run_messages_delete(struct ctl *ctl)
 {
     json_t *selector = NULL, *job = NULL;
-    int code = ctl_selector(ctl, &selector);
+    int code = ctl_build_selector(ctl, &selector);
     if (code == CTL_OK)
-        code = preview(ctl, selector, false);
+        code = preview_and_confirm(ctl, selector, /* may_continue */ false);
 
     if (code == CTL_OK && !ctl->flags.is_dry_run) {
-        code = ctl_job_run(ctl, CLIENT_POST, delete_path, delete_body(&ctl->flags, selector, NULL), &job);
+        code = ctl_job_run(ctl, CLIENT_POST, delete_path, delete_body(&ctl->flags, selector, /* extra_option */ NULL),
+                           &job);
         if (code == CTL_UNKNOWN)
             ctl_fail(code, "some slots may have begun to delete: repeat the command until it succeeds");
     }
@@ -230,10 +246,9 @@ int ctl_run_messages_delete(struct ctl *ctl)
 
 /* ---- erase ------------------------------------------------------------------------------------- */
 
-enum { ERASE_POLL_MS = 2000, ERASE_PAUSE_MS = 50 };
+enum { SERVER_WAIT_MS = 2000, POLL_PAUSE_MS = 50 };
 
-/* Generates a salt, and saves it beside the certificate, in FILE.salt. A job keeps the user and channel names of its
- * selector only as a hash with this salt.
+/* Generates a salt, appends it to `salt`, and saves it in FILE.salt, where FILE is the path of the certificate.
  *
  * The salt must be saved before the job starts. The server derives the job's id from the request and the salt, so a
  * repeated command resumes the same job. */
@@ -260,26 +275,26 @@ static int wait_for_certificate(struct ctl *ctl, const char *path, uint64_t unti
 {
     const struct client_request request = {.method = CLIENT_GET, .path = path, .may_repeat = true};
     struct client_line line;
-    bool is_late = false;
+    bool has_timed_out = false;
     client_line_start(&line, ctl->flags.is_quiet);
     client_line_set(&line, "purging", "the messages are deleted; the nodes remove them from their files");
 
-    while (!is_late && client_call(ctl->client, &request, reply, NULL) == OK && reply->status == 409) {
+    while (!has_timed_out && client_call(ctl->client, &request, reply, NULL) == OK && reply->status == 409) {
         json_t *problem = NULL;
         struct buf text = BUF_INIT;
         if (jtree_parse(buf_bytes(&reply->body), &problem, NULL) == OK) {
-            ctl_print_explained(jtree_get_text(problem, "detail", "waiting"), &text);
+            ctl_append_explained(jtree_get_text(problem, "detail", "waiting"), &text);
             client_line_set(&line, "waiting", buf_string(&text));
         }
         buf_done(&text);
         json_decref(problem);
 
-        ctl_sleep_ms(ERASE_PAUSE_MS);
-        is_late = until_ms != 0 && clock_mono_ms() >= until_ms;
+        ctl_sleep_ms(POLL_PAUSE_MS);
+        has_timed_out = until_ms != 0 && clock_mono_ms() >= until_ms;
     }
     client_line_end(&line);
 
-    if (is_late)
+    if (has_timed_out)
         return ctl_fail(CTL_NOT_YET, "the nodes have not purged their files yet");
 
     /* After an error, repeat the request with ctl_call, only so that it prints the error and chooses the exit code. */
@@ -294,7 +309,7 @@ static int save_certificate(struct ctl *ctl, struct bytes job_path, uint64_t unt
     struct why why = {.text = ""};
     client_reply_init(&reply);
     buf_append_bytes(&path, job_path);
-    buf_printf(&path, "/certificate?wait=%dms", ERASE_POLL_MS);
+    buf_printf(&path, "/certificate?wait=%dms", SERVER_WAIT_MS);
 
     int code = wait_for_certificate(ctl, buf_string(&path), until_ms, &reply);
     if (code == CTL_OK && file_write_atomic(ctl->flags.file, buf_bytes(&reply.body), 0644, &why) != OK)
@@ -307,56 +322,56 @@ static int save_certificate(struct ctl *ctl, struct bytes job_path, uint64_t unt
 
 /* Ends an erasure that a legal hold has kept from finishing. Its salt file is removed: no certificate needs that
  * salt, and the same command must begin a new job after the hold is lifted. */
-static void end_held(const struct ctl *ctl, const json_t *job)
+static void end_held_erasure(const struct ctl *ctl, const json_t *job)
 {
     struct buf path = BUF_INIT;
     buf_printf(&path, "%s" CTL_SALT_SUFFIX, ctl->flags.file);
-    ctl_fail(CTL_OK, "%s deleted, which the nodes now purge; when no hold covers the rest, repeat this command",
-             client_plural(jtree_get_u64(job, "message_count", 0), "message").text);
+    ctl_notice("%s deleted, which the nodes now purge; when no hold covers the rest, repeat this command",
+               client_plural(jtree_get_u64(job, "message_count", 0), "message").text);
     if (remove(buf_string(&path)) != 0)
-        ctl_fail(CTL_OK, "before that, remove %s", buf_string(&path));
+        ctl_notice("before that, remove %s", buf_string(&path));
     buf_done(&path);
 }
 
-/* Returns whether repeating the command would continue an erasure that has failed with `code`. `begun` is the reply to
- * the request that starts the job, and `job` is the ended job. Each is NULL if it has not arrived. */
-static bool can_be_continued(int code, const json_t *begun, const json_t *job)
+/* Returns whether repeating the command would continue an erasure that has failed with `code`. start_reply is the
+ * reply to the request that starts the job, and `job` is the ended job. Each is NULL if it has not arrived. */
+static bool can_be_continued(int code, const json_t *start_reply, const json_t *job)
 {
     /* Of a job that is done, only the certificate is missing. */
     if (job != NULL)
         return strcmp(jtree_get_text(job, "state", ""), "done") == 0;
 
     /* The job has started, or may have. */
-    return begun != NULL || code == CTL_UNKNOWN;
+    return start_reply != NULL || code == CTL_UNKNOWN;
 }
 
 /* Starts or resumes the job, follows it to its end, and saves its certificate. */
-static int erase(struct ctl *ctl, json_t *selector, const char *salt)
+static int run_erase_job(struct ctl *ctl, json_t *selector, const char *salt)
 {
     const char *file = ctl->flags.file;
     uint64_t until_ms = ctl->flags.has_wait ? clock_mono_ms() + ctl->flags.wait_ms : 0;
     struct buf job_path = BUF_INIT;
-    json_t *body = delete_body(&ctl->flags, selector, "erase"), *begun = NULL, *job = NULL;
+    json_t *body = delete_body(&ctl->flags, selector, "erase"), *start_reply = NULL, *job = NULL;
     json_object_set_new(body, "salt", jtree_text(salt));
 
-    int code = ctl_send(ctl, CLIENT_POST, delete_path, body, &job_path, &begun);
+    int code = ctl_send(ctl, CLIENT_POST, delete_path, body, &job_path, &start_reply);
     if (code == CTL_OK)
         code = ctl_job_follow(ctl, buf_string(&job_path), &job);
 
     if (code == CTL_OK)
         code = save_certificate(ctl, buf_bytes(&job_path), until_ms);
     else if (job != NULL && strcmp(jtree_get_text(job, "state", ""), "held") == 0)
-        end_held(ctl, job);
+        end_held_erasure(ctl, job);
     else if (job != NULL) /* the job failed or was cancelled */
         ctl_fail(code, "to begin a new job, remove %s" CTL_SALT_SUFFIX, file);
 
-    if (code != CTL_OK && can_be_continued(code, begun, job)) {
-        if (begun != NULL && code != CTL_LOCAL) /* the job has started, and only the wait for it has failed */
+    if (code != CTL_OK && can_be_continued(code, start_reply, job)) {
+        if (start_reply != NULL && code != CTL_LOCAL) /* the job has started, and only the wait for it has failed */
             code = CTL_NOT_YET;
         ctl_fail(code, "repeat this command to continue the erasure");
     }
 
-    json_decref(begun);
+    json_decref(start_reply);
     json_decref(job);
     buf_done(&job_path);
     return code;
@@ -364,23 +379,25 @@ static int erase(struct ctl *ctl, json_t *selector, const char *salt)
 
 /* Warns if messages that arrived after the job began match the selector. The certificate is valid anyway, so the
  * exit code does not change. */
-static void report_newer(struct ctl *ctl, json_t *selector)
+static void warn_of_newer_messages(struct ctl *ctl, json_t *selector)
 {
     struct buf text = BUF_INIT;
     json_t *counts = NULL;
-    int code = ctl_send(ctl, CLIENT_POST, delete_path, delete_body(&ctl->flags, selector, "dry_run"), NULL, &counts);
+    int code = ctl_send(ctl, CLIENT_POST, delete_path, delete_body(&ctl->flags, selector, "dry_run"),
+                        /* ret_location */ NULL, &counts);
     if (code != CTL_OK) {
-        ctl_fail(CTL_OK, "messages that came after the job began may remain: check with 'messages count'");
+        ctl_notice("messages that came after the job began may remain: check with 'messages count'");
     } else if (jtree_get_u64(counts, "message_count", 0) > 0) {
-        print_counts(ctl, counts, &text);
-        ctl_fail(CTL_OK, "these came after the job began, and remain: %s", buf_string(&text));
-        ctl_fail(CTL_OK, "to erase them too, repeat the command with another --file");
+        append_counts(ctl, counts, &text);
+        ctl_notice("these came after the job began, and remain: %s", buf_string(&text));
+        ctl_notice("to erase them too, repeat the command with another --file");
     }
 
     json_decref(counts);
     buf_done(&text);
 }
 
+/* Checks the flags of `erase`. Except in a dry run, --file must name a file that does not exist yet. */
 static int check_erase_flags(const struct ctl *ctl)
 {
     const struct ctl_flags *flags = &ctl->flags;
@@ -392,6 +409,8 @@ static int check_erase_flags(const struct ctl *ctl)
     if (flags->file == NULL)
         return ctl_fail(CTL_USAGE,
                         "give --file, the file for the certificate; its salt is saved beside it, so it cannot be -");
+
+    /* A time such as -1h is relative to now, and would select other messages when the command is repeated. */
     if (flags->before != NULL && flags->before[0] == '-')
         return ctl_fail(CTL_USAGE, "--before must be a fixed time here, so that the command can be repeated");
     if (file_is_there(flags->file))
@@ -407,11 +426,13 @@ int ctl_run_erase(struct ctl *ctl)
     struct buf salt = BUF_INIT, keys = BUF_INIT;
     json_t *selector = NULL;
     int code = check_erase_flags(ctl);
+
+    /* The argument USER is short for --from-uid. */
     if (ctl->words_count > 0)
         ctl->flags.from_uid = ctl->words[0];
 
     if (code == CTL_OK)
-        code = ctl_selector(ctl, &selector);
+        code = ctl_build_selector(ctl, &selector);
     if (code == CTL_OK)
         code = ctl_read_keys(ctl, &keys);
     if (code == CTL_OK && file != NULL)
@@ -420,26 +441,25 @@ int ctl_run_erase(struct ctl *ctl)
     /* A salt file shows that an earlier run of the command may have started the job. */
     bool may_continue = salt.len > 0;
     if (code == CTL_OK && may_continue)
-        ctl_fail(CTL_OK,
-                 "%s" CTL_SALT_SUFFIX " exists: with the same arguments as before, this continues that erasure, "
-                 "which keeps the messages that came after it began",
-                 file);
+        ctl_notice("%s" CTL_SALT_SUFFIX " exists: with the same arguments as before, this continues that erasure, "
+                   "which keeps the messages that came after it began",
+                   file);
 
     if (code == CTL_OK)
-        code = preview(ctl, selector, may_continue);
+        code = preview_and_confirm(ctl, selector, may_continue);
 
     if (code == CTL_OK && !ctl->flags.is_dry_run) {
         if (!may_continue)
             code = save_salt(file, &salt);
         if (code == CTL_OK)
-            code = erase(ctl, selector, buf_string(&salt));
+            code = run_erase_job(ctl, selector, buf_string(&salt));
         if (code == CTL_OK) {
-            ctl_fail(CTL_OK, "keep %s and %s" CTL_SALT_SUFFIX ": only the salt shows whom the certificate is for", file,
-                     file);
-            code = ctl_verify_certificate(ctl, file, buf_bytes(&keys), true);
+            ctl_notice("keep %s and %s" CTL_SALT_SUFFIX ": only the salt shows whom the certificate is for", file,
+                       file);
+            code = ctl_verify_certificate(ctl, file, buf_bytes(&keys), /* is_from_cluster */ true);
         }
         if (code == CTL_OK)
-            report_newer(ctl, selector);
+            warn_of_newer_messages(ctl, selector);
     }
 
     json_decref(selector);

@@ -1,5 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Says what a certificate of erasure means, for a reader who does not know Lethe. */
+/* Says what a certificate of erasure means, for a reader who does not know Lethe.
+ *
+ * In a certificate, nodes sign that deleted messages are gone from all files. It has one part for each signing node.
+ * All parts describe the same thing, so parts[0] stands for all. That thing is either the `record` of one delete or
+ * edit, or a `job` that has deleted the messages of a selection (some users, some channels); the other pointer is
+ * NULL.
+ *
+ * The certificate of a job withholds the names of the users, and may withhold those of the channels. `named` has the
+ * names that the reader has given and that were verified against the job, or is NULL.
+ *
+ * A seq is the number of a message in its channel. A slot is a shard of the channels. A consumer is a registered
+ * reader of the cluster's changes, which may keep copies of messages. The issuer is the node that has put the
+ * certificate together. */
 #include "ctl/deletes/summary.h"
 
 #include <inttypes.h>
@@ -14,13 +26,13 @@ static void begin_line(const char *label, struct buf *out)
     buf_printf(out, "\n%-13s", label);
 }
 
-/* Appends a time as "2025-06-15 15:06:40.098 UTC". */
-static void print_time(uint64_t wall_ms, struct buf *out)
+/* Appends a time as "2025-06-15 15:06:40.098 UTC", made from the "2025-06-15T15:06:40.098Z" of clock_format. */
+static void append_utc_time(uint64_t wall_ms, struct buf *out)
 {
     char text[CLOCK_TEXT_SIZE];
     clock_format(wall_ms, text);
-    int day = (int)strcspn(text, "T");
-    buf_printf(out, "%.*s %.*s UTC", day, text, (int)strcspn(text + day + 1, "Z"), text + day + 1);
+    int date_len = (int)strcspn(text, "T");
+    buf_printf(out, "%.*s %.*s UTC", date_len, text, (int)strcspn(text + date_len + 1, "Z"), text + date_len + 1);
 }
 
 void summary_append_claim(const struct certificate *certificate, struct buf *out)
@@ -28,7 +40,8 @@ void summary_append_claim(const struct certificate *certificate, struct buf *out
     const struct msg_delete_record *record = certificate->parts[0].statement.record;
     uint64_t count = record == NULL ? certificate_sum(certificate).messages : record->deleted_count;
 
-    /* already_deleted is no number of messages: it also counts the seqs that an import or a restore has skipped. */
+    /* A delete that found its messages deleted already is described without a number. record->already_deleted would
+     * be wrong, because it also counts the seqs that an import or a restore has skipped. */
     if (record != NULL && delete_is_edit(&record->origin))
         buf_append_string(out, "the old text of a message was");
     else if (record != NULL && count == 0)
@@ -39,8 +52,9 @@ void summary_append_claim(const struct certificate *certificate, struct buf *out
 }
 
 /* Appends the lines that describe a single delete or edit. */
-static void print_delete(const struct msg_delete_record *record, struct buf *out)
+static void append_delete(const struct msg_delete_record *record, struct buf *out)
 {
+    /* A forgotten channel was removed together with its name, so the record has no id. */
     begin_line("Channel:", out);
     buf_printf(out, "%u/", record->channel.type);
     client_append_plain(record->channel.id.len > 0 ? record->channel.id : bytes_of_string("(forgotten)"), out);
@@ -57,17 +71,20 @@ static void print_delete(const struct msg_delete_record *record, struct buf *out
         buf_append_string(out, "; seq");
     for (uint32_t i = 0; i < record->ranges_count; i++) {
         buf_append_string(out, " ");
-        ctl_print_range(record->ranges[i].start, record->ranges[i].end, out);
+        ctl_append_range(record->ranges[i].start, record->ranges[i].end, out);
     }
 
+    /* The id of a delete is its slot and its index in that slot's log. */
     begin_line("Delete:", out);
     buf_printf(out, "%u-%" PRIu64, record->slot, record->log_index);
 }
 
 /* Appends whose messages the job has deleted. The certificate has no user names, so they can only come from `named`. */
-static void print_users(const struct certificate_job *job, const struct selection *named, struct buf *out)
+static void append_users(const struct certificate_job *job, const struct selection *named, struct buf *out)
 {
     begin_line("Whose:", out);
+
+    /* User names are always withheld. So if none was, the job had no condition on users. */
     if ((job->selection.withheld & SELECTION_FROM_UID) == 0) {
         buf_append_string(out, "all users");
     } else if (named == NULL) {
@@ -75,7 +92,7 @@ static void print_users(const struct certificate_job *job, const struct selectio
     } else {
         for (struct bytes users = named->from_uid, name; selection_next_user(&users, &name);) {
             client_append_plain(name, out);
-            if (users.len > 0) /* a name can have a comma */
+            if (users.len > 0) /* one name per line, because a name can have a comma */
                 begin_line("", out);
         }
     }
@@ -83,12 +100,12 @@ static void print_users(const struct certificate_job *job, const struct selectio
 
 /* Appends which channels the job has covered. `selection->withheld` says which names were left out of the
  * certificate. Those can only come from `named`. */
-static void print_channels(const struct selection *selection, const struct selection *named, struct buf *out)
+static void append_channels(const struct selection *selection, const struct selection *named, struct buf *out)
 {
-    const struct selection *known = named == NULL ? selection : named;
+    const struct selection *with_names = named == NULL ? selection : named;
     bool has_id = selection->withheld & SELECTION_CHANNEL_ID;
     bool has_prefix = selection->channel_prefix.len > 0 || (selection->withheld & SELECTION_CHANNEL_PREFIX);
-    struct bytes name = has_id ? known->channel_id : known->channel_prefix;
+    struct bytes name = has_id ? with_names->channel_id : with_names->channel_prefix;
 
     begin_line("Where:", out);
     buf_append_string(out, "all channels");
@@ -102,35 +119,37 @@ static void print_channels(const struct selection *selection, const struct selec
         buf_append_string(out, "; those that became empty were removed");
 }
 
-static void print_job(const struct certificate *certificate, const struct selection *named, struct buf *out)
+/* Appends the lines that describe a job: whose messages, how many and from when, in which channels, and its id. */
+static void append_job(const struct certificate *certificate, const struct selection *named, struct buf *out)
 {
     const struct certificate_job *job = certificate->parts[0].statement.job;
     struct certificate_total total = certificate_sum(certificate);
     uint64_t before_ms = job->selection.before_ms;
-    print_users(job, named, out);
+    append_users(job, named, out);
 
     begin_line("What:", out);
     buf_append_string(out, client_plural(total.messages, "message").text);
     buf_append_string(out, ": all that were stored before the job began at ");
-    print_time(total.began_ms, out);
+    append_utc_time(total.began_ms, out);
     if (before_ms != 0) {
         buf_append_string(out, ", and that have a timestamp before ");
-        print_time(before_ms, out);
+        append_utc_time(before_ms, out);
     }
 
-    print_channels(&job->selection, named, out);
+    append_channels(&job->selection, named, out);
     begin_line("Job:", out);
     client_append_plain(job->id, out);
 }
 
 /* Appends a line with a label and a text that the client may have left empty. */
-static void print_given(const char *label, struct bytes text, struct buf *out)
+static void append_optional_line(const char *label, struct bytes text, struct buf *out)
 {
     begin_line(label, out);
     client_append_plain(text.len > 0 ? text : bytes_of_string("not recorded"), out);
 }
 
-static void print_remains(const struct certificate *certificate, struct buf *out)
+/* Appends the certificate's own sentences on what can remain of the messages, such as copies in backups. */
+static void append_remains(const struct certificate *certificate, struct buf *out)
 {
     buf_append_string(out, "\n\nWhat remains:\n");
     for (uint32_t i = 0; i < certificate->remains_count; i++) {
@@ -164,27 +183,27 @@ void summary_append(const struct certificate *certificate, const struct selectio
     struct certificate_total total = certificate_sum(certificate);
 
     if (first->job == NULL)
-        print_delete(first->record, out);
+        append_delete(first->record, out);
     else
-        print_job(certificate, named, out);
+        append_job(certificate, named, out);
 
-    print_given("Asked by:", origin->operator_name, out);
-    print_given("Reason:", origin->reason, out);
+    append_optional_line("Asked by:", origin->operator_name, out);
+    append_optional_line("Reason:", origin->reason, out);
 
     begin_line("Deleted:", out);
-    print_time(certificate_deleted_ms(certificate), out);
+    append_utc_time(certificate_deleted_ms(certificate), out);
     begin_line("Gone by:", out);
-    print_time(total.purged_ms, out);
+    append_utc_time(total.purged_ms, out);
     buf_printf(out, ", from the files of %s", client_plural(total.nodes, "node").text);
 
-    print_remains(certificate, out);
+    append_remains(certificate, out);
 }
 
 void summary_append_details(const struct certificate *certificate, struct buf *out)
 {
-    static const char *const heads[] = {">NODE", "BUILD", "KEY", "SLOTS"};
+    static const char *const headings[] = {">NODE", "BUILD", "KEY", "SLOTS"};
     const struct certificate_statement *first = &certificate->parts[0].statement;
-    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
 
     buf_append_string(out, "\ncluster ");
     client_append_plain(bytes_of_string(first->cluster), out);
