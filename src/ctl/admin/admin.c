@@ -1,19 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `alarm list` and `alarm clear`. */
+/* The commands `alarm list` and `alarm clear`. An alarm is a problem that a node reports to the operator.
+ *
+ * ctl->words has the arguments of the command. An int result is an exit code (enum ctl_exit). */
 #include "client/url.h"
 #include "ctl/common/jobs.h"
 #include "ctl/common/show.h"
 
 static int show_alarms(const json_t *alarms)
 {
-    static const char *const heads[] = {"ALARM", "KIND", ">NODE", "ACTIVE", ">COUNT", "SINCE", "DETAIL"};
+    static const char *const headings[] = {"ALARM", "KIND", ">NODE", "ACTIVE", ">COUNT", "SINCE", "DETAIL"};
     if (json_array_size(alarms) == 0)
         return ctl_write(bytes_of_string("no alarms\n"));
 
-    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     JTREE_EACH (alarm, alarms) {
         struct buf since = BUF_INIT;
-        ctl_print_time(jtree_get_u64(alarm, "since", 0), &since);
+        ctl_append_time(jtree_get_u64(alarm, "since", 0), &since);
         ctl_add_text(table, alarm, "id");
         ctl_add_text(table, alarm, "kind");
         ctl_add_u64(table, alarm, "node");
@@ -29,19 +31,21 @@ static int show_alarms(const json_t *alarms)
 int ctl_run_alarm_list(struct ctl *ctl)
 {
     json_t *root = NULL;
-    int code = ctl_get(ctl, "/v1/alarms", &root), written = CTL_OK;
+    int code = ctl_get(ctl, "/v1/alarms", &root), write_code = CTL_OK;
     if (code != CTL_OK)
         return code;
 
-    code = ctl_check_reached(root);
+    code = ctl_report_unreachable(root);
     const json_t *alarms = json_object_get(root, "alarms");
     bool has_alarms = json_array_size(alarms) > 0;
     if (code == CTL_OK || has_alarms || ctl->is_json) /* "no alarms" is only true if all nodes have answered */
-        written = ctl->is_json ? ctl_write_tree(ctl, root, "alarms") : show_alarms(alarms);
+        write_code = ctl->is_json ? ctl_write_tree(ctl, root, "alarms") : show_alarms(alarms);
     json_decref(root);
 
-    if (written != CTL_OK)
-        return written;
+    if (write_code != CTL_OK)
+        return write_code;
+
+    /* An alarm fails the command, so that a script can check for alarms by the exit code. */
     return has_alarms ? CTL_REFUSED : code;
 }
 
@@ -55,9 +59,9 @@ int ctl_run_alarm_clear(struct ctl *ctl)
     buf_append_string(&path, ":clear");
     buf_printf(&text, "%s cleared\n", ctl->words[0]);
 
-    int code = ctl_send(ctl, CLIENT_POST, buf_string(&path), json_object(), NULL, &root);
+    int code = ctl_send(ctl, CLIENT_POST, buf_string(&path), json_object(), /* ret_location */ NULL, &root);
     if (code == CTL_OK)
-        code = ctl->is_json ? ctl_write_tree(ctl, root, NULL) : ctl_write(buf_bytes(&text));
+        code = ctl->is_json ? ctl_write_tree(ctl, root, /* list */ NULL) : ctl_write(buf_bytes(&text));
 
     json_decref(root);
     buf_done(&path);

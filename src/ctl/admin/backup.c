@@ -6,7 +6,18 @@
  * after a broken stream the download continues in the same output, even in a pipe.
  *
  * Any address may be that of a proxy, so none is assumed to lead to a particular node. The given servers are asked
- * first, and then the addresses that the nodes announce. */
+ * first, and then the addresses that the nodes announce.
+ *
+ * Terms:
+ * - A slot is a shard of the channels. In a backup it is a BEGIN frame, frames with its data, and an END frame.
+ * - The head is the content of a BEGIN frame. It says which cluster has made the backup, and when (known_ms).
+ * - The identity of a cluster is a random id, which it gets when it is created or restored.
+ * - A differential backup has only the changes after a full backup, its base.
+ * - A manifest is a small JSON description of a backup. It has the log index of each slot: the number of the last write
+ *   that the backup includes.
+ * - A given server is one from the command line or the environment. An announced one is listed in /v1/cluster.
+ *
+ * An int result is an exit code (enum ctl_exit). */
 #include "base/alloc.h"
 #include "client/url.h"
 #include "ctl/admin/backup_file.h"
@@ -26,7 +37,7 @@ enum {
     BREAKS_MAX = 5, /* how often the download of one slot may break off */
     RETRY_PAUSE_MS = 250,
     CONNECT_TIMEOUT_MS = 1000,
-    SILENT_MS = 1000 /* progress is shown only after this time */
+    PROGRESS_DELAY_MS = 1000 /* progress is shown only after this time */
 };
 
 struct download {
@@ -47,7 +58,8 @@ struct download {
     int code;                              /* if not CTL_OK, a fatal error was printed, and the download ends */
 };
 
-/* Returns whether a backup with this head was made by the cluster whose id in /v1/cluster is `identity`. */
+/* Returns whether a backup with this head was made by the cluster whose id in /v1/cluster is `identity`. Only the
+ * start is compared, because cluster_identity_text adds a date after the id. */
 static bool is_of_cluster(const struct backup_head *head, const char *identity)
 {
     return identity[0] != '\0' && strncmp(cluster_identity_text(&head->cluster).text, identity, strlen(identity)) == 0;
@@ -58,7 +70,7 @@ static void show_progress(struct download *download)
     const struct backup_state *state = download->state;
     char size[CLIENT_COUNT_SIZE];
     struct buf text = BUF_INIT;
-    if (clock_mono_ms() - download->began_ms < SILENT_MS)
+    if (clock_mono_ms() - download->began_ms < PROGRESS_DELAY_MS)
         return;
 
     client_print_bar((double)state->slots_done / download->slot_count, &text);
@@ -68,6 +80,7 @@ static void show_progress(struct download *download)
     buf_done(&text);
 }
 
+/* Writes an encoded frame to --file, or to stdout if there is none. */
 static int write_frame(struct download *download, struct bytes frame)
 {
     struct why why = {0};
@@ -76,8 +89,9 @@ static int write_frame(struct download *download, struct bytes frame)
     return file_output_write(&download->output, frame, &why) == OK ? CTL_OK : ctl_fail(CTL_LOCAL, "%s", why.text);
 }
 
-/* Checks and writes the frames that `data` completes. Returns false, which ends the transfer, after a damaged frame
- * or a fatal error. */
+/* The callback of the HTTP client for each piece of a slot's stream: checks and writes the frames that `data`
+ * completes. Returns true if it needs more data. Returns false, which ends the transfer, after a damaged frame or a
+ * fatal error. */
 static bool on_data(struct bytes data, void *arg)
 {
     struct download *download = arg;
@@ -100,7 +114,8 @@ static bool on_data(struct bytes data, void *arg)
     return false;
 }
 
-/* Asks one server for the current slot. Returns whether the slot is complete afterwards. *ret_is_refused is set to
+/* Asks one server for the current slot, which is the first that is not complete. on_data writes what arrives.
+ * Returns whether the slot is complete afterwards; if not, download->fault says why. *ret_is_refused is set to
  * whether the server has replied with an error. */
 static bool fetch_from(struct download *download, size_t server, bool *ret_is_refused)
 {
@@ -123,6 +138,8 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
     struct client_reply reply;
     struct buf problem = BUF_INIT;
     client_reply_init(&reply);
+
+    /* This reason stays if the stream ends early without any other error. */
     why_set(&download->fault, ERR_IO, "the reply is incomplete");
     enum err err = client_call(download->client, &request, &reply, &download->fault);
 
@@ -135,7 +152,8 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
     if (err == OK)
         why_wrap(&download->fault, "%s", reply.server);
 
-    /* Only after an error of the server (5xx) is another one asked. */
+    /* An error of the request (below 500) ends the whole download. After an error of the server, another one is
+     * asked. */
     if (is_refused && reply.status < 500)
         download->code = ctl_fail(CTL_REFUSED, "%s", download->fault.text);
 
@@ -152,9 +170,10 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
     return is_done;
 }
 
-/* Like fetch_from, but asks a given server again after an error reply. If it is a proxy, the next request reaches
- * another node, which may hold the slot. */
-static bool fetch_through(struct download *download, size_t server, uint64_t deadline_ms)
+/* Asks one server for the current slot, and returns whether the slot is complete afterwards. A given server is asked
+ * again after an error reply, up to twice for each node: if it is a proxy, the next request reaches another node,
+ * which may hold the slot. */
+static bool fetch_with_retries(struct download *download, size_t server, uint64_t deadline_ms)
 {
     bool is_given = server < download->ctl->access.servers.count, is_refused = false;
     size_t tries = is_given ? 2 * download->nodes_count : 1;
@@ -195,12 +214,12 @@ static int fetch_slot(struct download *download)
 
     while (!is_done && download->code == CTL_OK) {
         size_t server = next_server(download, was_asked);
-        uint64_t bytes = download->state->bytes;
+        uint64_t bytes_before = download->state->bytes;
 
         /* Ask the next server. When all have been asked, pause and begin a new round, unless a limit is reached. */
         if (server < count) {
             was_asked[server] = true;
-            is_done = fetch_through(download, server, deadline_ms);
+            is_done = fetch_with_retries(download, server, deadline_ms);
             buf_printf(&faults, "\n  %s", download->fault.text);
         } else if (clock_mono_ms() < deadline_ms && breaks < BREAKS_MAX) {
             memset(was_asked, 0, sizeof(was_asked));
@@ -211,9 +230,9 @@ static int fetch_slot(struct download *download)
             download->code = ctl_fail(CTL_UNREACHABLE, "no node has sent slot %u:%s", slot, buf_string(&faults));
         }
 
-        /* An attempt that has brought data extends the deadline. It counts as a break, which matters only if the
-         * slot is still incomplete. */
-        if (download->state->bytes > bytes) {
+        /* An attempt that has brought data extends the deadline. It also counts as a download that broke off, which
+         * matters only if the slot is still incomplete. */
+        if (download->state->bytes > bytes_before) {
             breaks++;
             deadline_ms = clock_mono_ms() + download->ctl->flags.timeout_ms;
         }
@@ -228,8 +247,9 @@ static bool is_regular_file(const char *path)
     return path != NULL && stat(path, &status) == 0 && S_ISREG(status.st_mode);
 }
 
-/* Reads the head of the backup that a new file at path would replace. ret->slot_count is 0 if there is none. */
-static int read_replaced(const char *path, struct backup_head *ret)
+/* Reads the head of the backup that is at path now, before a new file replaces it. ret->slot_count is 0 if path is
+ * NULL, or has no backup. */
+static int read_existing_head(const char *path, struct backup_head *ret)
 {
     *ret = (struct backup_head){0};
     if (!is_regular_file(path))
@@ -251,38 +271,38 @@ static int read_replaced(const char *path, struct backup_head *ret)
 /* Refuses to overwrite a backup of another cluster, or a full backup with a differential one, or the reverse. After
  * a restore the cluster has a new identity, and a scheduled command would otherwise overwrite the last differential
  * backup of the old cluster. *ret_known_ms gets the time of the backup at path, or 0 if there is none. */
-static int check_replaced(const struct download *download, const char *path, uint64_t *ret_known_ms)
+static int check_may_replace(const struct download *download, const char *path, uint64_t *ret_known_ms)
 {
     struct backup_head head;
-    int code = read_replaced(path, &head);
+    int code = read_existing_head(path, &head);
     *ret_known_ms = head.known_ms;
     if (code != CTL_OK || head.slot_count == 0)
         return code;
 
-    bool is_ours = is_of_cluster(&head, download->identity);
-    if (is_ours && head.is_differential == (download->base != NULL))
+    bool is_of_this_cluster = is_of_cluster(&head, download->identity);
+    if (is_of_this_cluster && head.is_differential == (download->base != NULL))
         return CTL_OK;
     return ctl_fail(CTL_REFUSED, "'%s' is a %s backup of %s cluster, and a restore may need it: name another file",
-                    path, backup_kind(&head), is_ours ? "this" : "another");
+                    path, backup_kind(&head), is_of_this_cluster ? "this" : "another");
 }
 
 /* Refuses to overwrite a newer backup that another run has written to path during this one. old_ms is the time of the
  * file that was there at the start. That file may be replaced even if a wrong clock has dated it in the future. */
-static int check_not_overtaken(const struct download *download, const char *path, uint64_t old_ms)
+static int check_no_newer_backup(const struct download *download, const char *path, uint64_t old_ms)
 {
     uint64_t known_ms;
-    int code = check_replaced(download, path, &known_ms);
+    int code = check_may_replace(download, path, &known_ms);
     if (code == CTL_OK && known_ms != old_ms && known_ms > download->state->began_ms)
         return ctl_fail(CTL_REFUSED, "another run has written a newer backup to '%s' meanwhile, and that one stays",
                         path);
     return code;
 }
 
-/* Refuses to overwrite a backup with a manifest. */
+/* Fails if path, the value of --manifest, is that of a backup, which the manifest would overwrite. path may be NULL. */
 static int check_manifest_path(const char *path)
 {
     struct backup_head head;
-    int code = read_replaced(path, &head);
+    int code = read_existing_head(path, &head);
     if (code == CTL_OK && head.slot_count > 0)
         return ctl_fail(CTL_REFUSED, "'%s' is a %s backup, and a restore may need it: give --manifest another file",
                         path, backup_kind(&head));
@@ -305,7 +325,7 @@ static int fetch_to_file(struct download *download, const char *path)
 {
     struct why why = {0};
     uint64_t old_ms;
-    int code = check_replaced(download, path, &old_ms);
+    int code = check_may_replace(download, path, &old_ms);
     if (code != CTL_OK)
         return code;
     if (file_output_open(path, 0600, &download->output, &why) != OK)
@@ -313,14 +333,15 @@ static int fetch_to_file(struct download *download, const char *path)
 
     code = fetch_all(download);
     if (code == CTL_OK)
-        code = check_not_overtaken(download, path, old_ms);
+        code = check_no_newer_backup(download, path, old_ms);
     if (code == CTL_OK && file_output_commit(&download->output, &why) != OK)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);
     file_output_abort(&download->output);
     return code;
 }
 
-/* Writes the backup, and then its manifest, so that no differential backup continues one that is incomplete. */
+/* Writes the backup, its manifest and a summary. The manifest comes after the backup, so that no differential backup
+ * can be based on an incomplete one. */
 static int write_files(struct download *download)
 {
     const struct ctl_flags *flags = &download->ctl->flags;
@@ -329,7 +350,7 @@ static int write_files(struct download *download)
         return code;
 
     json_t *manifest = manifest_new(download->state, download->indexes);
-    code = check_manifest_path(flags->manifest); /* it may be another name of the new backup */
+    code = check_manifest_path(flags->manifest); /* again: it may be another path to the new backup */
     if (code == CTL_OK && flags->manifest != NULL)
         code = manifest_write(manifest, flags->manifest);
 
@@ -351,8 +372,9 @@ static void add_server(struct flag_list *servers, const char *url)
         servers->items[servers->count++] = alloc_string(url);
 }
 
-/* Creates download->client. An announced address begins with one failure, so that the given ones are preferred. */
-static void connect_to_all(struct download *download, const json_t *nodes)
+/* Creates download->client with the given servers, and the addresses that `nodes` announce. An announced address
+ * begins with one failure, so that the given ones are asked first. */
+static void create_client(struct download *download, const json_t *nodes)
 {
     const struct client_access *access = &download->ctl->access;
     struct flag_list servers = {.count = 0};
@@ -383,7 +405,8 @@ static void connect_to_all(struct download *download, const json_t *nodes)
     flag_list_done(&servers);
 }
 
-/* Tells the cluster that a backup with this identity is saved. Prints a failure, and then returns failure_code. */
+/* Tells the cluster with this identity that a backup of it is saved, so that it can report the age of its last
+ * backup. After a failure, prints it and returns failure_code. */
 static int record_backup(struct client *client, const char *identity, bool is_full, int failure_code)
 {
     char body[64];
@@ -419,11 +442,13 @@ static void record_if_saved(const struct download *download)
 {
     const struct ctl_flags *flags = &download->ctl->flags;
     if (is_regular_file(flags->file))
-        record_backup(download->client, download->identity, download->base == NULL, CTL_OK);
+        record_backup(download->client, download->identity, /* is_full */ download->base == NULL,
+                      /* failure_code */ CTL_OK);
     else if (!flags->is_quiet)
-        ctl_fail(CTL_OK, "when this backup is saved, tell the cluster with 'lethectl backup record'");
+        ctl_notice("when this backup is saved, tell the cluster with 'lethectl backup record'");
 }
 
+/* Checks the flags of `backup`. Without --file, the backup goes to stdout, which --manifest calls "-". */
 static int check_flags(const struct ctl_flags *flags)
 {
     if (flags->file == NULL && isatty(STDOUT_FILENO) == 1)
@@ -447,7 +472,7 @@ static int run_download(struct ctl *ctl, const json_t *base, const json_t *clust
         return ctl_fail(CTL_REFUSED, "'%s' is from another cluster, or from before a restore: make a new full backup",
                         ctl->flags.base);
 
-    connect_to_all(&download, json_object_get(cluster, "nodes"));
+    create_client(&download, json_object_get(cluster, "nodes"));
     download.indexes = json_array();
     download.reader = backup_reader_new();
     download.state = backup_reader_state(download.reader);

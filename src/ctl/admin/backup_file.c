@@ -1,5 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Manifests, and the command `backup verify`, which checks the rows with the code of a restore (msg/backup.h). */
+/* Manifests, and the command `backup verify`, which checks the rows with the code of a restore (msg/backup.h).
+ *
+ * Terms: a slot is a shard of the channels. In a backup it is a BEGIN frame, frames with its rows (keys and values),
+ * and an END frame. The head is the content of a BEGIN frame. A differential backup has only the changes after a
+ * full one. A manifest is a small JSON description of a backup. It has the log index of each slot: the number of the
+ * last write that the backup includes. An int result is an exit code (enum ctl_exit). */
 #include "ctl/admin/backup_file.h"
 
 #include "ctl/common/show.h"
@@ -41,13 +46,13 @@ int manifest_show(const struct ctl *ctl, const json_t *manifest)
     char size[CLIENT_COUNT_SIZE];
     struct buf out = BUF_INIT;
     if (ctl->is_json)
-        return ctl_write_tree(ctl, manifest, NULL);
+        return ctl_write_tree(ctl, manifest, /* list */ NULL);
 
     buf_printf(&out, "%s backup of cluster '", jtree_get_text(manifest, "kind", ""));
     client_append_plain(bytes_of_string(jtree_get_text(manifest, "cluster_name", "")), &out);
     buf_printf(&out, "' (%s)\n%s up to ", jtree_get_text(manifest, "cluster_id", ""),
                manifest_is_full(manifest) ? "complete" : "together with its full backup, complete");
-    ctl_print_time(jtree_get_u64(manifest, "began_at", 0), &out);
+    ctl_append_time(jtree_get_u64(manifest, "began_at", 0), &out);
     buf_printf(&out, "\n%s, %s, %s, %s\n", client_plural(jtree_get_u64(manifest, "slot_count", 0), "slot").text,
                client_plural(jtree_get_u64(manifest, "channel_count", 0), "channel").text,
                client_plural(jtree_get_u64(manifest, "message_count", 0), "message").text,
@@ -76,7 +81,9 @@ uint64_t manifest_index(const json_t *manifest, uint32_t slot)
 
 /* ---- reading a backup ------------------------------------------------------------------------------ */
 
-/* Checks the content of a frame. *catalog checks the rows of the current slot, and is replaced when a slot begins. */
+/* Checks the content of a frame. *catalog is the checker for the rows of the current slot. A BEGIN frame replaces it
+ * with a new one, and must be of a format that this build can read. At the END frame, the rows must add up to its
+ * counts. */
 static enum err check_frame(struct backup_reader *reader, const struct backup_frame *frame,
                             struct msg_catalog **catalog, struct why *why)
 {
@@ -94,7 +101,8 @@ static enum err check_frame(struct backup_reader *reader, const struct backup_fr
     return err == OK ? msg_catalog_add(*catalog, rows, why) : err;
 }
 
-/* Reads a whole backup, and sets *ret to its manifest. Without checks_rows, it checks only the frames. */
+/* Reads a whole backup from path, or from standard input for "-", and sets *ret to its manifest. Without
+ * checks_rows, it checks only the order and the checksums of the frames. */
 static int read_backup(const char *path, bool checks_rows, json_t **ret)
 {
     int fd = strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
@@ -130,7 +138,7 @@ static int read_backup(const char *path, bool checks_rows, json_t **ret)
 }
 
 /* Returns whether a manifest has a cluster id of hex digits, and a log index for each slot. */
-static bool is_valid(const json_t *manifest)
+static bool is_valid_manifest(const json_t *manifest)
 {
     const char *identity = jtree_get_text(manifest, "cluster_id", "");
     if (identity[0] == '\0' || identity[strspn(identity, "0123456789abcdef")] != '\0')
@@ -151,8 +159,8 @@ int manifest_read(const char *path, json_t **ret)
 
     int code = CTL_OK;
     if (!is_json)
-        code = read_backup(path, false, ret);
-    else if (jtree_parse(buf_bytes(&text), ret, NULL) != OK || !is_valid(*ret))
+        code = read_backup(path, /* checks_rows */ false, ret);
+    else if (jtree_parse(buf_bytes(&text), ret, NULL) != OK || !is_valid_manifest(*ret))
         code = ctl_fail(CTL_REFUSED, "'%s' is not the manifest of a backup", path);
     buf_done(&text);
     return code;
@@ -169,7 +177,7 @@ int manifest_read_full(const char *path, json_t **ret)
 int ctl_run_backup_verify(struct ctl *ctl)
 {
     json_t *manifest = NULL;
-    int code = read_backup(ctl->words[0], true, &manifest);
+    int code = read_backup(ctl->words[0], /* checks_rows */ true, &manifest);
     if (code == CTL_OK)
         code = manifest_show(ctl, manifest);
     json_decref(manifest);

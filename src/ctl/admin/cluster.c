@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands `node list`, `slot list` and `leader transfer`. */
+/* The commands `node list`, `slot list` and `leader transfer`.
+ *
+ * A slot is a shard of the channels. Its leader is the node that orders its writes. ctl->words has the arguments of
+ * the command. An int result is an exit code (enum ctl_exit). */
 #include "ctl/common/show.h"
 
 #include <inttypes.h>
@@ -53,11 +56,13 @@ int ctl_run_leader_transfer(struct ctl *ctl)
     struct buf path = BUF_INIT, out = BUF_INIT;
     json_t *root = NULL;
     buf_printf(&path, "/v1/admin/slots/%" PRIu64 ":transfer-leader", slot);
+
+    /* ctl->node is the id of the node that --to names. Without it, the server chooses the new leader. */
     json_t *body = JTREE_OBJECT({"to", ctl->node != 0 ? jtree_u64(ctl->node) : NULL});
-    int code = ctl_send(ctl, CLIENT_POST, buf_string(&path), body, NULL, &root);
+    int code = ctl_send(ctl, CLIENT_POST, buf_string(&path), body, /* ret_location */ NULL, &root);
 
     if (code == CTL_OK && ctl->is_json) {
-        code = ctl_write_tree(ctl, root, NULL);
+        code = ctl_write_tree(ctl, root, /* list */ NULL);
     } else if (code == CTL_OK) {
         /* If the node that answered does not know the new leader yet, show the requested one. */
         uint64_t leader = jtree_get_u64(root, "leader", 0);

@@ -1,6 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The commands `raft-log compact`, `delete-log collect` and `full-sync`, which maintain the Raft logs, the
- * delete log and replicas. */
+ * delete log and replicas.
+ *
+ * Terms: a slot is a shard of the channels, and a replica is its copy on one node. Each replica has a Raft log,
+ * whose entries are the slot's recent writes, numbered by an index. To compact that log is to remove its oldest
+ * entries. The delete log is another log: it has a record of each delete. To collect it is to remove its old
+ * records.
+ *
+ * ctl->words has the arguments of the command. An int result is an exit code (enum ctl_exit). */
 #include "base/map.h"
 #include "ctl/common/plain.h"
 #include "ctl/common/show.h"
@@ -9,8 +16,8 @@
 #include <stdio.h>
 #include <string.h>
 
-/* Prints failures on stderr, one per line, and returns the exit code. */
-static int print_failed(const json_t *root)
+/* Prints a line on stderr for each slot that the reply lists as failed. Returns CTL_REFUSED if there is one. */
+static int report_failed_slots(const json_t *root)
 {
     const json_t *failed = json_object_get(root, "failed");
     JTREE_EACH (item, failed)
@@ -26,7 +33,7 @@ static uint64_t count_removed(const json_t *item)
     return after > before ? after - before : 0;
 }
 
-/* Prints the totals of a log compaction in one line. */
+/* Prints the totals of a compaction in one line. `items` has the result of each replica. */
 static int show_compacted_totals(const json_t *items)
 {
     struct map *nodes = map_new(); /* the keys are the nodes that have removed entries */
@@ -40,7 +47,7 @@ static int show_compacted_totals(const json_t *items)
         if (count_removed(item) > 0)
             map_put_u64(nodes, node, nodes);
         if (reason != NULL && strcmp(reason, "nothing_to_do") != 0)
-            ctl_list_node_reason(node, reason, &skipped);
+            ctl_append_node_reason(node, reason, &skipped);
     }
 
     buf_printf(&out, "removed %s from the Raft logs", client_plural(entries, "entry").text);
@@ -55,14 +62,15 @@ static int show_compacted_totals(const json_t *items)
     return ctl_write_take(&out);
 }
 
+/* Prints the reply to a compaction: a row for each replica with --wide or --slot, and otherwise only the totals. */
 static int show_compacted(struct ctl *ctl, const json_t *root)
 {
-    static const char *const heads[] = {">SLOT", ">NODE", ">REMOVED", ">FIRST KEPT", ">APPLIED", "SKIPPED"};
+    static const char *const headings[] = {">SLOT", ">NODE", ">REMOVED", ">FIRST KEPT", ">APPLIED", "SKIPPED"};
     const json_t *items = json_object_get(root, "items");
     if (!ctl->flags.is_wide && !ctl->flags.has_slot)
         return show_compacted_totals(items);
 
-    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     JTREE_EACH (item, items) {
         ctl_add_u64(table, item, "slot");
         ctl_add_u64(table, item, "node");
@@ -78,25 +86,26 @@ static int show_compacted(struct ctl *ctl, const json_t *root)
     return ctl_write_take(&out);
 }
 
-/* Posts and frees body, and shows the reply, as JSON or with show. */
+/* Posts and frees body, and shows the reply: as JSON, or else by calling show. Then reports the slots that have
+ * failed. */
 static int post_and_show(struct ctl *ctl, const char *path, json_t *body,
                          int (*show)(struct ctl *ctl, const json_t *root))
 {
     json_t *root = NULL;
-    int code = ctl_send(ctl, CLIENT_POST, path, body, NULL, &root);
+    int code = ctl_send(ctl, CLIENT_POST, path, body, /* ret_location */ NULL, &root);
     const char *list = json_object_get(root, "items") != NULL ? "items" : NULL;
 
     if (code == CTL_OK)
         code = ctl->is_json ? ctl_write_tree(ctl, root, list) : show(ctl, root);
     if (code == CTL_OK)
-        code = print_failed(root);
+        code = report_failed_slots(root);
 
     json_decref(root);
     return code;
 }
 
 /* Checks that exactly one of --slot and --all is given. */
-static int check_scope(const struct ctl *ctl)
+static int check_slot_or_all(const struct ctl *ctl)
 {
     if (ctl->flags.has_slot == ctl->flags.is_all)
         return ctl_fail(CTL_USAGE, "give either --slot N or --all");
@@ -106,7 +115,7 @@ static int check_scope(const struct ctl *ctl)
 int ctl_run_raft_log_compact(struct ctl *ctl)
 {
     const struct ctl_flags *flags = &ctl->flags;
-    int code = check_scope(ctl);
+    int code = check_slot_or_all(ctl);
     if (code == CTL_OK && flags->has_through_index && !flags->has_slot)
         code = ctl_fail(CTL_USAGE, "--through-index needs --slot: each slot has its own log");
 
@@ -125,23 +134,26 @@ int ctl_run_raft_log_compact(struct ctl *ctl)
     return code;
 }
 
+/* Prints the reply to `delete-log collect`: a table of the slots, and their totals. Unchanged slots get a row only
+ * with --wide or --slot. */
 static int show_collected(struct ctl *ctl, const json_t *root)
 {
-    static const char *const heads[] = {">SLOT", ">REMOVED", ">UP TO INDEX", "KEPT FOR NODES"};
+    static const char *const headings[] = {">SLOT", ">REMOVED", ">UP TO INDEX", "KEPT FOR NODES"};
     const json_t *items = json_object_get(root, "items");
-    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     bool shows_all = ctl->flags.is_wide || ctl->flags.has_slot;
-    size_t idle = 0, held = 0;
+    size_t unchanged = 0, held_back = 0;
 
     JTREE_EACH (item, items) {
-        /* A slot is held if a member has not applied its old records yet. Otherwise it is idle if its floor has not
-         * moved. The floor is the log index up to which records may have been removed. */
+        /* A slot is held back if a node has not applied its old records yet. Otherwise it is unchanged if its floor
+         * has not moved. The floor is the log index up to which records may have been removed. */
         const json_t *held_by = json_object_get(item, "held_by");
-        bool is_held = json_array_size(held_by) > 0;
-        bool is_idle = !is_held && jtree_get_u64(item, "floor_before", 0) == jtree_get_u64(item, "floor_after", 0);
-        held += is_held;
-        idle += is_idle;
-        if (is_idle && !shows_all)
+        bool is_held_back = json_array_size(held_by) > 0;
+        bool is_unchanged =
+            !is_held_back && jtree_get_u64(item, "floor_before", 0) == jtree_get_u64(item, "floor_after", 0);
+        held_back += is_held_back;
+        unchanged += is_unchanged;
+        if (is_unchanged && !shows_all)
             continue;
 
         ctl_add_u64(table, item, "slot");
@@ -151,10 +163,10 @@ static int show_collected(struct ctl *ctl, const json_t *root)
     }
 
     struct buf out = BUF_INIT;
-    if (shows_all || idle < json_array_size(items))
+    if (shows_all || unchanged < json_array_size(items))
         client_table_print(table, &out);
     buf_printf(&out, "%s: %zu unchanged, %zu held back by a node\n", client_plural(json_array_size(items), "slot").text,
-               idle, held);
+               unchanged, held_back);
     client_table_free(table);
     return ctl_write_take(&out);
 }
@@ -162,7 +174,7 @@ static int show_collected(struct ctl *ctl, const json_t *root)
 int ctl_run_delete_log_collect(struct ctl *ctl)
 {
     const struct ctl_flags *flags = &ctl->flags;
-    int code = check_scope(ctl);
+    int code = check_slot_or_all(ctl);
 
     if (code == CTL_OK && flags->is_forced)
         code = ctl_confirm(ctl,
@@ -179,6 +191,7 @@ int ctl_run_delete_log_collect(struct ctl *ctl)
     return code;
 }
 
+/* The callback of post_and_show for `full-sync`: prints that the node's replica is being replaced by a full copy. */
 static int show_full_sync(struct ctl *ctl, const json_t *root)
 {
     struct buf out = BUF_INIT;

@@ -1,7 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The commands that change the cluster: `node ...`, `replica set-count`, `upgrade` and `leader balance`. For a change
  * of nodes, the command first shows the server's plan (a dry run). After confirmation, it requests the change and
- * shows the progress of its job. */
+ * shows the progress of its job.
+ *
+ * Terms: a slot is a shard of the channels, and a replica is its copy on one node. A slot works while a majority of
+ * its replicas is up. One replica is its leader. The placement says which nodes hold which slots, and a plan is the
+ * placement after a change. A move takes a slot to other nodes, or in `leader balance` its leadership. A job is the
+ * server's work on a change, which goes on after the request is answered.
+ *
+ * ctl->words has the arguments of the command. An int result is an exit code (enum ctl_exit). */
 #include "base/name.h"
 #include "client/url.h"
 #include "ctl/common/jobs.h"
@@ -19,7 +26,7 @@ struct change {
     enum client_method method;
     struct buf path;
     json_t *body; /* owned; NULL with DELETE */
-    const char *harm, *question;
+    const char *warning, *question;
 };
 
 /* Returns whether text ends with a host that is not empty, a colon, and a port from 1 to 65535. */
@@ -33,7 +40,7 @@ static bool has_host_and_port(const char *text)
     return number_parse(bytes_of_string(colon + 1), UINT16_MAX, &port) && port != 0;
 }
 
-/* Parses "[NAME@]HOST:PORT". */
+/* Parses "[NAME@]HOST:PORT", the name and the address of a new node. Prints an error if it is not valid. */
 static int parse_member(const char *text, char ret_name[NAME_SIZE], const char **ret_address)
 {
     struct why why = {0};
@@ -47,14 +54,14 @@ static int parse_member(const char *text, char ret_name[NAME_SIZE], const char *
 /* ---- the placement ------------------------------------------------------------------------------- */
 
 /* Appends a table of the first SHOWN_MOVES slots that move. */
-static void add_moves(const json_t *moves, struct buf *out)
+static void append_moves(const json_t *moves, struct buf *out)
 {
-    static const char *const heads[] = {">SLOT", "FROM NODES", "TO NODES"};
+    static const char *const headings[] = {">SLOT", "FROM NODES", "TO NODES"};
     size_t count = json_array_size(moves);
     if (count == 0)
         return;
 
-    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     size_t shown = 0;
     JTREE_EACH (move, moves) {
         if (shown++ == SHOWN_MOVES)
@@ -72,46 +79,50 @@ static void add_moves(const json_t *moves, struct buf *out)
 
 /* Appends how many of the nodes that are up may fail without an outage, and whether more replicas would raise that
  * number. */
-static void add_losses(const json_t *placement, struct buf *out)
+static void append_fault_tolerance(const json_t *placement, struct buf *out)
 {
-    uint64_t slots = jtree_get_u64(placement, "slot_count", 0), held = 0, nodes = 0;
+    uint64_t slots = jtree_get_u64(placement, "slot_count", 0), all_replicas = 0, active_nodes = 0;
 
     /* The replicas that all nodes hold together, divided by the slots, give the replicas of each slot. */
     JTREE_EACH (node, json_object_get(placement, "nodes")) {
-        uint64_t its_slots =
-            jtree_get_u64(node, "new_slot_count", 0); /* none, if it was down when the replicas changed */
-        held += its_slots;
-        if (its_slots > 0 && strcmp(jtree_get_text(node, "state", ""), "active") == 0)
-            nodes++;
+        /* An active node has no slots if it was down when the number of replicas changed. It is not counted then. */
+        uint64_t node_slots = jtree_get_u64(node, "new_slot_count", 0);
+        all_replicas += node_slots;
+        if (node_slots > 0 && strcmp(jtree_get_text(node, "state", ""), "active") == 0)
+            active_nodes++;
     }
-    if (slots == 0 || held < slots)
+    if (slots == 0 || all_replicas < slots)
         return;
 
-    uint64_t replicas = held / slots, majority = replicas / 2 + 1;
-    uint64_t up = jtree_get_u64(placement, "up_replica_count", 0);
+    uint64_t replicas = all_replicas / slots, majority = replicas / 2 + 1;
+
+    /* The slot with the fewest replicas on nodes that are up decides how many more nodes may fail. */
+    uint64_t fewest_up = jtree_get_u64(placement, "up_replica_count", 0);
     buf_printf(out, "with %s of each slot, ", client_plural(replicas, "replica").text);
-    if (up < majority) {
-        buf_printf(out, "of which some slots have only %" PRIu64 " up, these slots have no majority\n", up);
+    if (fewest_up < majority) {
+        buf_printf(out, "of which some slots have only %" PRIu64 " up, these slots have no majority\n", fewest_up);
         return;
     }
 
-    uint64_t losses = up - majority;
-    uint64_t next = 2 * (losses + 1) + 1; /* the number of replicas that survives one more loss */
-    if (up < replicas)
-        buf_printf(out, "of which some slots have only %" PRIu64 " up, ", up);
+    uint64_t tolerated_losses = fewest_up - majority;
+    uint64_t next_replicas = 2 * (tolerated_losses + 1) + 1; /* the number of replicas that survives one more loss */
+    if (fewest_up < replicas)
+        buf_printf(out, "of which some slots have only %" PRIu64 " up, ", fewest_up);
     buf_printf(out, "the cluster survives the loss of %s",
-               losses == 0 ? "no node" : client_plural(losses, "node").text);
-    if (up == replicas && next <= MIN(nodes, REPLICAS_MAX))
-        buf_printf(out, "; to survive %" PRIu64 ", run 'lethectl replica set-count %" PRIu64 "'", losses + 1, next);
+               tolerated_losses == 0 ? "no node" : client_plural(tolerated_losses, "node").text);
+    if (fewest_up == replicas && next_replicas <= MIN(active_nodes, REPLICAS_MAX))
+        buf_printf(out, "; to survive %" PRIu64 ", run 'lethectl replica set-count %" PRIu64 "'", tolerated_losses + 1,
+                   next_replicas);
     buf_append_string(out, "\n");
 }
 
-static void print_placement(const json_t *root, struct buf *out)
+/* Appends a placement or a plan: the number of slots of each node, the moves, and how many nodes may fail. */
+static void append_placement(const json_t *root, struct buf *out)
 {
-    static const char *const heads[] = {">NODE", "NAME", "STATE", "ZONE", ">SLOTS BEFORE", ">AFTER"};
+    static const char *const headings[] = {">NODE", "NAME", "STATE", "ZONE", ">SLOTS BEFORE", ">AFTER"};
     const json_t *nodes = json_object_get(root, "nodes");
     size_t moves = json_array_size(json_object_get(root, "moves"));
-    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
 
     JTREE_EACH (node, nodes) {
         ctl_add_u64(table, node, "id");
@@ -128,16 +139,16 @@ static void print_placement(const json_t *root, struct buf *out)
         buf_printf(out, "%s to move\n", client_plural(moves, "slot").text);
     else
         buf_append_string(out, "no slots to move\n");
-    add_moves(json_object_get(root, "moves"), out);
-    add_losses(root, out);
+    append_moves(json_object_get(root, "moves"), out);
+    append_fault_tolerance(root, out);
 }
 
 static int show_placement(struct ctl *ctl, const json_t *root)
 {
     if (ctl->is_json)
-        return ctl_write_tree(ctl, root, NULL);
+        return ctl_write_tree(ctl, root, /* list */ NULL);
     struct buf out = BUF_INIT;
-    print_placement(root, &out);
+    append_placement(root, &out);
     return ctl_write_take(&out);
 }
 
@@ -153,20 +164,22 @@ int ctl_run_placement_show(struct ctl *ctl)
 
 /* ---- changes ------------------------------------------------------------------------------------- */
 
-/* Sends the change, or its dry run. *ret_job gets the path of the job that carries it out, such as
+/* Sends the change, or its dry run. *ret_job_path gets the path of the job that carries it out, such as
  * "/v1/jobs/members-12", or is empty if there is nothing to wait for. */
-static int send_change(struct ctl *ctl, struct change *change, bool is_dry_run, struct buf *ret_job, json_t **ret_root)
+static int send_change(struct ctl *ctl, struct change *change, bool is_dry_run, struct buf *ret_job_path,
+                       json_t **ret_root)
 {
     struct buf path = BUF_INIT;
-    buf_clear(ret_job);
+    buf_clear(ret_job_path);
     buf_append_bytes(&path, buf_bytes(&change->path));
 
+    /* A DELETE has no body, so its dry run is requested in the query. */
     if (change->body != NULL)
         json_object_set_new(change->body, "dry_run", json_boolean(is_dry_run));
     else if (is_dry_run)
         client_url_append_query(&path, "dry_run", "true");
 
-    int code = ctl_send(ctl, change->method, buf_string(&path), json_incref(change->body), ret_job, ret_root);
+    int code = ctl_send(ctl, change->method, buf_string(&path), json_incref(change->body), ret_job_path, ret_root);
     buf_done(&path);
     return code;
 }
@@ -184,19 +197,20 @@ static int follow_change(struct ctl *ctl, struct buf *job_path, const json_t *pl
         code = ctl_job_follow(ctl, buf_string(job_path), &job);
 
     if (code == CTL_OK && ctl->is_json) {
-        code = ctl_write_tree(ctl, job != NULL ? job : plan, NULL);
+        code = ctl_write_tree(ctl, job != NULL ? job : plan, /* list */ NULL);
     } else if (code == CTL_OK) {
         uint64_t started_ms = jtree_get_u64(job, "started_at", 0);
         buf_printf(&out, "done: %s moved", client_plural(moves, "slot").text);
         if (jtree_get_u64(job, "ended_at", 0) >= started_ms && started_ms != 0) {
             buf_append_string(&out, " in ");
-            ctl_print_duration(jtree_get_u64(job, "ended_at", 0) - started_ms, &out);
+            ctl_append_duration(jtree_get_u64(job, "ended_at", 0) - started_ms, &out);
         }
         buf_append_string(&out, "\n");
         code = ctl_write(buf_bytes(&out));
 
+        /* The note on how many nodes may now fail goes to stderr. */
         buf_clear(&out);
-        add_losses(plan, &out);
+        append_fault_tolerance(plan, &out);
         ctl_print_stderr("%s", buf_string(&out));
     }
 
@@ -206,21 +220,21 @@ static int follow_change(struct ctl *ctl, struct buf *job_path, const json_t *pl
 }
 
 /* Sends the dry run of the change, and shows its plan. Without --dry-run, also asks for confirmation. */
-static int preview(struct ctl *ctl, struct change *change)
+static int preview_and_confirm(struct ctl *ctl, struct change *change)
 {
     json_t *plan = NULL;
-    struct buf job = BUF_INIT;
-    int code = send_change(ctl, change, true, &job, &plan);
-    buf_done(&job);
+    struct buf job_path = BUF_INIT;
+    int code = send_change(ctl, change, /* is_dry_run */ true, &job_path, &plan);
+    buf_done(&job_path);
 
     if (code == CTL_OK && ctl->flags.is_dry_run) {
         code = show_placement(ctl, plan);
     } else if (code == CTL_OK) {
         struct buf text = BUF_INIT;
-        print_placement(plan, &text);
+        append_placement(plan, &text);
         ctl_print_stderr("%s", buf_string(&text));
         buf_done(&text);
-        code = ctl_confirm(ctl, change->harm, change->question);
+        code = ctl_confirm(ctl, change->warning, change->question);
     }
 
     json_decref(plan);
@@ -232,19 +246,19 @@ static int preview(struct ctl *ctl, struct change *change)
 static int run_change(struct ctl *ctl, struct change *change)
 {
     json_t *root = NULL;
-    struct buf job = BUF_INIT;
+    struct buf job_path = BUF_INIT;
     int code = CTL_OK;
     if (ctl->flags.is_dry_run || !ctl->flags.is_yes)
-        code = preview(ctl, change);
+        code = preview_and_confirm(ctl, change);
 
     if (code == CTL_OK && !ctl->flags.is_dry_run) {
-        code = send_change(ctl, change, false, &job, &root);
+        code = send_change(ctl, change, /* is_dry_run */ false, &job_path, &root);
         if (code == CTL_OK)
-            code = ctl->flags.is_no_wait ? show_placement(ctl, root) : follow_change(ctl, &job, root);
+            code = ctl->flags.is_no_wait ? show_placement(ctl, root) : follow_change(ctl, &job_path, root);
     }
 
     json_decref(root);
-    buf_done(&job);
+    buf_done(&job_path);
     buf_done(&change->path);
     json_decref(change->body);
     return code;
@@ -262,8 +276,8 @@ static int add_node(struct ctl *ctl, uint64_t replaces, const char *member)
     struct change change = {
         .method = CLIENT_POST,
         .path = BUF_INIT,
-        .harm = replaces != 0 ? "The old node is removed permanently: its id and its data cannot be used again."
-                              : "The new node receives copies of its share of the slots.",
+        .warning = replaces != 0 ? "The old node is removed permanently: its id and its data cannot be used again."
+                                 : "The new node receives copies of its share of the slots.",
         .question = replaces != 0 ? "Replace the node?" : "Add the node?"};
     buf_append_string(&change.path, "/v1/admin/nodes");
     change.body = JTREE_OBJECT({"name", jtree_text(name)}, {"address", jtree_text(address)},
@@ -274,11 +288,11 @@ static int add_node(struct ctl *ctl, uint64_t replaces, const char *member)
 
 int ctl_run_node_add(struct ctl *ctl)
 {
-    return add_node(ctl, 0, ctl->words[0]);
+    return add_node(ctl, /* replaces */ 0, ctl->words[0]);
 }
 
 /* Prints what is left to do after a node has been removed. */
-static void remind_of_disk(const struct ctl *ctl)
+static void remind_to_erase_disk(const struct ctl *ctl)
 {
     if (!ctl->flags.is_dry_run)
         ctl_print_stderr("The disk of the removed node still has messages, and later deletes do not reach them.\n"
@@ -292,19 +306,19 @@ int ctl_run_node_replace(struct ctl *ctl)
     if (code == CTL_OK)
         code = add_node(ctl, old, ctl->words[1]);
     if (code == CTL_OK)
-        remind_of_disk(ctl);
+        remind_to_erase_disk(ctl);
     return code;
 }
 
 /* Changes the node that the first argument names. verb is the action in the API's path, or NULL to remove the node. */
-static int change_node(struct ctl *ctl, const char *verb, const char *harm, const char *question)
+static int change_node(struct ctl *ctl, const char *verb, const char *warning, const char *question)
 {
     uint64_t id = 0;
     int code = ctl_find_node(ctl, ctl->words[0], &id);
     if (code != CTL_OK)
         return code;
 
-    struct change change = {.method = CLIENT_DELETE, .path = BUF_INIT, .harm = harm, .question = question};
+    struct change change = {.method = CLIENT_DELETE, .path = BUF_INIT, .warning = warning, .question = question};
     buf_printf(&change.path, "/v1/admin/nodes/%" PRIu64, id);
     if (verb != NULL) {
         change.method = CLIENT_POST;
@@ -329,10 +343,11 @@ int ctl_run_node_undrain(struct ctl *ctl)
 
 int ctl_run_node_remove(struct ctl *ctl)
 {
-    int code = change_node(ctl, NULL, "The node is removed permanently: its id and its data cannot be used again.",
-                           "Remove the node?");
+    int code =
+        change_node(ctl, /* verb */ NULL, "The node is removed permanently: its id and its data cannot be used again.",
+                    "Remove the node?");
     if (code == CTL_OK)
-        remind_of_disk(ctl);
+        remind_to_erase_disk(ctl);
     return code;
 }
 
@@ -345,7 +360,7 @@ int ctl_run_replica_set_count(struct ctl *ctl)
     struct change change = {.method = CLIENT_POST,
                             .path = BUF_INIT,
                             .body = JTREE_OBJECT({"replica_count", jtree_u64(count)}),
-                            .harm = "Nodes receive copies of slots, or remove theirs.",
+                            .warning = "Nodes receive copies of slots, or remove theirs.",
                             .question = "Change the number of replicas?"};
     buf_append_string(&change.path, "/v1/admin/placement");
     int code = run_change(ctl, &change);
@@ -361,13 +376,14 @@ int ctl_run_replica_set_count(struct ctl *ctl)
 
 /* ---- upgrades --------------------------------------------------------------------------------------- */
 
-/* Sends the request, or its dry run. The reply replaces *ret_root. */
+/* Asks the cluster to enable the features of the version that its nodes run, or in a dry run only to check that it
+ * can. Frees *ret_root, which may be NULL, and replaces it with the reply. */
 static int finalize_upgrade(struct ctl *ctl, bool is_dry_run, json_t **ret_root)
 {
     json_decref(*ret_root);
     *ret_root = NULL;
     json_t *body = JTREE_OBJECT({"dry_run", json_boolean(is_dry_run)});
-    return ctl_send(ctl, CLIENT_POST, "/v1/admin/upgrade:finalize", body, NULL, ret_root);
+    return ctl_send(ctl, CLIENT_POST, "/v1/admin/upgrade:finalize", body, /* ret_location */ NULL, ret_root);
 }
 
 int ctl_run_upgrade_finalize(struct ctl *ctl)
@@ -376,18 +392,18 @@ int ctl_run_upgrade_finalize(struct ctl *ctl)
     struct buf out = BUF_INIT;
 
     /* The dry run comes first, so that the user is not asked to confirm an upgrade that the server refuses. */
-    int code = finalize_upgrade(ctl, true, &root);
+    int code = finalize_upgrade(ctl, /* is_dry_run */ true, &root);
     if (code == CTL_OK && !ctl->flags.is_dry_run) {
         code = ctl_confirm(ctl,
                            "You cannot return to the previous version after this: nodes that run it "
                            "can no longer join.",
                            "Finalize the upgrade?");
         if (code == CTL_OK)
-            code = finalize_upgrade(ctl, false, &root);
+            code = finalize_upgrade(ctl, /* is_dry_run */ false, &root);
     }
 
     if (code == CTL_OK && ctl->is_json) {
-        code = ctl_write_tree(ctl, root, NULL);
+        code = ctl_write_tree(ctl, root, /* list */ NULL);
     } else if (code == CTL_OK) {
         buf_printf(&out, "feature level %" PRIu64 " %s enabled\n", jtree_get_u64(root, "feature_level", 0),
                    ctl->flags.is_dry_run ? "would be" : "is");
@@ -401,16 +417,17 @@ int ctl_run_upgrade_finalize(struct ctl *ctl)
 
 /* ---- leader balance ------------------------------------------------------------------------------- */
 
+/* Prints the moves of leaderships in the server's reply. After a table, returns CTL_REFUSED if a move has failed. */
 static int show_balance(struct ctl *ctl, const json_t *root)
 {
-    static const char *const heads[] = {">SLOT", ">FROM", ">TO", "RESULT"};
+    static const char *const headings[] = {">SLOT", ">FROM", ">TO", "RESULT"};
     const json_t *moves = json_object_get(root, "moves");
     bool is_plan = jtree_get_bool(root, "dry_run", false);
     size_t failed = 0;
     if (ctl->is_json)
-        return ctl_write_tree(ctl, root, NULL);
+        return ctl_write_tree(ctl, root, /* list */ NULL);
 
-    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     JTREE_EACH (move, moves) {
         bool is_done = jtree_get_bool(move, "done", true);
         const char *result = is_done ? "done" : jtree_get_text(move, "detail", "failed");
@@ -439,7 +456,7 @@ int ctl_run_leader_balance(struct ctl *ctl)
 {
     json_t *root = NULL;
     json_t *body = JTREE_OBJECT({"dry_run", json_boolean(ctl->flags.is_dry_run)});
-    int code = ctl_send(ctl, CLIENT_POST, "/v1/admin/leaders:balance", body, NULL, &root);
+    int code = ctl_send(ctl, CLIENT_POST, "/v1/admin/leaders:balance", body, /* ret_location */ NULL, &root);
     if (code == CTL_OK)
         code = show_balance(ctl, root);
     json_decref(root);
