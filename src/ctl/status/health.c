@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The command `health`: checks that servers are alive or ready, or waits until the cluster is healthy. */
+/* The command `health`: checks that servers are alive or ready, or waits until the cluster is healthy.
+ *
+ * A server is one of the addresses that lethectl was given. It is alive if it answers, and ready if it can serve
+ * requests. A slot is a shard of the channels, and a replica is its copy on one node. One replica is its leader. A
+ * slot is degraded if it lacks a replica, or has one that is behind. An int result is an exit code (enum ctl_exit). */
 #include "ctl/common/show.h"
 #include "ctl/status/replicas.h"
 #include "sys/clock.h"
@@ -8,14 +12,14 @@
 
 enum { POLL_MS = 200, ASK_TIMEOUT_MS = 3000 };
 
-/* Asks one server whether it is alive, or with is_ready, ready. Appends "ok" or the problem, preceded by the
- * server's URL if has_name is set. Returns the exit code. */
-static int ask_health(struct ctl *ctl, size_t server, bool is_ready, bool has_name, struct client_reply *reply,
+/* Asks one server whether it is alive, or with asks_ready, whether it is ready. Appends "ok" or the problem,
+ * preceded by the server's URL if shows_url is set. Returns the exit code. */
+static int ask_health(struct ctl *ctl, size_t server, bool asks_ready, bool shows_url, struct client_reply *reply,
                       struct buf *out)
 {
     struct why why = {0};
     const struct client_request request = {.method = CLIENT_GET,
-                                           .path = is_ready ? "/readyz" : "/livez",
+                                           .path = asks_ready ? "/readyz" : "/livez",
                                            .accept = "text/plain",
                                            .may_repeat = true,
                                            .only_one_server = true,
@@ -23,7 +27,7 @@ static int ask_health(struct ctl *ctl, size_t server, bool is_ready, bool has_na
     enum err err = client_call(ctl->client, &request, reply, &why);
     int code = err == OK ? ctl_code_of_status(reply->status) : ctl_code_of_error(err);
 
-    if (err == OK && has_name)
+    if (err == OK && shows_url)
         buf_printf(out, "%s: ", client_server(ctl->client, server));
     if (err != OK)
         buf_append_string(out, why.text); /* the text already names the server */
@@ -34,7 +38,8 @@ static int ask_health(struct ctl *ctl, size_t server, bool is_ready, bool has_na
     return code;
 }
 
-/* Asks all servers. The first failure decides the exit code. */
+/* Asks each server once whether it is alive, or with --ready, ready, and prints the answers. The first failure
+ * decides the exit code. */
 static int ask_all(struct ctl *ctl)
 {
     struct client_reply reply;
@@ -45,12 +50,13 @@ static int ask_all(struct ctl *ctl)
 
     for (size_t i = 0; i < client_servers_count(ctl->client); i++) {
         buf_clear(&state);
-        int one = ask_health(ctl, i, ctl->flags.is_ready, !ctl->is_json, &reply, &state);
-        code = code == CTL_OK ? one : code;
+        int server_code = ask_health(ctl, i, ctl->flags.is_ready, /* shows_url */ !ctl->is_json, &reply, &state);
+        code = code == CTL_OK ? server_code : code;
 
-        json_array_append_new(servers, JTREE_OBJECT({"server", jtree_text(client_server(ctl->client, i))},
-                                                    {"ok", json_boolean(one == CTL_OK)},
-                                                    {"detail", one == CTL_OK ? NULL : jtree_bytes(buf_bytes(&state))}));
+        json_array_append_new(servers,
+                              JTREE_OBJECT({"server", jtree_text(client_server(ctl->client, i))},
+                                           {"ok", json_boolean(server_code == CTL_OK)},
+                                           {"detail", server_code == CTL_OK ? NULL : jtree_bytes(buf_bytes(&state))}));
         buf_printf(&out, "%s\n", buf_string(&state));
     }
 
@@ -62,13 +68,16 @@ static int ask_all(struct ctl *ctl)
     return code == CTL_OK ? written : code;
 }
 
+/* A callback of ctl_each_replica: counts the replicas whose state their leader does not know, in the uint64_t at
+ * arg. */
 static void count_unknown(const struct ctl_replica *replica, void *arg)
 {
     uint64_t *count = arg;
     *count += !replica->is_known;
 }
 
-/* Returns whether every member is ready. If not, writes the first problem to *why. */
+/* Returns whether every node in `cluster`, the reply to CTL_CLUSTER_REPORTS, is ready. If not, writes the first
+ * problem to *why. */
 static bool are_nodes_ready(const json_t *cluster, struct buf *why)
 {
     JTREE_EACH (node, json_object_get(cluster, "nodes")) {
@@ -84,7 +93,7 @@ static bool are_nodes_ready(const json_t *cluster, struct buf *why)
 
 /* Returns whether all servers and members are ready, and every slot has a leader and all its replicas. Writes a
  * summary, or the first problem, to *why. */
-static bool is_healthy(struct ctl *ctl, struct buf *why)
+static bool check_health(struct ctl *ctl, struct buf *why)
 {
     struct client_reply reply;
     json_t *cluster = NULL;
@@ -92,20 +101,21 @@ static bool is_healthy(struct ctl *ctl, struct buf *why)
     client_reply_init(&reply);
     for (size_t i = 0; is_ready && i < client_servers_count(ctl->client); i++) {
         buf_clear(why);
-        is_ready = ask_health(ctl, i, true, true, &reply, why) == CTL_OK;
+        is_ready = ask_health(ctl, i, /* asks_ready */ true, /* shows_url */ true, &reply, why) == CTL_OK;
     }
     client_reply_done(&reply);
     if (!is_ready)
         return false;
 
-    int status = ctl_ask(ctl, CTL_CLUSTER_REPORTS, &cluster);
+    int status = ctl_get_quietly(ctl, CTL_CLUSTER_REPORTS, &cluster);
     if (!are_nodes_ready(cluster, why)) {
         json_decref(cluster);
         return false;
     }
 
-    uint64_t total = jtree_get_u64(cluster, "slot_count", 0);
-    uint64_t led = jtree_get_u64(cluster, "led_slot_count", 0);
+    /* "copies" compares the replicas that are up, in the slot that has the fewest, with the wanted number. */
+    uint64_t slot_count = jtree_get_u64(cluster, "slot_count", 0);
+    uint64_t slots_with_leader = jtree_get_u64(cluster, "led_slot_count", 0);
     uint64_t degraded = jtree_get_u64(cluster, "degraded_slot_count", 0);
     const json_t *copies = json_object_get(cluster, "copies");
     uint64_t copies_up = jtree_get_u64(copies, "up_count", 0);
@@ -116,11 +126,11 @@ static bool is_healthy(struct ctl *ctl, struct buf *why)
     /* So far the counts are the view of one node. Only the leaders know the state of all replicas, so ask them
      * before the cluster is called healthy. */
     if (status == 200 && degraded == 0) {
-        json_t *all = NULL;
-        status = ctl_ask(ctl, "/v1/slots", &all);
-        degraded = ctl_count_degraded(all);
-        ctl_each_replica(all, count_unknown, &unknown);
-        json_decref(all);
+        json_t *slots = NULL;
+        status = ctl_get_quietly(ctl, "/v1/slots", &slots);
+        degraded = ctl_count_degraded(slots);
+        ctl_each_replica(slots, count_unknown, &unknown);
+        json_decref(slots);
     }
 
     buf_clear(why);
@@ -129,12 +139,12 @@ static bool is_healthy(struct ctl *ctl, struct buf *why)
     else if (degraded == 0 && unknown > 0)
         buf_append_string(why, "the state of some replicas is not known yet");
     else
-        buf_printf(why, "%" PRIu64 " of %s with a leader, %" PRIu64 " degraded", led, client_plural(total, "slot").text,
-                   degraded);
+        buf_printf(why, "%" PRIu64 " of %s with a leader, %" PRIu64 " degraded", slots_with_leader,
+                   client_plural(slot_count, "slot").text, degraded);
     if (copies_up < copies_wanted)
         buf_printf(why, "; %" PRIu64 " of %" PRIu64 " copies up", copies_up, copies_wanted);
 
-    bool has_all_leaders = total > 0 && led == total;
+    bool has_all_leaders = slot_count > 0 && slots_with_leader == slot_count;
     bool has_all_replicas = degraded == 0 && unknown == 0;
     return status == 200 && has_all_leaders && has_all_replicas;
 }
@@ -147,21 +157,22 @@ static int wait_until_healthy(struct ctl *ctl)
     uint64_t until_ms = clock_mono_ms() + ctl->flags.wait_ms;
     client_line_start(&line, ctl->flags.is_quiet);
 
-    bool is_well = is_healthy(ctl, &why);
-    while (!is_well && clock_mono_ms() + POLL_MS < until_ms) {
+    bool is_healthy = check_health(ctl, &why);
+    while (!is_healthy && clock_mono_ms() + POLL_MS < until_ms) {
+        /* The text also serves as the state of the line, so that each change of it is shown at once. */
         client_line_set(&line, buf_string(&why), buf_string(&why));
         ctl_sleep_ms(POLL_MS);
-        is_well = is_healthy(ctl, &why);
+        is_healthy = check_health(ctl, &why);
     }
     client_line_end(&line);
 
-    const char *text = is_well ? "{\"healthy\":true}" : "{\"healthy\":false}";
+    const char *text = is_healthy ? "{\"healthy\":true}" : "{\"healthy\":false}";
     int code = CTL_OK;
     if (ctl->is_json)
-        code = ctl_write_json(ctl, bytes_of_string(text), NULL);
-    else if (is_well)
+        code = ctl_write_json(ctl, bytes_of_string(text), /* list */ NULL);
+    else if (is_healthy)
         code = ctl_write(bytes_of_string("healthy\n"));
-    if (code == CTL_OK && !is_well)
+    if (code == CTL_OK && !is_healthy)
         code = ctl_fail(CTL_NOT_YET, "timed out, not healthy: %s", buf_string(&why));
 
     buf_done(&why);

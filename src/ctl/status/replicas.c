@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The command `replica list`: lists every replica of every slot, as known to its leader. Also has the functions
- * for replicas that replicas.h declares. */
+ * for replicas that replicas.h declares.
+ *
+ * Terms: a slot is a shard of the channels, and a replica is its copy on one node. The leader is the replica that
+ * orders the slot's writes, as entries of a log. The lag of a replica is the number of entries by which it is
+ * behind. A transfer, or install, copies the slot's data to a replica that cannot catch up from the log. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -9,13 +13,15 @@
 #include "ctl/status/replicas.h"
 
 /* The output of `replica list`, while it is collected. */
-struct rows {
+struct replica_output {
     const struct ctl_flags *flags;
     struct client_table *table;
     json_t *json; /* the list, with -o json */
     size_t count;
 };
 
+/* Converts the JSON of a replica and of its slot, from the reply to /v1/slots. If replica is NULL, only the slot is
+ * set, and the rest is unknown. */
 static struct ctl_replica replica_of(const json_t *slot, const json_t *replica)
 {
     const json_t *transfer = json_object_get(replica, "transfer");
@@ -86,7 +92,7 @@ json_t *ctl_replica_json(const struct ctl_replica *replica)
                         {"checked", jtree_text(replica->checked)}, {"transfer", transfer});
 }
 
-void ctl_print_transfer(const struct ctl_replica *replica, struct buf *out)
+void ctl_append_transfer(const struct ctl_replica *replica, struct buf *out)
 {
     if (replica->transfer_total == 0) {
         buf_append_string(out, "-");
@@ -100,72 +106,76 @@ void ctl_print_transfer(const struct ctl_replica *replica, struct buf *out)
 
     if (replica->eta_ms > 0) {
         buf_append_string(out, ", ");
-        ctl_print_duration(replica->eta_ms, out);
+        ctl_append_duration(replica->eta_ms, out);
         buf_append_string(out, " left");
     }
 }
 
-/* Adds a row for the replica, unless --lagging or --slot excludes it. */
-static void on_replica(const struct ctl_replica *replica, void *arg)
+/* The callback of `replica list`: adds a replica to the table or the JSON, unless --lagging or --slot excludes it. */
+static void add_replica_row(const struct ctl_replica *replica, void *arg)
 {
-    struct rows *rows = arg;
-    const struct ctl_flags *flags = rows->flags;
+    struct replica_output *output = arg;
+    const struct ctl_flags *flags = output->flags;
+
+    /* --min-lag is the smallest lag that counts, so one entry less is still current. */
     bool is_current = ctl_replica_is_current(replica, flags->min_lag - 1);
     if (flags->is_lagging && is_current)
         return;
     if (flags->has_slot && replica->slot != flags->slot)
         return;
 
-    if (rows->json != NULL) {
-        json_array_append_new(rows->json, ctl_replica_json(replica));
+    if (output->json != NULL) {
+        json_array_append_new(output->json, ctl_replica_json(replica));
     } else {
         struct buf transfer = BUF_INIT;
-        ctl_add_number(rows->table, replica->slot);
-        ctl_add_node(rows->table, replica->node);
-        client_table_addf(rows->table, "%s", replica->role);
-        client_table_addf(rows->table, "%s", ctl_plain_replica_state(replica->state));
-        ctl_add_known(rows->table, replica->is_known, replica->match_index);
-        ctl_add_known(rows->table, replica->is_known, replica->applied_index);
-        ctl_add_known(rows->table, replica->is_known, replica->lag);
-        client_table_addf(rows->table, "%s", replica->checked);
-        ctl_print_transfer(replica, &transfer);
-        client_table_add(rows->table, buf_bytes(&transfer));
+        ctl_add_number(output->table, replica->slot);
+        ctl_add_node(output->table, replica->node);
+        client_table_addf(output->table, "%s", replica->role);
+        client_table_addf(output->table, "%s", ctl_plain_replica_state(replica->state));
+        ctl_add_if_known(output->table, replica->is_known, replica->match_index);
+        ctl_add_if_known(output->table, replica->is_known, replica->applied_index);
+        ctl_add_if_known(output->table, replica->is_known, replica->lag);
+        client_table_addf(output->table, "%s", replica->checked);
+        ctl_append_transfer(replica, &transfer);
+        client_table_add(output->table, buf_bytes(&transfer));
         buf_done(&transfer);
     }
-    rows->count++;
+    output->count++;
 }
 
 int ctl_run_replica_list(struct ctl *ctl)
 {
-    static const char *const heads[] = {">SLOT",    ">NODE", "ROLE",    "STATE",   ">STORED",
-                                        ">APPLIED", ">LAG",  "CHECKED", "TRANSFER"};
+    static const char *const headings[] = {">SLOT",    ">NODE", "ROLE",    "STATE",   ">STORED",
+                                           ">APPLIED", ">LAG",  "CHECKED", "TRANSFER"};
     json_t *slots = NULL;
     int code = ctl_get(ctl, "/v1/slots", &slots);
-    uint64_t total = json_array_size(json_object_get(slots, "slots"));
-    if (code == CTL_OK && ctl->flags.has_slot && ctl->flags.slot >= total)
+    uint64_t slot_count = json_array_size(json_object_get(slots, "slots"));
+    if (code == CTL_OK && ctl->flags.has_slot && ctl->flags.slot >= slot_count)
         code = ctl_fail(CTL_REFUSED, "there is no slot %" PRIu64 ": the cluster has slots 0 to %" PRIu64,
-                        ctl->flags.slot, total - 1);
+                        ctl->flags.slot, slot_count - 1);
     if (code != CTL_OK) {
         json_decref(slots);
         return code;
     }
 
     struct buf out = BUF_INIT;
-    struct rows rows = {.flags = &ctl->flags,
-                        .table = client_table_new(heads, ARRAY_LEN(heads)),
-                        .json = ctl->is_json ? json_array() : NULL};
-    json_t *root = JTREE_OBJECT({"replicas", rows.json});
-    ctl_each_replica(slots, on_replica, &rows);
+    struct replica_output output = {.flags = &ctl->flags,
+                                    .table = client_table_new(headings, ARRAY_LEN(headings)),
+                                    .json = ctl->is_json ? json_array() : NULL};
+
+    /* root owns output.json. Without -o json, that is NULL, and root is empty. */
+    json_t *root = JTREE_OBJECT({"replicas", output.json});
+    ctl_each_replica(slots, add_replica_row, &output);
 
     if (ctl->is_json)
         ctl_append_tree(ctl, root, "replicas", &out);
-    else if (rows.count == 0 && ctl->flags.is_lagging)
+    else if (output.count == 0 && ctl->flags.is_lagging)
         buf_append_string(&out, "no replica is lagging\n");
     else
-        client_table_print(rows.table, &out);
+        client_table_print(output.table, &out);
     code = ctl_write(buf_bytes(&out));
 
-    client_table_free(rows.table);
+    client_table_free(output.table);
     json_decref(root);
     buf_done(&out);
     json_decref(slots);

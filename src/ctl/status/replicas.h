@@ -23,6 +23,6 @@ void ctl_each_replica(const json_t *slots, void (*on_replica)(const struct ctl_r
 bool ctl_replica_is_current(const struct ctl_replica *replica, uint64_t max_lag);
 json_t *ctl_replica_json(const struct ctl_replica *replica); /* the caller frees the result */
 /* Appends the progress of an install to the replica: "45 % of 1.2 GiB (540.0 MiB), 12 s left", or "-" if none runs. */
-void ctl_print_transfer(const struct ctl_replica *replica, struct buf *out);
+void ctl_append_transfer(const struct ctl_replica *replica, struct buf *out);
 
 #endif

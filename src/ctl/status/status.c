@@ -1,5 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The command `status`: shows the state of the whole cluster, once or repeatedly. */
+/* The command `status`: shows the state of the whole cluster, once or repeatedly.
+ *
+ * Terms:
+ * - A slot is a shard of the channels, and a replica is its copy on one node.
+ * - The leader is the replica that orders the slot's writes, as entries of a log. Only it knows the state of the
+ *   others. A slot is leaderless if it has none, and unseen if its leader did not answer.
+ * - The lag of a replica is the number of entries by which it is behind.
+ * - A slot is degraded if it lacks a replica, or has one that is behind.
+ * - An alarm is a problem that a node reports, and a job is work that runs in the background.
+ * - The overview holds the server's replies for one refresh, and the counts that are made from them.
+ *
+ * An int result is an exit code (enum ctl_exit). */
 #include "base/alloc.h"
 #include "ctl/common/jobs.h"
 #include "ctl/common/plain.h"
@@ -14,7 +25,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define CLEAR "\033[H\033[2J\033[3J"
+#define CLEAR_SCREEN "\033[H\033[2J\033[3J"
 
 /* LIST_TIMEOUT_MS limits the requests for alarms and jobs. Without a majority, a node cannot list all jobs, and
  * would wait long. The state is then shown without them. */
@@ -30,18 +41,19 @@ struct replica_totals {
 
 struct overview {
     struct ctl *ctl;
-    json_t *cluster, *slots; /* owned: the replies to CTL_CLUSTER_REPORTS and /v1/slots */
-    json_t *nodes;           /* borrowed from cluster */
-    json_t *alarms, *jobs;   /* owned: the replies to /v1/alarms and /v1/jobs; NULL: unknown */
-    int alarms_status, jobs_status;
+    json_t *cluster, *slots;        /* owned: the replies to CTL_CLUSTER_REPORTS and /v1/slots */
+    json_t *nodes;                  /* borrowed from cluster */
+    json_t *alarms, *jobs;          /* owned: the replies to /v1/alarms and /v1/jobs; NULL: unknown */
+    int alarms_status, jobs_status; /* the HTTP status of these two replies; 0: no valid reply */
     struct replica_totals totals;
     size_t ready, alarms_count;
-    uint64_t slots_total, led, degraded;
+    uint64_t slots_total, slots_with_leader, degraded;
     bool is_healthy;
 };
 
-/* Adds a replica to the totals. */
-static void on_replica(const struct ctl_replica *replica, void *arg)
+/* The callback of ctl_each_replica: adds a replica to the struct replica_totals at arg. A leaderless or unseen slot
+ * arrives as a single replica with that state. */
+static void add_to_totals(const struct ctl_replica *replica, void *arg)
 {
     struct replica_totals *totals = arg;
     bool is_leaderless = strcmp(replica->state, "leaderless") == 0, is_unseen = strcmp(replica->state, "unseen") == 0;
@@ -55,12 +67,13 @@ static void on_replica(const struct ctl_replica *replica, void *arg)
         totals->max_lag_node = replica->node;
     }
 
-    if (ctl_replica_is_current(replica, 0)) {
+    if (ctl_replica_is_current(replica, /* max_lag */ 0)) {
         totals->up_to_date++;
         return;
     }
 
-    /* The replicas arrive slot by slot. */
+    /* The replicas arrive slot by slot, so a slot is counted once by comparing it with the previous lagging
+     * replica's. */
     bool is_new_slot = totals->lagging_count == 0 || totals->lagging[totals->lagging_count - 1].slot != replica->slot;
     if (is_new_slot && !is_leaderless && !is_unseen)
         totals->lagging_slots++;
@@ -73,35 +86,34 @@ static void on_replica(const struct ctl_replica *replica, void *arg)
 static int compare_lagging(const void *a, const void *b)
 {
     const struct ctl_replica *one = a, *two = b;
-    bool one_moves = one->transfer_total > 0, two_moves = two->transfer_total > 0;
-    if (one_moves != two_moves)
-        return one_moves ? -1 : 1;
+    bool one_receives_copy = one->transfer_total > 0, two_receives_copy = two->transfer_total > 0;
+    if (one_receives_copy != two_receives_copy)
+        return one_receives_copy ? -1 : 1;
     return one->lag > two->lag ? -1 : one->lag < two->lag;
 }
 
 /* Counts ready nodes, degraded slots and alarms, and decides whether the cluster is healthy. */
-static void judge(struct overview *overview)
+static void assess_health(struct overview *overview)
 {
     overview->slots_total = jtree_get_u64(overview->cluster, "slot_count", 0);
-    overview->led = jtree_get_u64(overview->cluster, "led_slot_count", 0);
+    overview->slots_with_leader = jtree_get_u64(overview->cluster, "led_slot_count", 0);
 
-    /* The first count is the view of the node that has answered, and the second is that of the slots' leaders. */
-    uint64_t here = jtree_get_u64(overview->cluster, "degraded_slot_count", 0);
-    uint64_t everywhere = ctl_count_degraded(overview->slots);
-    overview->degraded = MAX(here, everywhere);
+    uint64_t by_answering_node = jtree_get_u64(overview->cluster, "degraded_slot_count", 0);
+    uint64_t by_leaders = ctl_count_degraded(overview->slots);
+    overview->degraded = MAX(by_answering_node, by_leaders);
 
     JTREE_EACH (node, overview->nodes)
         overview->ready += ctl_node_problem(overview->cluster, node) == NULL;
     overview->alarms_count = json_array_size(json_object_get(overview->alarms, "alarms"));
 
     bool are_nodes_ready = overview->ready == json_array_size(overview->nodes);
-    bool are_slots_whole = overview->led == overview->slots_total && overview->degraded == 0;
+    bool are_slots_whole = overview->slots_with_leader == overview->slots_total && overview->degraded == 0;
     bool have_all_answered = json_array_size(json_object_get(overview->alarms, "unreachable")) == 0;
     overview->is_healthy = are_nodes_ready && are_slots_whole && overview->alarms_count == 0 && have_all_answered;
 }
 
 /* Collects the state of the cluster. The caller must call overview_done, also after an error. */
-static int overview_take(struct ctl *ctl, struct overview *overview)
+static int overview_fetch(struct ctl *ctl, struct overview *overview)
 {
     *overview = (struct overview){.ctl = ctl};
     int code = ctl_get(ctl, CTL_CLUSTER_REPORTS, &overview->cluster);
@@ -110,15 +122,15 @@ static int overview_take(struct ctl *ctl, struct overview *overview)
     if (code != CTL_OK)
         return code;
 
-    ctl_each_replica(overview->slots, on_replica, &overview->totals);
+    ctl_each_replica(overview->slots, add_to_totals, &overview->totals);
     if (overview->totals.lagging_count > 0)
         qsort(overview->totals.lagging, overview->totals.lagging_count, sizeof(*overview->totals.lagging),
               compare_lagging);
 
     overview->nodes = json_object_get(overview->cluster, "nodes");
-    overview->alarms_status = ctl_ask_within(ctl, "/v1/alarms", LIST_TIMEOUT_MS, &overview->alarms);
-    overview->jobs_status = ctl_ask_within(ctl, "/v1/jobs?state=running", LIST_TIMEOUT_MS, &overview->jobs);
-    judge(overview);
+    overview->alarms_status = ctl_get_quietly_within(ctl, "/v1/alarms", LIST_TIMEOUT_MS, &overview->alarms);
+    overview->jobs_status = ctl_get_quietly_within(ctl, "/v1/jobs?state=running", LIST_TIMEOUT_MS, &overview->jobs);
+    assess_health(overview);
     return CTL_OK;
 }
 
@@ -134,7 +146,7 @@ static void overview_done(struct overview *overview)
 /* ---- as text ------------------------------------------------------------------------------------ */
 
 /* Appends the line "logs", with the sums over all slots of `root`, the reply to /v1/slots. */
-static void print_sums(const json_t *root, struct buf *out)
+static void append_log_sums(const json_t *root, struct buf *out)
 {
     uint64_t entries = 0, bytes = 0, deletes = 0, channels = 0;
     char size[CLIENT_COUNT_SIZE];
@@ -149,7 +161,8 @@ static void print_sums(const json_t *root, struct buf *out)
                client_plural(deletes, "delete record").text, client_plural(channels, "channel").text);
 }
 
-static void print_replicas(const json_t *cluster, struct buf *out)
+/* Appends the line "replicas": how many are up in the slot that has the fewest, and how many a slot should have. */
+static void append_replicas_up(const json_t *cluster, struct buf *out)
 {
     const json_t *copies = json_object_get(cluster, "copies");
     uint64_t up = jtree_get_u64(copies, "up_count", 0), wanted = jtree_get_u64(copies, "wanted_count", 0);
@@ -157,7 +170,8 @@ static void print_replicas(const json_t *cluster, struct buf *out)
                up < wanted ? "the weakest slot" : "every slot");
 }
 
-static void print_lag(const struct replica_totals *totals, struct buf *out)
+/* Appends the line "lag": in how many slots a replica lags, the worst lag, and where the lag is unknown. */
+static void append_lag(const struct replica_totals *totals, struct buf *out)
 {
     buf_append_string(out, "lag       ");
     if (totals->lagging_slots > 0)
@@ -176,34 +190,36 @@ static void print_lag(const struct replica_totals *totals, struct buf *out)
     buf_append_string(out, "\n");
 }
 
-static void print_age(const json_t *backup, struct buf *out)
+static void append_backup_age(const json_t *backup, struct buf *out)
 {
     char time[CLOCK_TEXT_SIZE];
     clock_format(jtree_get_u64(backup, "ended_at", 0), time);
-    ctl_print_duration(jtree_get_u64(backup, "age_ms", 0), out);
+    ctl_append_duration(jtree_get_u64(backup, "age_ms", 0), out);
     buf_printf(out, " ago, at %s\n", time);
 }
 
-static void print_backup(const json_t *cluster, struct buf *out)
+/* Appends the lines "backup": the ages of the last backup of any kind, and of the last full one. */
+static void append_backup(const json_t *cluster, struct buf *out)
 {
-    const json_t *any = json_object_get(cluster, "last_backup"), *full = json_object_get(cluster, "last_full_backup");
-    if (!json_is_object(any)) {
+    const json_t *last = json_object_get(cluster, "last_backup"),
+                 *last_full = json_object_get(cluster, "last_full_backup");
+    if (!json_is_object(last)) {
         buf_append_string(out, "backup    never: run 'lethectl backup'\n");
         return;
     }
 
     buf_append_string(out, "backup    ");
-    print_age(any, out);
+    append_backup_age(last, out);
 
     buf_append_string(out, "          last full backup ");
-    if (json_is_object(full))
-        print_age(full, out);
+    if (json_is_object(last_full))
+        append_backup_age(last_full, out);
     else
         buf_append_string(out, "never: run 'lethectl backup' without --base\n");
 }
 
-/* Counts the nodes whose version has features that the cluster does not use yet. A cluster reports level 0 until it has
- * stored a level, and then has nothing to finalize. */
+/* Counts the nodes whose version has features that the cluster does not use yet, which shows in a higher feature
+ * level. A cluster reports level 0 until it has stored a level, and the count is then 0. */
 static size_t count_upgraded(const struct overview *overview)
 {
     uint64_t level = jtree_get_u64(overview->cluster, "feature_level", 0);
@@ -216,7 +232,8 @@ static size_t count_upgraded(const struct overview *overview)
     return count;
 }
 
-static void print_upgrade(const struct overview *overview, struct buf *out)
+/* Appends the line "upgrade" if nodes run a new version whose features `upgrade finalize` has not enabled yet. */
+static void append_upgrade(const struct overview *overview, struct buf *out)
 {
     size_t upgraded = count_upgraded(overview), nodes = json_array_size(overview->nodes);
     if (upgraded == 0)
@@ -229,12 +246,13 @@ static void print_upgrade(const struct overview *overview, struct buf *out)
                           "upgrade   not finalized: to enable the new features, run 'lethectl upgrade finalize'\n");
 }
 
-/* Appends a line for each alarm or job in the list `name`, or "none". If state is not NULL, only items in this state
- * are shown. */
-static void print_list(const char *name, int status, const json_t *root, const char *state, struct buf *out)
+/* Appends a line for each alarm or job, or "none". `root` is the server's reply, `status` its HTTP status, and
+ * `name` both its JSON array and the label of the first line. If state is not NULL, only items in this state are
+ * shown. */
+static void append_alarms_or_jobs(const char *name, int status, const json_t *root, const char *state, struct buf *out)
 {
     const json_t *list = json_object_get(root, name);
-    size_t silent = json_array_size(json_object_get(root, "unreachable"));
+    size_t unreachable_nodes = json_array_size(json_object_get(root, "unreachable"));
     bool is_first = true;
     buf_printf(out, "%-9s ", name);
     if (status != 200) {
@@ -247,7 +265,7 @@ static void print_list(const char *name, int status, const json_t *root, const c
             continue;
 
         buf_append_string(out, is_first ? "" : "\n          ");
-        ctl_print_spaced(jtree_get_text(item, "kind", ""), out);
+        ctl_append_spaced(jtree_get_text(item, "kind", ""), out);
         buf_printf(out, " %s", jtree_get_text(item, "id", ""));
         uint64_t node = jtree_get_u64(item, "node", jtree_get_u64(item, "member", 0));
         if (node != 0) /* a job of the whole cluster has no node */
@@ -257,47 +275,48 @@ static void print_list(const char *name, int status, const json_t *root, const c
 
         const char *detail = jtree_get_text(item, "detail", "");
         buf_append_string(out, detail[0] != '\0' ? ": " : "");
-        ctl_print_explained(detail, out);
+        ctl_append_explained(detail, out);
         is_first = false;
     }
 
     if (is_first)
         buf_append_string(out, "none");
-    if (silent > 0)
-        buf_printf(out, "%s%s did not answer", is_first ? "; " : "\n          ", client_plural(silent, "node").text);
+    if (unreachable_nodes > 0)
+        buf_printf(out, "%s%s did not answer", is_first ? "; " : "\n          ",
+                   client_plural(unreachable_nodes, "node").text);
     buf_append_string(out, "\n");
 }
 
 /* Appends a line for each kind of background work that is late on a node. The line also has the code of the reason,
  * because the advice in docs/reference/alerts.md refers to that. */
-static void print_overdue(const struct overview *overview, struct buf *out)
+static void append_overdue(const struct overview *overview, struct buf *out)
 {
     const json_t *list = json_object_get(overview->alarms, "overdue");
-    const char *head = "overdue   ";
+    const char *label = "overdue   ";
     if (overview->alarms_status != 200)
-        buf_printf(out, "%sunknown: status %d\n", head, overview->alarms_status);
+        buf_printf(out, "%sunknown: status %d\n", label, overview->alarms_status);
     else if (json_array_size(list) == 0)
-        buf_printf(out, "%snone\n", head);
+        buf_printf(out, "%snone\n", label);
 
     JTREE_EACH (item, list) {
         uint64_t slot = jtree_get_u64(item, "slot", UINT64_MAX);
-        buf_printf(out, "%s%s, node %" PRIu64, head, jtree_get_text(item, "work", ""), jtree_get_u64(item, "node", 0));
+        buf_printf(out, "%s%s, node %" PRIu64, label, jtree_get_text(item, "work", ""), jtree_get_u64(item, "node", 0));
         if (slot != UINT64_MAX)
             buf_printf(out, ", slot %" PRIu64, slot);
         buf_append_string(out, ": ");
-        ctl_print_duration(jtree_get_u64(item, "overdue_ms", 0), out);
+        ctl_append_duration(jtree_get_u64(item, "overdue_ms", 0), out);
 
         const char *reason = json_string_value(json_array_get(json_object_get(item, "blocked_by"), 0));
         if (reason == NULL)
             reason = "";
         buf_printf(out, " late; %s (blocked by %s)\n", ctl_plain_reason(reason), reason);
-        head = "          ";
+        label = "          ";
     }
 }
 
 /* Adds a cell with the total lag of a node's replicas. Only leaders know the lag, so it is unknown if any slot has
  * no leader that answered. */
-static void add_lag(struct client_table *table, const struct replica_totals *totals, uint64_t node)
+static void add_lag_cell(struct client_table *table, const struct replica_totals *totals, uint64_t node)
 {
     bool is_known = totals->leaderless + totals->unseen == 0;
     uint64_t lag = 0;
@@ -307,14 +326,15 @@ static void add_lag(struct client_table *table, const struct replica_totals *tot
             is_known = is_known && totals->lagging[i].is_known;
         }
     }
-    ctl_add_known(table, is_known, lag);
+    ctl_add_if_known(table, is_known, lag);
 }
 
-static void print_nodes(const struct overview *overview, struct buf *out)
+/* Appends the table of nodes, and then a line with the problem of each node that is not ready. */
+static void append_nodes(const struct overview *overview, struct buf *out)
 {
-    static const char *const heads[] = {">NODE",    "NAME", "READY",   "STATE", ">SLOTS",
-                                        ">LEADERS", ">LAG", "VERSION", "HTTP",  ">CONTACT"};
-    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
+    static const char *const headings[] = {">NODE",    "NAME", "READY",   "STATE", ">SLOTS",
+                                           ">LEADERS", ">LAG", "VERSION", "HTTP",  ">CONTACT"};
+    struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
 
     JTREE_EACH (node, overview->nodes) {
         uint64_t id = jtree_get_u64(node, "id", 0);
@@ -324,7 +344,7 @@ static void print_nodes(const struct overview *overview, struct buf *out)
         if (contact_ms == UINT64_MAX)
             buf_append_string(&contact, "never");
         else
-            ctl_print_duration(contact_ms, &contact);
+            ctl_append_duration(contact_ms, &contact);
 
         ctl_add_number(table, id);
         ctl_add_text(table, node, "name");
@@ -332,7 +352,7 @@ static void print_nodes(const struct overview *overview, struct buf *out)
         ctl_add_text(table, node, "state");
         ctl_add_u64(table, node, "slot_count");
         ctl_add_u64(table, node, "leader_count");
-        add_lag(table, &overview->totals, id);
+        add_lag_cell(table, &overview->totals, id);
         ctl_add_text(table, node, "version");
         ctl_add_text(table, node, "http_address");
         client_table_add(table, buf_bytes(&contact));
@@ -352,36 +372,37 @@ static void print_nodes(const struct overview *overview, struct buf *out)
     }
 }
 
-static void print_lagging(const struct overview *overview, struct buf *out)
+/* Appends a table of the replicas that are not up to date, if there are any. Without --wide, it has only the worst. */
+static void append_lagging(const struct overview *overview, struct buf *out)
 {
-    static const char *const heads[] = {">SLOT", ">NODE", "ROLE", "STATE", ">LAG", "TRANSFER"};
+    static const char *const headings[] = {">SLOT", ">NODE", "ROLE", "STATE", ">LAG", "TRANSFER"};
     const struct replica_totals *totals = &overview->totals;
-    size_t most = overview->ctl->flags.is_wide ? SIZE_MAX : LAGGING_ROWS;
+    size_t max_rows = overview->ctl->flags.is_wide ? SIZE_MAX : LAGGING_ROWS;
     if (totals->lagging_count == 0)
         return;
 
-    struct client_table *table = client_table_new(heads, ARRAY_LEN(heads));
-    for (size_t i = 0; i < totals->lagging_count && i < most; i++) {
+    struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
+    for (size_t i = 0; i < totals->lagging_count && i < max_rows; i++) {
         const struct ctl_replica *replica = &totals->lagging[i];
         struct buf transfer = BUF_INIT;
-        ctl_print_transfer(replica, &transfer);
+        ctl_append_transfer(replica, &transfer);
         ctl_add_number(table, replica->slot);
         ctl_add_node(table, replica->node);
         client_table_addf(table, "%s", replica->role);
         client_table_addf(table, "%s", ctl_plain_replica_state(replica->state));
-        ctl_add_known(table, replica->is_known, replica->lag);
+        ctl_add_if_known(table, replica->is_known, replica->lag);
         client_table_add(table, buf_bytes(&transfer));
         buf_done(&transfer);
     }
 
     buf_append_string(out, "\n");
     client_table_print(table, out);
-    if (totals->lagging_count > most)
-        buf_printf(out, "and %zu more, see lethectl replica list --lagging\n", totals->lagging_count - most);
+    if (totals->lagging_count > max_rows)
+        buf_printf(out, "and %zu more, see lethectl replica list --lagging\n", totals->lagging_count - max_rows);
     client_table_free(table);
 }
 
-static void print_overview(const struct overview *overview, struct buf *out)
+static void append_overview(const struct overview *overview, struct buf *out)
 {
     char time[CLOCK_TEXT_SIZE];
     clock_format(clock_wall_ms(), time);
@@ -391,32 +412,37 @@ static void print_overview(const struct overview *overview, struct buf *out)
                overview->is_healthy ? "healthy" : "NOT HEALTHY");
     buf_printf(out, "nodes     %zu: %zu ready\n", json_array_size(overview->nodes), overview->ready);
     buf_printf(out, "slots     %" PRIu64 ": %" PRIu64 " with a leader, %" PRIu64 " degraded\n", overview->slots_total,
-               overview->led, overview->degraded);
+               overview->slots_with_leader, overview->degraded);
 
-    print_replicas(overview->cluster, out);
-    print_lag(&overview->totals, out);
-    print_backup(overview->cluster, out);
-    print_sums(overview->slots, out);
-    print_list("alarms", overview->alarms_status, overview->alarms, NULL, out);
-    print_list("jobs", overview->jobs_status, overview->jobs, "running", out);
-    print_overdue(overview, out);
-    print_upgrade(overview, out);
+    append_replicas_up(overview->cluster, out);
+    append_lag(&overview->totals, out);
+    append_backup(overview->cluster, out);
+    append_log_sums(overview->slots, out);
+    append_alarms_or_jobs("alarms", overview->alarms_status, overview->alarms, /* state */ NULL, out);
+    append_alarms_or_jobs("jobs", overview->jobs_status, overview->jobs, "running", out);
+    append_overdue(overview, out);
+    append_upgrade(overview, out);
 
     buf_append_string(out, "\n");
-    print_nodes(overview, out);
-    print_lagging(overview, out);
+    append_nodes(overview, out);
+    append_lagging(overview, out);
 }
 
 /* ---- as JSON ------------------------------------------------------------------------------------ */
 
+/* Returns a new reference to a member of a reply, or JSON null if there was no reply (root is NULL). If the reply
+ * lacks the member, returns NULL, so that JTREE_OBJECT leaves it out. */
 static json_t *member_or_null(const json_t *root, const char *name)
 {
     return root != NULL ? json_incref(json_object_get(root, name)) : json_null();
 }
 
+/* Returns the output of `status -o json`, which the caller frees. */
 static json_t *overview_json(const struct overview *overview)
 {
     const struct replica_totals *totals = &overview->totals;
+
+    /* Each leaderless or unseen slot was counted as one replica, of which nothing is known. */
     size_t unknown = totals->leaderless + totals->unseen;
     json_t *nodes = json_array(), *lagging = json_array();
 
@@ -431,7 +457,8 @@ static json_t *overview_json(const struct overview *overview)
     for (size_t i = 0; i < totals->lagging_count; i++)
         json_array_append_new(lagging, ctl_replica_json(&totals->lagging[i]));
 
-    json_t *slots = JTREE_OBJECT({"total", jtree_u64(overview->slots_total)}, {"with_leader", jtree_u64(overview->led)},
+    json_t *slots = JTREE_OBJECT({"total", jtree_u64(overview->slots_total)},
+                                 {"with_leader", jtree_u64(overview->slots_with_leader)},
                                  {"degraded", jtree_u64(overview->degraded)});
     json_t *replicas =
         JTREE_OBJECT({"total", jtree_u64(totals->replicas - unknown)}, {"up_to_date", jtree_u64(totals->up_to_date)},
@@ -450,16 +477,16 @@ static json_t *overview_json(const struct overview *overview)
 }
 
 /* Collects the state once, and appends it as text or JSON. Returns CTL_REFUSED if the cluster is not healthy. */
-static int draw(struct ctl *ctl, struct buf *out)
+static int refresh(struct ctl *ctl, struct buf *out)
 {
     struct overview overview;
-    int code = overview_take(ctl, &overview);
+    int code = overview_fetch(ctl, &overview);
     if (code == CTL_OK && ctl->is_json) {
         json_t *json = overview_json(&overview);
-        ctl_append_tree(ctl, json, NULL, out);
+        ctl_append_tree(ctl, json, /* list */ NULL, out);
         json_decref(json);
     } else if (code == CTL_OK) {
-        print_overview(&overview, out);
+        append_overview(&overview, out);
     }
 
     if (code == CTL_OK && !overview.is_healthy)
@@ -468,30 +495,30 @@ static int draw(struct ctl *ctl, struct buf *out)
     return code;
 }
 
-/* With --watch, returns the exit code of the last refresh. */
+/* Shows the state once, or repeatedly with --watch or --count. Returns the exit code of the last refresh. */
 int ctl_run_status(struct ctl *ctl)
 {
     int code = CTL_OK;
     bool is_terminal = isatty(STDOUT_FILENO) == 1 && !ctl->is_json;
     uint64_t default_count = ctl->flags.has_watch ? UINT64_MAX : 1;
-    uint64_t left = ctl->flags.has_count ? ctl->flags.count : default_count;
+    uint64_t refreshes_left = ctl->flags.has_count ? ctl->flags.count : default_count;
 
-    for (bool is_first = true; left > 0; is_first = false) {
+    for (bool is_first = true; refreshes_left > 0; is_first = false) {
         uint64_t begun_ms = clock_mono_ms();
         struct buf out = BUF_INIT;
         if (is_terminal && ctl->flags.has_watch)
-            fputs(CLEAR, stdout); /* ctl_write flushes stdout below, and reports a failure */
+            fputs(CLEAR_SCREEN, stdout); /* ctl_write flushes stdout below, and reports a failure */
         else if (!is_first && !ctl->is_json)
             buf_append_string(&out, "\n");
 
-        code = draw(ctl, &out);
+        code = refresh(ctl, &out);
         int written = ctl_write_take(&out);
         if (written != CTL_OK)
             return written;
 
-        left--;
+        refreshes_left--;
         uint64_t took_ms = clock_mono_ms() - begun_ms;
-        if (left > 0 && took_ms < ctl->flags.watch_ms)
+        if (refreshes_left > 0 && took_ms < ctl->flags.watch_ms)
             ctl_sleep_ms(ctl->flags.watch_ms - took_ms);
     }
     return code;
