@@ -150,20 +150,21 @@ const struct ctl_group ctl_groups[] = {
 const size_t ctl_commands_count = ARRAY_LEN(ctl_commands);
 const size_t ctl_groups_count = ARRAY_LEN(ctl_groups);
 
-const struct ctl_command *ctl_find_command(int count, char *const *words, int *ret_taken)
+const struct ctl_command *ctl_find_command(int count, char *const *words, int *ret_name_words)
 {
     for (size_t i = ctl_commands_count; i-- > 0;) { /* backwards, to find "backup verify" before "backup" */
         const char *name = ctl_commands[i].name;
-        size_t len = strcspn(name, " ");
-        bool has_first_word = count > 0 && strlen(words[0]) == len && memcmp(name, words[0], len) == 0;
+        size_t first_word_len = strcspn(name, " ");
+        bool has_first_word =
+            count > 0 && strlen(words[0]) == first_word_len && memcmp(name, words[0], first_word_len) == 0;
         if (!has_first_word)
             continue;
 
-        bool has_verb = name[len] == ' ';
-        if (has_verb && (count < 2 || strcmp(name + len + 1, words[1]) != 0))
+        bool has_second_word = name[first_word_len] == ' ';
+        if (has_second_word && (count < 2 || strcmp(name + first_word_len + 1, words[1]) != 0))
             continue;
 
-        *ret_taken = has_verb ? 2 : 1;
+        *ret_name_words = has_second_word ? 2 : 1;
         return &ctl_commands[i];
     }
     return NULL;

@@ -7,27 +7,27 @@
 #include <stdio.h>
 #include <string.h>
 
-/* Appends the command words that begin with `typed`: first words if group is empty, otherwise the words that can
- * follow `group`. */
-static void offer_commands(const char *group, const char *typed, struct buf *out)
+/* Appends the words of command names that begin with `typed`. A name has one or two words, such as "status" or "node
+ * add". If first_word is empty, offers first words; otherwise offers the second words that can follow it. */
+static void offer_commands(const char *first_word, const char *typed, struct buf *out)
 {
-    char wanted[80];
-    snprintf(wanted, sizeof(wanted), "%s%s%s", group, group[0] != '\0' ? " " : "", typed);
-    size_t start = strlen(group) + (group[0] != '\0');
+    char name_prefix[80];
+    snprintf(name_prefix, sizeof(name_prefix), "%s%s%s", first_word, first_word[0] != '\0' ? " " : "", typed);
+    size_t word_start = strlen(first_word) + (first_word[0] != '\0');
 
     const char *previous = "";
     for (size_t i = 0; i < ctl_commands_count; i++) {
         const char *name = ctl_commands[i].name;
-        if (strncmp(name, wanted, strlen(wanted)) != 0)
+        if (strncmp(name, name_prefix, strlen(name_prefix)) != 0)
             continue;
-        size_t end = start + strcspn(name + start, " ");
+        size_t word_end = word_start + strcspn(name + word_start, " ");
 
         /* A name that ends with this word is offered with its help. A first word that several commands share is
-         * offered once. */
-        if (name[end] == '\0')
-            buf_printf(out, "%s\t%s\n", name + start, ctl_commands[i].help);
-        else if (strncmp(name, previous, end + 1) != 0)
-            buf_printf(out, "%.*s\n", (int)end, name);
+         * offered once, by comparing it with the previous name: such commands are neighbours in the table. */
+        if (name[word_end] == '\0')
+            buf_printf(out, "%s\t%s\n", name + word_start, ctl_commands[i].help);
+        else if (strncmp(name, previous, word_end + 1) != 0)
+            buf_printf(out, "%.*s\n", (int)word_end, name);
         previous = name;
     }
 }
@@ -45,28 +45,32 @@ static void offer_flags(const struct ctl_flag_table *flags, const char *typed, s
 int ctl_complete(const struct ctl_flag_table *table, int count, char **words)
 {
     struct buf out = BUF_INIT;
-    int taken = 0, last = count - 1;
+    int name_words = 0, last = count - 1;
     if (last < 0)
         return CTL_USAGE;
 
-    int first = ctl_flags_count_leading(table, last, words); /* where the name of the command begins */
-    if (first < last && strcmp(words[first], "help") == 0)
-        first++;
+    /* Find where the name of the command begins: after the leading flags, and after "help". */
+    int name_at = ctl_flags_count_leading(table, last, words);
+    if (name_at < last && strcmp(words[name_at], "help") == 0)
+        name_at++;
 
-    const struct ctl_command *command = ctl_find_command(last - first, words + first, &taken);
-    const struct ctl_flag_table flags = command != NULL ? ctl_flags_of(table, command, CTL_COMMON_FLAGS)
-                                                        : ctl_flags_select(table, CTL_COMMON_FLAGS, "");
+    const struct ctl_command *command = ctl_find_command(last - name_at, words + name_at, &name_words);
+    const struct ctl_flag_table flags = command != NULL
+                                            ? ctl_flags_of(table, command, CTL_COMMON_FLAGS)
+                                            : ctl_flags_select(table, CTL_COMMON_FLAGS, /* more_names */ "");
 
-    const struct flag *before = last > 0 ? flags_find(flags.rows, flags.count, bytes_of_string(words[last - 1])) : NULL;
+    const struct flag *previous_flag =
+        last > 0 ? flags_find(flags.rows, flags.count, bytes_of_string(words[last - 1])) : NULL;
     /* If the last word is the value of a flag, only the values of --output can be offered. */
-    bool is_value = before != NULL && before->kind != FLAG_SWITCH && before->kind != FLAG_OPTIONAL_TIME;
+    bool is_value =
+        previous_flag != NULL && previous_flag->kind != FLAG_SWITCH && previous_flag->kind != FLAG_OPTIONAL_TIME;
     if (is_value) {
-        if (strcmp(before->name, "output") == 0)
+        if (strcmp(previous_flag->name, "output") == 0)
             buf_printf(&out, "table\njson\nndjson\n%s", command != NULL && command->has_csv ? "csv\n" : "");
     } else if (words[last][0] == '-') {
         offer_flags(&flags, words[last], &out);
-    } else if (last - first <= 1) {
-        offer_commands(last > first ? words[first] : "", words[last], &out);
+    } else if (last - name_at <= 1) { /* the first or second word of a name */
+        offer_commands(last > name_at ? words[name_at] : "", words[last], &out);
     }
     return ctl_write_take(&out);
 }

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The entry point of lethectl: finds the command, parses its flags and arguments, creates the HTTP client, and runs
- * the command. */
+ * the command.
+ *
+ * A word is one element of argv. The name of a command has one or two words. ctl->words gets the words that are
+ * neither the name nor flags: the arguments of the command. An int result is an exit code (enum ctl_exit). */
 #include "ctl/flags.h"
 #include "ctl/help.h"
 
@@ -26,11 +29,12 @@ static int set_output(struct ctl *ctl, const struct ctl_command *command)
 
 /* Returns whether an argument is empty, which usually comes from a shell variable that was not set. Only the TEXT of
  * a message, which is the last argument, may be empty. */
-static bool has_empty_word(const struct ctl *ctl, const struct ctl_command *command)
+static bool has_empty_argument(const struct ctl *ctl, const struct ctl_command *command)
 {
+    /* command->arguments is the usage text, such as "TYPE/ID TEXT|-". */
     bool ends_with_text = strstr(command->arguments, "TEXT|-") != NULL;
-    size_t texts = ends_with_text ? 1 : 0;
-    for (size_t i = 0; i + texts < ctl->words_count; i++)
+    size_t may_be_empty_count = ends_with_text ? 1 : 0;
+    for (size_t i = 0; i + may_be_empty_count < ctl->words_count; i++)
         if (ctl->words[i][0] == '\0')
             return true;
     return false;
@@ -45,7 +49,7 @@ static int run_command(struct ctl *ctl, const struct ctl_command *command)
         return code;
     if (ctl->words_count < command->words_min || ctl->words_count > command->words_max)
         return ctl_fail(CTL_USAGE, "usage: lethectl %s %s", command->name, command->arguments);
-    if (has_empty_word(ctl, command))
+    if (has_empty_argument(ctl, command))
         return ctl_fail(CTL_USAGE, "an argument is empty; usage: lethectl %s %s", command->name, command->arguments);
 
     const struct ctl_flags *flags = &ctl->flags;
@@ -58,14 +62,15 @@ static int run_command(struct ctl *ctl, const struct ctl_command *command)
         return ctl_fail(CTL_USAGE, "%s", why.text);
     ctl->client = client_access_connect(&ctl->access);
 
+    /* --to may give a node by its name, but the commands need its id. */
     if (flags->node != NULL)
         code = ctl_find_node(ctl, flags->node, &ctl->node);
     return code == CTL_OK ? command->run(ctl) : code;
 }
 
 /* Parses `words` as the flags and arguments of the command, and then runs it or shows its help. */
-static int run_words(struct ctl *ctl, const struct ctl_flag_table *table, const struct ctl_command *command, int count,
-                     char **words)
+static int parse_and_run(struct ctl *ctl, const struct ctl_flag_table *table, const struct ctl_command *command,
+                         int count, char **words)
 {
     /* JSON can only carry UTF-8. Replacing invalid bytes would turn one name into another, and could erase the wrong
      * user. */
@@ -74,11 +79,11 @@ static int run_words(struct ctl *ctl, const struct ctl_flag_table *table, const 
             return ctl_fail(CTL_USAGE, "an argument is not in UTF-8");
 
     struct why why = {0};
-    const struct ctl_flag_table taken = ctl_flags_of(table, command, CTL_COMMON_FLAGS);
-    struct flag_words found = {.items = ctl->words, .max = CTL_WORDS_MAX};
-    if (flags_parse(taken.rows, taken.count, count, words, &found, &why) != OK)
+    const struct ctl_flag_table accepted = ctl_flags_of(table, command, CTL_COMMON_FLAGS);
+    struct flag_words arguments = {.items = ctl->words, .max = CTL_WORDS_MAX};
+    if (flags_parse(accepted.rows, accepted.count, count, words, &arguments, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
-    ctl->words_count = found.count;
+    ctl->words_count = arguments.count;
 
     return ctl->flags.is_help ? ctl_help_one(table, command) : run_command(ctl, command);
 }
@@ -90,6 +95,7 @@ static bool is_help_flag(const char *word)
 
 int ctl_main(int argc, char **argv)
 {
+    /* These are the defaults of the flags. Parsing overwrites them through the pointers in the table. */
     struct ctl ctl = {
         .flags = {
             .timeout_ms = 30000, .connections = 4, .batch = 500, .min_lag = 1, .wait_ms = 300000, .watch_ms = 2000}};
@@ -104,30 +110,32 @@ int ctl_main(int argc, char **argv)
         return ctl_help_for(&table, argc - 2, argv + 2);
     if (strcmp(argv[1], "--version") == 0 || strcmp(argv[1], "version") == 0)
         return printf("lethectl %s\n", LETHE_VERSION) > 0 ? CTL_OK : CTL_LOCAL;
+
+    /* The scripts for shell completion call this hidden command. */
     if (strcmp(argv[1], "__complete") == 0)
         return ctl_complete(&table, argc - 2, argv + 2);
 
     /* The flags that all commands accept may stand before the name of the command. */
-    int leading = ctl_flags_count_leading(&table, argc - 1, argv + 1);
-    int rest = argc - 1 - leading;
-    char **name = argv + 1 + leading;
-    if (rest == 0 || name[0][0] == '-')
+    int leading_words = ctl_flags_count_leading(&table, argc - 1, argv + 1);
+    int remaining_words = argc - 1 - leading_words;
+    char **name = argv + 1 + leading_words;
+    if (remaining_words == 0 || name[0][0] == '-')
         return ctl_fail(CTL_USAGE, "no command given; see: lethectl help");
     if (strcmp(name[0], "help") == 0)
-        return ctl_help_for(&table, rest - 1, name + 1);
+        return ctl_help_for(&table, remaining_words - 1, name + 1);
 
-    int taken = 0; /* the number of words in the name */
-    const struct ctl_command *command = ctl_find_command(rest, name, &taken);
-    if (command == NULL && rest == 2 && is_help_flag(name[1])) /* as in `lethectl node --help` */
+    int name_words = 0; /* the number of words in the name */
+    const struct ctl_command *command = ctl_find_command(remaining_words, name, &name_words);
+    if (command == NULL && remaining_words == 2 && is_help_flag(name[1])) /* as in `lethectl node --help` */
         return ctl_help_for(&table, 1, name);
     if (command == NULL)
-        return ctl_unknown_command(rest, name);
+        return ctl_unknown_command(remaining_words, name);
 
     /* The command gets all words except its name, including the flags that stood before the name. */
     char **words = alloc_array((size_t)argc, sizeof(*words));
-    memcpy(words, argv + 1, (size_t)leading * sizeof(*words));
-    memcpy(words + leading, name + taken, (size_t)(rest - taken) * sizeof(*words));
-    int code = run_words(&ctl, &table, command, leading + rest - taken, words);
+    memcpy(words, argv + 1, (size_t)leading_words * sizeof(*words));
+    memcpy(words + leading_words, name + name_words, (size_t)(remaining_words - name_words) * sizeof(*words));
+    int code = parse_and_run(&ctl, &table, command, leading_words + remaining_words - name_words, words);
 
     free(words);
     client_free(ctl.client);

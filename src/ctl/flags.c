@@ -52,7 +52,7 @@ const struct ctl_flag_text ctl_flag_texts[] = {
 /* clang-format on */
 const size_t ctl_flag_texts_count = ARRAY_LEN(ctl_flag_texts);
 
-/* Stores the value of --file. "-" becomes NULL, which means standard output. */
+/* The `set` function of --file: stores its value. "-" becomes NULL, which means standard output. */
 static enum err set_file(const struct flag *flag, const char *text, struct why *why)
 {
     (void)why;
@@ -162,6 +162,7 @@ struct ctl_flag_table ctl_flags_of(const struct ctl_flag_table *table, const str
 {
     struct ctl_flag_table ret = ctl_flags_select(table, command->flags, more_names);
 
+    /* Replace the general help of a flag where this command has a text of its own. */
     for (size_t i = 0; i < ctl_flag_texts_count; i++) {
         const struct ctl_flag_text *text = &ctl_flag_texts[i];
         if (strcmp(text->command, command->name) != 0)

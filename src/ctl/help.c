@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Prints lethectl's help, and suggests corrections for unknown commands. */
+/* Prints lethectl's help, and suggests corrections for unknown commands.
+ *
+ * A word is one element of argv. The name of a command has one or two words. In a name of two, such as "node add",
+ * the first is called the noun and the second the verb. An int result is an exit code (enum ctl_exit). */
 #include "ctl/help.h"
 
 #include <string.h>
@@ -29,31 +32,32 @@ static const char *verb_of(const struct ctl_command *command, const char *noun)
 }
 
 /* Appends a line with the name of the command, and its help up to the first semicolon. */
-static void add_summary(const struct ctl_command *command, struct buf *out)
+static void append_summary(const struct ctl_command *command, struct buf *out)
 {
     buf_printf(out, "  %-19s  %.*s\n", command->name, (int)strcspn(command->help, ";"), command->help);
 }
 
 /* Appends the summaries of all commands, under the headings of their groups. */
-static void list_groups(struct buf *out)
+static void append_groups(struct buf *out)
 {
     size_t group = 0;
     for (size_t i = 0; i < ctl_commands_count; i++) {
         if (group < ctl_groups_count && strcmp(ctl_groups[group].first, ctl_commands[i].name) == 0)
             buf_printf(out, "\n%s:\n", ctl_groups[group++].title);
-        add_summary(&ctl_commands[i], out);
+        append_summary(&ctl_commands[i], out);
     }
 }
 
-/* Writes a help text, whose lines all end with a newline, and releases it. */
-static int write_out(struct buf *text)
+/* Wraps the long lines of a help text, writes it to stdout, and frees it. The text must end with a newline. */
+static int write_wrapped(struct buf *text)
 {
     flags_wrap_help(text);
     return ctl_write_take(text);
 }
 
-/* Suggests what a user means by a word that no command begins with. Appends a command of lethed, Lethe's word for
- * the same thing, or the commands that have the word as their verb. Appends nothing if the word is none of these. */
+/* Appends what a user probably means by a word that no command begins with: a command of the server program lethed,
+ * lethectl's name for the same thing, or the commands that have the word as their verb. Appends nothing if there is
+ * no such suggestion. */
 static void suggest_by_meaning(const char *word, struct buf *out)
 {
     static const char *const meanings[][2] = {{"dump", "'lethed dump'"},
@@ -74,8 +78,8 @@ static void suggest_by_meaning(const char *word, struct buf *out)
 
 int ctl_unknown_command(int count, char **words)
 {
-    /* A noun is the first word of a command, and a verb the second. Collect all nouns, and the verbs of the given
-     * one. */
+    /* Collect the first words of all commands, and the verbs that may follow words[0]. Spaces separate the words in
+     * these lists. */
     struct buf nouns = BUF_INIT, verbs = BUF_INIT, meant = BUF_INIT;
     for (size_t i = 0; i < ctl_commands_count; i++) {
         const char *name = ctl_commands[i].name, *verb = verb_of(&ctl_commands[i], words[0]);
@@ -85,22 +89,22 @@ int ctl_unknown_command(int count, char **words)
     }
     buf_append_string(&nouns, "help version");
 
-    struct bytes noun = words_nearest(buf_string(&nouns), bytes_of_string(words[0]));
-    struct bytes verb = count > 1 ? words_nearest(buf_string(&verbs), bytes_of_string(words[1])) : BYTES_NONE;
+    struct bytes nearest_noun = words_nearest(buf_string(&nouns), bytes_of_string(words[0]));
+    struct bytes nearest_verb = count > 1 ? words_nearest(buf_string(&verbs), bytes_of_string(words[1])) : BYTES_NONE;
     suggest_by_meaning(words[0], &meant);
 
-    /* The most specific advice is given. */
-    if (verb.len > 0)
+    /* Give the most specific advice that applies. */
+    if (nearest_verb.len > 0)
         ctl_fail(CTL_USAGE, "unknown command '%s %s'; did you mean '%s %.*s'?", words[0], words[1], words[0],
-                 (int)verb.len, (const char *)verb.data);
+                 (int)nearest_verb.len, (const char *)nearest_verb.data);
     else if (verbs.len > 0)
         ctl_fail(CTL_USAGE, "'%s' must be followed by one of: %s; see: lethectl help %s", words[0], buf_string(&verbs),
                  words[0]);
     else if (meant.len > 0)
         ctl_fail(CTL_USAGE, "unknown command '%s'; did you mean %s?", words[0], buf_string(&meant));
-    else if (noun.len > 0)
-        ctl_fail(CTL_USAGE, "unknown command '%s'; did you mean '%.*s'?", words[0], (int)noun.len,
-                 (const char *)noun.data);
+    else if (nearest_noun.len > 0)
+        ctl_fail(CTL_USAGE, "unknown command '%s'; did you mean '%.*s'?", words[0], (int)nearest_noun.len,
+                 (const char *)nearest_noun.data);
     else
         ctl_fail(CTL_USAGE, "unknown command '%s'; see: lethectl help", words[0]);
 
@@ -115,7 +119,7 @@ int ctl_help_all(const struct ctl_flag_table *table)
     struct buf out = BUF_INIT;
     buf_append_string(&out, "usage: lethectl COMMAND [ARGUMENT ...] [FLAG ...]\n\n"
                             "Operates a Lethe cluster over its HTTP API.\n");
-    list_groups(&out);
+    append_groups(&out);
 
     buf_append_string(&out, "\nFlags of all commands:\n");
     const struct ctl_flag_table common = ctl_flags_select(table, CTL_COMMON_FLAGS, "");
@@ -124,7 +128,7 @@ int ctl_help_all(const struct ctl_flag_table *table)
     buf_append_string(&out, "\nA channel is TYPE/ID, for example 2/room-1.\n"
                             "Use 'lethectl help COMMAND' for the arguments and flags of a command,\n"
                             "and 'lethectl help exit-codes' for the exit codes.\n");
-    return write_out(&out);
+    return write_wrapped(&out);
 }
 
 int ctl_help_one(const struct ctl_flag_table *table, const struct ctl_command *command)
@@ -133,9 +137,9 @@ int ctl_help_one(const struct ctl_flag_table *table, const struct ctl_command *c
     buf_printf(&out, "usage: lethectl %s%s%s [FLAG ...]\n\n%s\n\n", command->name,
                command->arguments[0] != '\0' ? " " : "", command->arguments, command->help);
 
-    const struct ctl_flag_table taken = ctl_flags_of(table, command, CTL_COMMON_FLAGS);
-    flags_help(taken.rows, taken.count, &out);
-    return write_out(&out);
+    const struct ctl_flag_table accepted = ctl_flags_of(table, command, CTL_COMMON_FLAGS);
+    flags_help(accepted.rows, accepted.count, &out);
+    return write_wrapped(&out);
 }
 
 static int help_exit_codes(void)
@@ -143,12 +147,12 @@ static int help_exit_codes(void)
     struct buf out = BUF_INIT;
     for (size_t i = 0; i < ctl_exit_rows_count; i++)
         buf_printf(&out, "%2d  %-14s %s\n", ctl_exit_rows[i].code, ctl_exit_rows[i].name, ctl_exit_rows[i].meaning);
-    return write_out(&out);
+    return write_wrapped(&out);
 }
 
 int ctl_help_for(const struct ctl_flag_table *table, int count, char **words)
 {
-    int taken = 0;
+    int name_words = 0;
     if (count == 0)
         return ctl_help_all(table);
     if (strcmp(words[0], "exit-codes") == 0)
@@ -156,7 +160,7 @@ int ctl_help_for(const struct ctl_flag_table *table, int count, char **words)
     if (strcmp(words[0], "man") == 0)
         return ctl_help_man(table);
 
-    const struct ctl_command *command = ctl_find_command(count, words, &taken);
+    const struct ctl_command *command = ctl_find_command(count, words, &name_words);
     if (command != NULL)
         return ctl_help_one(table, command);
 
@@ -164,6 +168,6 @@ int ctl_help_for(const struct ctl_flag_table *table, int count, char **words)
     struct buf out = BUF_INIT;
     for (size_t i = 0; i < ctl_commands_count; i++)
         if (verb_of(&ctl_commands[i], words[0]) != NULL)
-            add_summary(&ctl_commands[i], &out);
-    return out.len > 0 ? write_out(&out) : ctl_unknown_command(count, words);
+            append_summary(&ctl_commands[i], &out);
+    return out.len > 0 ? write_wrapped(&out) : ctl_unknown_command(count, words);
 }

@@ -13,7 +13,9 @@ struct ctl_exit_row {
 extern const struct ctl_exit_row ctl_exit_rows[];
 extern const size_t ctl_exit_rows_count;
 
+/* Prints the general help: all commands, and the flags that they all accept. */
 int ctl_help_all(const struct ctl_flag_table *table);
+/* Prints the usage line, the description and the flags of one command. */
 int ctl_help_one(const struct ctl_flag_table *table, const struct ctl_command *command);
 /* Prints the manual page. Defined in man.c. */
 int ctl_help_man(const struct ctl_flag_table *table);

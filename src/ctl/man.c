@@ -1,14 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The manual page in man(7) format, from the tables of commands, flags and exit codes. */
+/* The manual page in man(7) format, from the tables of commands, flags and exit codes.
+ *
+ * The requests of roff that it uses: .SH begins a section, .SS a subsection, and .TP an indented paragraph whose
+ * first line is its tag. \fB, \fI and \fR switch to bold, italic and regular type. */
 #include "ctl/help.h"
 
 /* Appends text, escaped for roff. Backslashes and hyphens are special there, and so is a dot or an apostrophe at the
  * start of a line. */
-static void append(const char *text, struct buf *out)
+static void append_escaped(const char *text, struct buf *out)
 {
-    bool is_start = out->len == 0 || out->data[out->len - 1] == '\n';
-    if (is_start && (*text == '.' || *text == '\''))
-        buf_append_string(out, "\\&");
+    bool is_line_start = out->len == 0 || out->data[out->len - 1] == '\n';
+    if (is_line_start && (*text == '.' || *text == '\''))
+        buf_append_string(out, "\\&"); /* a character without width, so that the line is not taken for a request */
 
     for (; *text != '\0'; text++)
         if (*text == '\\')
@@ -19,24 +22,25 @@ static void append(const char *text, struct buf *out)
             buf_put_u8(out, (uint8_t)*text);
 }
 
+/* Appends a paragraph with a tag such as "-o, --output FORMAT", and the help of the flag. */
 static void add_flag(const struct flag *flag, struct buf *out)
 {
     buf_append_string(out, ".TP\n");
     if (flag->letter != 0)
         buf_printf(out, "\\fB\\-%c\\fR, ", flag->letter);
     buf_append_string(out, "\\fB\\-\\-");
-    append(flag->name, out);
+    append_escaped(flag->name, out);
     buf_append_string(out, "\\fR");
 
     if (flag->kind != FLAG_SWITCH) {
-        bool may_be_missing = flag->kind == FLAG_OPTIONAL_TIME;
-        buf_append_string(out, may_be_missing ? "[=\\fI" : " \\fI");
-        append(flag->value, out);
-        buf_append_string(out, may_be_missing ? "\\fR]" : "\\fR");
+        bool is_value_optional = flag->kind == FLAG_OPTIONAL_TIME;
+        buf_append_string(out, is_value_optional ? "[=\\fI" : " \\fI");
+        append_escaped(flag->value, out);
+        buf_append_string(out, is_value_optional ? "\\fR]" : "\\fR");
     }
 
     buf_append_string(out, "\n");
-    append(flag->help, out);
+    append_escaped(flag->help, out);
     buf_append_string(out, "\n");
 }
 
@@ -46,19 +50,20 @@ static void add_flags(const struct ctl_flag_table *flags, struct buf *out)
         add_flag(&flags->rows[i], out);
 }
 
+/* Appends the subsection of a command. It leaves out the flags that all commands accept, which are under OPTIONS. */
 static void add_command(const struct ctl_flag_table *table, const struct ctl_command *command, struct buf *out)
 {
     buf_append_string(out, ".SS \"lethectl ");
-    append(command->name, out);
+    append_escaped(command->name, out);
     buf_append_string(out, command->arguments[0] != '\0' ? " " : "");
-    append(command->arguments, out);
+    append_escaped(command->arguments, out);
     buf_append_string(out, "\"\n");
 
-    append(command->help, out);
+    append_escaped(command->help, out);
     buf_append_string(out, ".\n");
 
-    const struct ctl_flag_table own = ctl_flags_of(table, command, "");
-    add_flags(&own, out);
+    const struct ctl_flag_table command_flags = ctl_flags_of(table, command, /* more_names */ "");
+    add_flags(&command_flags, out);
 }
 
 static void add_exit_codes(struct buf *out)
@@ -66,7 +71,7 @@ static void add_exit_codes(struct buf *out)
     buf_append_string(out, ".SH EXIT STATUS\n");
     for (size_t i = 0; i < ctl_exit_rows_count; i++) {
         buf_printf(out, ".TP\n.B %d\n", ctl_exit_rows[i].code);
-        append(ctl_exit_rows[i].meaning, out);
+        append_escaped(ctl_exit_rows[i].meaning, out);
         buf_append_string(out, "\n");
     }
 }
@@ -80,7 +85,7 @@ static void add_environment(struct buf *out)
     buf_append_string(out, ".SH ENVIRONMENT\n");
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         buf_printf(out, ".TP\n.B %s\n", rows[i][0]);
-        append(rows[i][1], out);
+        append_escaped(rows[i][1], out);
         buf_append_string(out, "\n");
     }
 }
@@ -100,7 +105,7 @@ int ctl_help_man(const struct ctl_flag_table *table)
                "\\fB\\-\\-yes\\fR.\n.SH OPTIONS\nThese flags work with all commands:\n",
                LETHE_VERSION);
 
-    const struct ctl_flag_table common = ctl_flags_select(table, CTL_COMMON_FLAGS, "");
+    const struct ctl_flag_table common = ctl_flags_select(table, CTL_COMMON_FLAGS, /* more_names */ "");
     add_flags(&common, &out);
 
     buf_append_string(&out, ".SH COMMANDS\n");
