@@ -22,8 +22,7 @@ void arena_init(struct arena *arena)
     *arena = (struct arena){NULL, 0};
 }
 
-/* Frees a chunk and all older ones. */
-static void free_from(struct arena_chunk *chunk)
+static void free_chunks(struct arena_chunk *chunk)
 {
     while (chunk != NULL) {
         struct arena_chunk *next = chunk->next;
@@ -34,7 +33,7 @@ static void free_from(struct arena_chunk *chunk)
 
 void arena_done(struct arena *arena)
 {
-    free_from(arena->chunks);
+    free_chunks(arena->chunks);
     arena_init(arena);
 }
 
@@ -46,7 +45,7 @@ void arena_clear(struct arena *arena)
         return;
 
     /* Keep the newest chunk for the next allocations. */
-    free_from(newest->next);
+    free_chunks(newest->next);
     newest->next = NULL;
     newest->used = 0;
 
@@ -76,9 +75,10 @@ static void add_chunk(struct arena *arena, size_t size)
 
 void *arena_alloc(struct arena *arena, size_t size)
 {
-    assert(size < (size_t)1 << 48);
+    assert(size < (size_t)1 << 48); /* far above any real size; keeps the sums below from overflowing */
 
-    /* An allocation of 0 bytes takes space too, so that each result is a valid pointer of its own. */
+    /* Round the size up to a multiple of ARENA_ALIGN. An allocation of 0 bytes takes space too, so that each result is
+     * a valid pointer of its own. */
     size_t need = (size + ARENA_ALIGN - 1) & ~(size_t)(ARENA_ALIGN - 1);
     if (need == 0)
         need = ARENA_ALIGN;

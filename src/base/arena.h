@@ -19,7 +19,8 @@ void *arena_alloc(struct arena *arena, size_t size); /* aligned to 16; not zeroe
 void *arena_zero(struct arena *arena, size_t size);
 struct bytes arena_copy(struct arena *arena, struct bytes bytes);
 char *arena_string(struct arena *arena, struct bytes bytes); /* copy with a NUL */
-/* Doubles the capacity of an array of count items of `size` bytes. Returns the new array. */
+/* Replaces the array `old`, which has `count` items of `size` bytes, by a copy with twice the capacity, or with a
+ * capacity of 64 at first. Updates *capacity, and returns the copy. The old array stays in the arena. */
 void *arena_grow(struct arena *arena, void *old, uint32_t count, uint32_t *capacity, size_t size);
 
 #endif

@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The growing byte buffer and the bounds-checked reader on which all binary formats are built. */
+/* The growing byte buffer and the bounds-checked reader on which all binary formats are built.
+ *
+ * Terms: A varint is an unsigned number in 1 to 10 bytes (LEB128). Each byte has 7 bits of the number, the lowest
+ * first, and its high bit says that another byte follows. A block is a varint with a length, and then that many
+ * bytes. */
 #include "base/buf.h"
 
 #include <endian.h>
@@ -116,7 +120,7 @@ void buf_put_u8(struct buf *buf, uint8_t value)
     *buf_extend(buf, 1) = value;
 }
 
-/* Defines buf_put_le16, buf_put_le32 and buf_put_le64. */
+/* Defines buf_put_le16, buf_put_le32 and buf_put_le64. `order` converts a value from the byte order of the host. */
 #define PUT(name, type, order)                                                                                         \
     void buf_put_##name(struct buf *buf, type value)                                                                   \
     {                                                                                                                  \
@@ -130,7 +134,6 @@ PUT(le64, uint64_t, htole64)
 
 void buf_put_varint(struct buf *buf, uint64_t value)
 {
-    /* Each byte has 7 bits of the value, the lowest first. Its high bit says that another byte follows. */
     while (value >= 0x80) {
         buf_put_u8(buf, (uint8_t)(value | 0x80));
         value >>= 7;
@@ -185,7 +188,8 @@ uint8_t reader_u8(struct reader *reader)
     return one.len == 0 ? 0 : one.data[0];
 }
 
-/* Defines reader_le16 and the other readers of integers with a fixed size. */
+/* Defines reader_le16 and the other readers of integers with a fixed size. `order` converts a value to the byte
+ * order of the host. */
 #define GET(name, type, order)                                                                                         \
     type reader_##name(struct reader *reader)                                                                          \
     {                                                                                                                  \
@@ -214,7 +218,8 @@ uint64_t reader_varint(struct reader *reader)
         if (at[i] >= 0x80)
             continue;
 
-        /* This is the last byte of the number. */
+        /* This is the last byte of the number. A zero there would be needless. The tenth byte has only bit 63 left
+         * to give, so it must not be above 1. */
         bool is_padded = i > 0 && at[i] == 0;
         bool overflows = i == BYTES_MAX - 1 && at[i] > 1;
         if (is_padded || overflows)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Validates channel names, and computes a channel's slot and hash. Stored data depends on the slot. */
+/* Validates the name of a channel (a sequence of messages), and computes its hash and its slot (shard). */
 #include "base/channel.h"
 
 #include "base/crc.h"
@@ -14,7 +14,7 @@ uint32_t channel_slot(struct channel channel, uint32_t slot_count)
 
 uint64_t channel_hash(struct channel channel)
 {
-    return hash64_of(channel.id, channel.type) >> 12 | 1;
+    return hash64_of(channel.id, channel.type) >> 12 | 1; /* the high 52 bits; the 1 keeps the result from being 0 */
 }
 
 enum err channel_check(struct channel channel, struct why *why)

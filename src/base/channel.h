@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Channel names (type and id), the slot of a channel, and message ids. Thread: any. */
+/* Channel names (type and id), the slot of a channel, and message ids. Thread: any.
+ *
+ * Terms: A channel is a named sequence of messages. A slot is a shard: a part of the channels, with its own Raft
+ * log. The log index of an entry is its number in that log. To forget an empty channel is to remove it together with
+ * its name. */
 #ifndef BASE_CHANNEL_H
 #define BASE_CHANNEL_H
 
@@ -13,7 +17,8 @@ struct channel {
     struct bytes id; /* borrowed; channel_check says what it may be */
 };
 
-/* Returns the slot (shard) of a channel: the CRC-32 of its id modulo slot_count. The type has no effect. */
+/* Returns the slot (shard) of a channel: the CRC-32 of its id modulo slot_count. The type has no effect. Stored data
+ * depends on the result, so it must not change. */
 uint32_t channel_slot(struct channel channel, uint32_t slot_count);
 /* Checks an id: 1 to 255 bytes of UTF-8 without control characters, and neither "." nor "..".
  * Errors: ERR_BAD_CHANNEL, with the reason in why */
@@ -23,13 +28,13 @@ static inline bool channel_is_equal(struct channel a, struct channel b)
     return a.type == b.type && bytes_is_equal(a.id, b.id);
 }
 
-/* To forget an empty channel is to remove it together with its name. Each slot stores the dedup rows of
- * such channels under this pseudo-channel. channel_check refuses its id, so no client can name it. */
+/* The pseudo-channel under which each slot stores the dedup rows of its forgotten channels. A dedup row lets a slot
+ * recognize a message that is sent again. channel_check refuses this id, so no client can name it. */
 #define CHANNEL_FORGOTTEN ((struct channel){0, bytes_of(".", 1)})
 /* Returns 52 bits of a hash of type and id, never 0. Use it only for tables in memory. */
 uint64_t channel_hash(struct channel channel);
 
-/* The size of selection.foreign_consumers with all consumers of a cluster. */
+/* The size of selection.foreign_consumers (selection.h) if it lists all consumers of a cluster. */
 enum { FOREIGN_CONSUMERS_MAX_BYTES = 512 };
 
 /* Identifies a forgotten channel, whose name was removed. Delete records and the change feed have this in place of
@@ -40,11 +45,11 @@ struct channel_trace {
     /* The token_prefix (selection.h) of the job that forgot the channel. The id began with it, and was longer. May be
      * empty. Borrowed. */
     struct bytes token_prefix;
-    struct bytes foreign_consumers; /* of that job too. Borrowed */
+    struct bytes foreign_consumers; /* the selection.foreign_consumers of the same job. Borrowed */
 };
 
-/* A message id is made of the slot (12 bits), the log index of the entry (40 bits) and the number of the message
- * within the entry (11 bits). */
+/* A message id is made of, from the high bits to the low: the slot (12 bits), the log index of the entry that stored
+ * the message (40 bits), and the position of the message within that entry (11 bits). */
 enum { MESSAGE_ID_POSITION_BITS = 11, MESSAGE_ID_INDEX_BITS = 40, ENTRY_MESSAGES_MAX = 2048 };
 static inline uint64_t message_id_of(uint32_t slot, uint64_t log_index, uint32_t position)
 {

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The codec functions for single values. Each one either writes or reads its value, as codec.h describes. */
+/* The codec functions for single values. Each one works in both directions: a writing codec appends *value to
+ * codec->out, and a reading codec fills *value in from codec->in. Only reading checks the limit `max`. After invalid
+ * input, codec->in.failed is set, and all later values are read as 0 or empty. Integers wider than a byte are stored
+ * as varints (buf.h). */
 #include "base/codec.h"
 
 #include <string.h>
@@ -18,6 +21,7 @@ void codec_u64(struct codec *codec, uint64_t *value, uint64_t max)
     *value = codec->in.failed ? 0 : number;
 }
 
+/* Goes through codec_u64. When reading, *value may be uninitialized. When writing, it may be const. */
 void codec_u32(struct codec *codec, uint32_t *value, uint32_t max)
 {
     uint64_t number = codec_is_reading(codec) ? 0 : *value;
@@ -26,6 +30,7 @@ void codec_u32(struct codec *codec, uint32_t *value, uint32_t max)
         *value = (uint32_t)number;
 }
 
+/* Goes through codec_u64. When reading, *value may be uninitialized. When writing, it may be const. */
 void codec_u16(struct codec *codec, uint16_t *value, uint16_t max)
 {
     uint64_t number = codec_is_reading(codec) ? 0 : *value;
@@ -46,10 +51,11 @@ void codec_u8(struct codec *codec, uint8_t *value, uint8_t max)
     *value = codec->in.failed ? 0 : number;
 }
 
+/* Stored as one byte, 0 or 1. When reading, *value may be uninitialized. When writing, it may be const. */
 void codec_bool(struct codec *codec, bool *value)
 {
     uint8_t number = codec_is_reading(codec) ? 0 : *value;
-    codec_u8(codec, &number, 1);
+    codec_u8(codec, &number, /* max */ 1);
     if (codec_is_reading(codec))
         *value = number;
 }
@@ -136,7 +142,8 @@ void codec_err(struct codec *codec, enum err *value)
         return;
     }
 
-    /* A newer node may send a slug that this build does not know. */
+    /* A newer node may send a slug that this build does not know. err_from_slug then returns ERR_INTERNAL, whose own
+     * slug differs from the one that was read. */
     enum err err = err_from_slug(slug);
     bool is_known = err != OK && strcmp(err_slug(err), slug) == 0;
     *value = is_known ? err : ERR_OUTCOME_UNKNOWN;
@@ -168,7 +175,7 @@ void codec_count(struct codec *codec, uint32_t *count, uint32_t max)
 
     /* Each element takes at least one byte. So a short input cannot cause a large allocation. */
     if (codec_is_reading(codec) && *count > reader_left(&codec->in)) {
-        codec_check(codec, false);
+        codec_check(codec, /* is_valid */ false);
         *count = 0;
     }
 }
@@ -178,25 +185,28 @@ void codec_count(struct codec *codec, uint32_t *count, uint32_t max)
 void codec_ranges(struct codec *codec, const struct range **ranges, uint32_t *count, uint32_t max)
 {
     codec_count(codec, count, max);
-    struct range *read = codec_is_reading(codec) ? arena_zero(codec->arena, *count * sizeof(*read)) : NULL;
+
+    /* When writing, `decoded` stays NULL. */
+    struct range *decoded = codec_is_reading(codec) ? arena_zero(codec->arena, *count * sizeof(*decoded)) : NULL;
 
     uint64_t previous_end = 0;
     for (uint32_t i = 0; i < *count && !codec->in.failed; i++) {
         uint64_t gap = 0, width = 0;
-        if (read == NULL) {
+        if (decoded == NULL) {
             gap = (*ranges)[i].start - previous_end;
             width = (*ranges)[i].end - (*ranges)[i].start;
         }
         CODEC_NUMBERS(codec, &gap, &width);
 
+        /* When reading, refuse a range that overlaps the previous one, or that ends above UINT64_MAX. */
         bool ascends = i == 0 || gap > 0;
         bool overflows = gap > UINT64_MAX - previous_end || width > UINT64_MAX - previous_end - gap;
         codec_check(codec, ascends && !overflows);
-        if (read != NULL)
-            read[i] = (struct range){previous_end + gap, previous_end + gap + width};
+        if (decoded != NULL)
+            decoded[i] = (struct range){previous_end + gap, previous_end + gap + width};
         previous_end += gap + width;
     }
 
-    if (read != NULL)
-        *ranges = read;
+    if (decoded != NULL)
+        *ranges = decoded;
 }

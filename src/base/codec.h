@@ -67,6 +67,7 @@ void codec_u64(struct codec *codec, uint64_t *value, uint64_t max);
 #define CODEC_NUMBERS(codec, ...)                                                                                      \
     codec_numbers(codec, (uint64_t *const[]){__VA_ARGS__},                                                             \
                   sizeof((uint64_t *const[]){__VA_ARGS__}) / sizeof(uint64_t *))
+/* Implements CODEC_NUMBERS. */
 void codec_numbers(struct codec *codec, uint64_t *const *values, size_t count);
 /* Writes or reads a variable of an enum whose values are below `count`, as one byte. */
 #define CODEC_ENUM(codec, value, count)                                                                                \
@@ -85,12 +86,13 @@ void codec_block(struct codec *codec, struct bytes *value, size_t max);
 void codec_rest(struct codec *codec, struct bytes *value);
 /* A string in an array of size bytes, with its NUL. A longer one, or one with a NUL inside, is refused. */
 void codec_string(struct codec *codec, char *value, size_t size);
-/* An error code, stored as its slug (base/err.h). An unknown slug is read as ERR_OUTCOME_UNKNOWN. */
+/* An error code, stored as its slug (its stable name in base/err.h). OK is stored as an empty string. An unknown
+ * slug is read as ERR_OUTCOME_UNKNOWN. */
 void codec_err(struct codec *codec, enum err *value);
 /* The type and id of a channel. With may_be_none, an empty id is accepted and means no channel. */
 void codec_channel(struct codec *codec, struct channel *value, bool may_be_none);
-/* What identifies a forgotten channel in place of its name. In a record, it follows the channel only if the
- * channel's id is empty. */
+/* What identifies a forgotten channel (one that was removed together with its name) in place of that name. In a
+ * record, it follows the channel only if the channel's id is empty. */
 void codec_trace(struct codec *codec, struct channel_trace *value);
 /* Ascending ranges that do not overlap. */
 void codec_ranges(struct codec *codec, const struct range **ranges, uint32_t *count, uint32_t max);

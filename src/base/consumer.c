@@ -1,5 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Validates, encodes and compares consumers, the named readers of the change feed (consumer.h). */
+/* Validates, encodes and compares consumers, and finds out which deletes concern them.
+ *
+ * Terms: A consumer is a named reader of the change feed, the stream of all new messages and deletes. Its filter is
+ * a channel type and a prefix of channel ids. Its cursor says, for each slot (shard), up to which index of the
+ * slot's Raft log it has confirmed the changes. Its owner is the access token that created it. `stated` is a
+ * consumer as a request describes it. A selection chooses the messages of a delete (selection.h). A consumer is
+ * foreign to a selection if its prefix excludes all channels of the selection. To forget a channel is to remove it
+ * together with its name. */
 #include "base/consumer.h"
 
 #include "base/hash.h"
@@ -38,6 +45,7 @@ enum err consumer_check(const struct consumer *consumer, struct why *why)
     return err == OK ? selection_check(&filter, why) : err;
 }
 
+/* Writes or reads one log index of a cursor, for CODEC_ARRAY. */
 static void index_fields(struct codec *codec, uint64_t *index)
 {
     CODEC_NUMBERS(codec, index);
@@ -54,6 +62,7 @@ void consumer_fields(struct codec *codec, struct consumer *consumer)
     codec_check(codec, consumer_check(consumer, NULL) == OK);
 }
 
+/* Writes or reads one stored consumer, for CODEC_ARRAY. */
 static void state_fields(struct codec *codec, struct consumer_state *state)
 {
     consumer_fields(codec, &state->stated);
@@ -86,8 +95,9 @@ enum consumer_outcome consumer_check_same(const struct consumer *stored, const s
 
 uint64_t consumer_id(const struct consumer_state *state)
 {
-    /* One log entry of one cluster creates at most one consumer, whose filter then never changes. The cluster id is
-     * hashed in little-endian order, so that all machines get the same result. */
+    /* The id is a hash of the cluster id and of the log index at which the consumer began. That pair is unique,
+     * because one log entry creates at most one consumer. The cluster id is hashed in little-endian order, so that
+     * all machines get the same result. */
     uint8_t cluster[sizeof(uint64_t)];
     for (size_t i = 0; i < sizeof(cluster); i++)
         cluster[i] = (uint8_t)(state->stated.cluster >> 8 * i);
@@ -95,11 +105,13 @@ uint64_t consumer_id(const struct consumer_state *state)
 }
 
 /* Whether a channel of the selection can have an id that begins with `prefix`. */
-static bool prefix_meets(struct bytes prefix, const struct selection *selection)
+static bool can_select_prefix(struct bytes prefix, const struct selection *selection)
 {
     if (selection->channel_id.len > 0)
         return bytes_has_prefix(selection->channel_id, prefix);
 
+    /* All ids of the selection begin with `known`. If the selection has no prefix, or has lost it, the prefix of the
+     * access token that made the request still holds. An id can have two prefixes only if one begins with the other. */
     struct bytes known = selection->channel_prefix.len > 0 ? selection->channel_prefix : selection->token_prefix;
     return bytes_has_prefix(known, prefix) || bytes_has_prefix(prefix, known);
 }
@@ -110,7 +122,7 @@ struct bytes consumers_list_foreign(const struct consumers *consumers, const str
     static_assert(CONSUMERS_MAX * sizeof(uint64_t) <= FOREIGN_CONSUMERS_MAX_BYTES, "all consumers fit");
     struct buf ids = BUF_INIT;
     for (uint32_t i = 0; i < consumers->count; i++)
-        if (!prefix_meets(consumers->items[i].stated.channel_prefix, selection))
+        if (!can_select_prefix(consumers->items[i].stated.channel_prefix, selection))
             buf_put_le64(&ids, consumer_id(&consumers->items[i]));
 
     struct bytes ret = arena_copy(arena, buf_bytes(&ids));
@@ -118,7 +130,7 @@ struct bytes consumers_list_foreign(const struct consumers *consumers, const str
     return ret;
 }
 
-/* Whether the selection lists this consumer among those that it does not concern. */
+/* Returns whether the consumer with this id is in selection->foreign_consumers (see consumers_list_foreign). */
 static bool is_foreign(uint64_t id, const struct selection *selection)
 {
     for (struct reader ids = reader_of(selection->foreign_consumers); reader_left(&ids) >= sizeof(id);)
@@ -132,7 +144,7 @@ bool consumer_is_concerned(struct selection filter, uint64_t id, const struct se
     if (type_filter_is_set(filter.channel_type) &&
         !type_filter_matches(selection->channel_type, (uint8_t)type_filter_get(filter.channel_type)))
         return false;
-    return prefix_meets(filter.channel_prefix, selection) && !is_foreign(id, selection);
+    return can_select_prefix(filter.channel_prefix, selection) && !is_foreign(id, selection);
 }
 
 uint64_t consumer_confirmed(const struct consumer *consumer, uint64_t cluster, uint32_t slot)

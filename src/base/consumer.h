@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A consumer is a named reader of the change feed. Slot 0 stores its name, its filter and its cursor, so that the
- * cluster can tell which deletes the consumer has confirmed. Thread: any. */
+/* A consumer is a named reader of the change feed, the stream of all new messages and deletes. Slot 0 stores its
+ * name, its filter and its cursor, so that the cluster can tell which deletes the consumer has confirmed.
+ * Thread: any.
+ *
+ * Terms: A slot is a shard with its own Raft log; a log index is the number of an entry in that log. A consumer
+ * confirms changes by storing a cursor that lies after them. To forget a channel is to remove it together with its
+ * name. */
 #ifndef BASE_CONSUMER_H
 #define BASE_CONSUMER_H
 
@@ -24,9 +29,9 @@ struct consumer {
 
 /* A consumer as slot 0 stores it. */
 struct consumer_state {
-    struct consumer stated;
-    uint64_t since_index; /* log index of the consumer's creation, or of its first cursor after a restore */
-    uint64_t created_ms;  /* time of the entry at since_index */
+    struct consumer stated; /* what requests have stated: name, owner, filter and cursor */
+    uint64_t since_index;   /* log index of the consumer's creation, or of its first cursor after a restore */
+    uint64_t created_ms;    /* time of the entry at since_index */
     uint64_t updated_ms;
 };
 
@@ -68,6 +73,7 @@ MUST_USE enum err consumer_check(const struct consumer *consumer, struct why *wh
 void consumer_fields(struct codec *codec, struct consumer *consumer);
 void consumers_fields(struct codec *codec, struct consumers *consumers);
 
+/* Returns the consumer's filter as a selection, which borrows from the consumer. */
 struct selection consumer_filter(const struct consumer *consumer);
 /* Checks that the request `stated` has the owner and the filter of `stored`. An empty owner matches every owner. */
 MUST_USE enum consumer_outcome consumer_check_same(const struct consumer *stored, const struct consumer *stated);
@@ -75,15 +81,16 @@ MUST_USE enum consumer_outcome consumer_check_same(const struct consumer *stored
  * is created again, or starts again after a restore, gets another one. The value is stored, and must not change. */
 uint64_t consumer_id(const struct consumer_state *state);
 /* Returns a value for selection.foreign_consumers, in arena: the ids, each as le64, of the consumers whose prefixes
- * exclude all channels of the selection. The selection must still have its names. */
+ * exclude all channels of the selection. Call it before selection_withhold removes the channel id and prefix that it
+ * compares. The list is what still excludes these consumers afterwards. */
 struct bytes consumers_list_foreign(const struct consumers *consumers, const struct selection *selection,
                                     struct arena *arena);
-/* Returns whether the consumer with this filter and id can have messages of a selection. Every decision whether a
- * delete or a job waits for a consumer is made here.
+/* Returns whether the consumer with this filter and id may have received messages of a selection. A delete or a job
+ * waits for the confirmation of such consumers only.
  *
- * It can if some channel matches both its filter and the selection. The channel need not exist: the consumer may have
- * its messages from before it was forgotten. If the selection has lost its channel id or prefix, a consumer counts
- * unless the type, the token_prefix or foreign_consumers excludes it. */
+ * It may have if some channel matches both its filter and the selection. The channel need not exist: the consumer
+ * may have read it before it was forgotten. If selection_withhold has removed the channel id or prefix, a consumer
+ * counts unless the type, the token_prefix or foreign_consumers excludes it. */
 bool consumer_is_concerned(struct selection filter, uint64_t id, const struct selection *selection);
 /* Returns the log index up to which the consumer has confirmed a slot of the cluster; 0: nothing. A cursor of another
  * cluster confirms nothing. So a restore, which gives the cluster a new id, resets all consumers. */

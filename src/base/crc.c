@@ -72,22 +72,24 @@ uint32_t crc32c_portable(uint32_t crc, struct bytes bytes)
 }
 
 #ifdef CRC_TARGET
+/* Continues a checksum with the processor's instructions: CRC_WORD for eight bytes at a time, and CRC_BYTE for the
+ * rest. As the standard requires, the bits are inverted before and after. */
 __attribute__((target(CRC_TARGET))) static uint32_t crc32c_hardware(uint32_t crc, struct bytes bytes)
 {
     const uint8_t *at = bytes.data;
     size_t left = bytes.len;
-    uint64_t wide = ~crc;
+    uint64_t crc_of_words = ~crc;
 
     for (; left >= 8; left -= 8, at += 8) {
         uint64_t word;
         memcpy(&word, at, sizeof(word));
-        wide = CRC_WORD(wide, word);
+        crc_of_words = CRC_WORD(crc_of_words, word);
     }
 
-    uint32_t narrow = (uint32_t)wide;
+    uint32_t crc_of_bytes = (uint32_t)crc_of_words;
     for (; left > 0; left--, at++)
-        narrow = CRC_BYTE(narrow, *at);
-    return ~narrow;
+        crc_of_bytes = CRC_BYTE(crc_of_bytes, *at);
+    return ~crc_of_bytes;
 }
 #endif
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What rows, answers and the HTTP API share of a delete job: a job that deletes the messages of a selection. */
+/* The states of a delete job, and the hash of its id. A delete job deletes the messages of a selection (selection.h)
+ * in the background, in each slot (shard) separately. */
 #ifndef BASE_DELETE_JOB_H
 #define BASE_DELETE_JOB_H
 
@@ -14,13 +15,14 @@ enum delete_job_state {
 };
 enum { DELETE_JOB_STATES = DELETE_JOB_HELD + 1 };
 
-/* Whether a job has done all that it could. */
+/* Whether a job has deleted all that it may. That is not so for a cancelled job. */
 static inline bool delete_job_is_finished(uint8_t state)
 {
     return state == DELETE_JOB_DONE || state == DELETE_JOB_HELD;
 }
 
-/* Orders jobs that began in the same millisecond. The value is stored, and must not change. */
+/* Returns the hash by which a slot finds a job, and orders jobs that began in the same millisecond. The value is
+ * stored, and must not change. */
 static inline uint64_t job_id_hash(struct bytes id)
 {
     return hash64_of(id, 0);

@@ -1,7 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The origin of a delete: who asked for it, and why. It passes unchanged from the request to the delete record, and
  * from there to replies and certificates. A job (a delete across many channels) gives its origin to each delete that
- * it makes. Thread: any. */
+ * it makes. Thread: any.
+ *
+ * Terms: A seq is the number of a message in its channel. An edit deletes the old payload of a message, so it has a
+ * delete record too. An undo is a restore that takes back some deletes. The demand of a delete is all messages that
+ * it asks to remove, even those that are already gone. To purge is to remove the bytes of deleted messages from the
+ * files of a node. An erasure is a delete, an edit or a job with `erase`, which asks for a purge at once. */
 #ifndef BASE_DELETE_ORIGIN_H
 #define BASE_DELETE_ORIGIN_H
 
@@ -9,20 +14,22 @@
 
 enum { DELETE_TEXT_MAX_BYTES = 256 }; /* limit of each text below, and of a job's id */
 
-/* What a delete by number or by time asks for. Its ranges have only the messages that it finds. This also covers those
- * that are gone already, so that no undo brings them back. */
+/* The demand of a delete with `keep` (all but the newest messages) or `before` (a time). The ranges of its delete
+ * record have only the messages that it found. The demand also covers those that were already gone, so that an undo
+ * of an earlier delete does not bring them back. */
 struct delete_demand {
     uint64_t last_seq;  /* the deleted messages up to this seq; 0: none */
     uint64_t before_ms; /* but only those from before this time; 0: all */
 };
 
-/* A demand that deletes nothing is stored with its time rounded up. Otherwise each repetition of a request such as
- * "older than 30 days" would be a new one. */
+/* Returns the demand with before_ms rounded up to a whole hour, but at most to UINT64_MAX. A demand that finds
+ * nothing to delete is stored in this form. Otherwise each repetition of a request such as "older than 30 days"
+ * would have another time, and would need a record of its own. */
 static inline struct delete_demand delete_demand_rounded(struct delete_demand demand)
 {
     enum { HOUR_MS = 3600 * 1000 };
-    uint64_t rest = (HOUR_MS - demand.before_ms % HOUR_MS) % HOUR_MS;
-    demand.before_ms += MIN(rest, UINT64_MAX - demand.before_ms);
+    uint64_t to_next_hour_ms = (HOUR_MS - demand.before_ms % HOUR_MS) % HOUR_MS;
+    demand.before_ms += MIN(to_next_hour_ms, UINT64_MAX - demand.before_ms);
     return demand;
 }
 
@@ -66,7 +73,7 @@ static inline bool delete_is_requested(const struct delete_origin *origin)
     return !delete_is_by_retention(origin) && !delete_is_edit(origin);
 }
 
-/* What a node has purged up to some log index. An *erasure* is a delete, an edit or a job with `erase`. */
+/* Which deletes a node has purged, up to some log index. */
 enum purge_scope {
     PURGE_ALL,      /* all deletes */
     PURGE_ERASURES, /* the erasures, each with all earlier deletes in the channels that it covers */
@@ -79,6 +86,7 @@ static inline enum purge_scope purge_scope_of(bool erases)
     return erases ? PURGE_ERASURES : PURGE_ALL;
 }
 
+/* Returns the table of the origin's members (fields.h). The two functions below depend on its first three rows. */
 static inline struct fields delete_origin_fields(const struct delete_origin *origin)
 {
     static const struct field table[] = {
@@ -106,7 +114,7 @@ static inline struct fields delete_origin_texts(const struct delete_origin *orig
 static inline struct fields delete_origin_given(const struct delete_origin *origin)
 {
     struct fields texts = delete_origin_texts(origin);
-    return (struct fields){texts.table + 1, texts.count - 1, texts.record};
+    return (struct fields){texts.table + 1, texts.count - 1, texts.record}; /* without request_id, the first row */
 }
 
 #endif

@@ -42,6 +42,7 @@ struct fields {
 #define FIELDS_INLINE static inline __attribute__((always_inline))
 #define FIELDS_EACH(i, fields) _Pragma("GCC unroll 32") for (uint32_t i = 0; i < (fields).count; i++)
 
+/* Returns the address of field i in the record. */
 FIELDS_INLINE void *fields_member(struct fields fields, uint32_t i)
 {
     return (uint8_t *)fields.record + fields.table[i].offset;
@@ -119,6 +120,7 @@ MUST_USE FIELDS_INLINE enum err fields_check(struct fields fields, struct why *w
 FIELDS_INLINE void fields_codec(struct codec *codec, struct fields fields)
 {
     uint32_t present = codec_is_reading(codec) ? 0 : fields_present(fields);
+    /* The bits of the present fields come first. The limit refuses a bit for which the table has no field. */
     codec_u32(codec, &present, (uint32_t)((1ull << fields.count) - 1));
 
     FIELDS_EACH (i, fields) {

@@ -19,6 +19,7 @@ uint64_t hash64_of(struct bytes bytes, uint64_t key)
 
 uint64_t hash64_of_pair(uint64_t number, struct bytes bytes)
 {
+    /* Hash the number first, so that similar numbers give unrelated keys. "pair" is an arbitrary constant. */
     uint64_t key = hash64_of(bytes_of_string("pair"), number);
     return hash64_of(bytes.len == 0 ? bytes_of_string("") : bytes, key);
 }

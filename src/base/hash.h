@@ -17,6 +17,7 @@ uint64_t hash64_of(struct bytes bytes, uint64_t key);
 /* Hashes a number together with a byte string. Do not pass the number to hash64_of as its key instead: similar keys
  * with similar short strings can give the same hash. */
 uint64_t hash64_of_pair(uint64_t number, struct bytes bytes);
+/* Add and subtract hashes as 128-bit numbers, which wrap around. */
 static inline struct hash128 hash128_add(struct hash128 a, struct hash128 b)
 {
     unsigned __int128 sum = (((unsigned __int128)a.high << 64) | a.low) + (((unsigned __int128)b.high << 64) | b.low);

@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* A binary min-heap of deadlines in an array. The place of a node is its position, counted from 1; 0 means that it is
+ * in no heap. The node at place p is nodes[p - 1]. Its parent has the place p / 2, and its children 2p and 2p + 1. */
 #include "base/heap.h"
 
 #include <stdlib.h>
 
 #include "base/alloc.h"
 #include "base/check.h"
-
-/* A binary min-heap in an array. Positions (`place`) are 1-based, so the parent of position p is p / 2, and its node
- * is nodes[p - 1]. */
 
 void heap_init(struct heap *heap)
 {
@@ -22,6 +21,7 @@ void heap_done(struct heap *heap)
     heap_init(heap);
 }
 
+/* Whether node a leaves the heap before b: it has an earlier deadline, or the same one and was pushed earlier. */
 static bool is_before(const struct heap_node *a, const struct heap_node *b)
 {
     return a->key != b->key ? a->key < b->key : a->order < b->order;
@@ -49,7 +49,8 @@ static void sift_down(struct heap *heap, struct heap_node *node)
 {
     size_t place = node->place;
     while (place * 2 <= heap->count) {
-        /* Choose the earlier child. nodes[child] is the right one, because places begin at 1. */
+        /* Choose the earlier child. The left one has the place `child`, so it is nodes[child - 1]; the right one is
+         * nodes[child]. */
         size_t child = place * 2;
         if (child < heap->count && is_before(heap->nodes[child], heap->nodes[child - 1]))
             child++;

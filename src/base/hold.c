@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Validates, encodes, adds and removes legal holds, and finds the one that covers a channel. */
+/* Validates, encodes, adds and removes legal holds, and finds the one that covers a channel.
+ *
+ * Terms: A legal hold keeps all messages of some channels from being deleted or edited. Its filter (a channel type,
+ * and a channel id or a prefix of ids) says which channels it covers. A list of holds is sorted by name. */
 #include "base/hold.h"
 
 #include "base/consumer.h"
@@ -9,6 +12,7 @@ static_assert((int)HOLD_NAME_MAX_BYTES == (int)CONSUMER_NAME_MAX_BYTES, "one che
 
 enum err hold_check_name(struct bytes name, struct why *why)
 {
+    /* The names of holds and of consumers have the same form. Only the text of the error differs. */
     if (consumer_check_name(name, NULL) == OK)
         return OK;
     return why_set(why, ERR_BAD_PARAMETER,
@@ -23,7 +27,7 @@ struct selection hold_filter(const struct hold *hold)
         .channel_type = hold->channel_type, .channel_prefix = hold->channel_prefix, .channel_id = hold->channel_id};
 }
 
-static bool is_text(struct bytes text)
+static bool is_valid_text(struct bytes text)
 {
     return text.len <= DELETE_TEXT_MAX_BYTES && utf8_is_valid(text);
 }
@@ -33,7 +37,7 @@ enum err hold_check(const struct hold *hold, struct why *why)
     struct selection filter = hold_filter(hold);
     if (hold->reason.len == 0)
         return why_set(why, ERR_BAD_PARAMETER, "a hold needs a 'reason'");
-    if (!is_text(hold->reason) || !is_text(hold->operator_name))
+    if (!is_valid_text(hold->reason) || !is_valid_text(hold->operator_name))
         return why_set(why, ERR_BAD_PARAMETER, "'reason' and 'operator' must be UTF-8 of at most %d bytes",
                        DELETE_TEXT_MAX_BYTES);
     if (!utf8_is_valid(hold->channel_prefix) || !utf8_is_valid(hold->channel_id))
@@ -57,6 +61,7 @@ enum err holds_check(const struct holds *holds, struct why *why)
     return err;
 }
 
+/* Writes or reads one hold, for CODEC_ARRAY. */
 static void hold_fields(struct codec *codec, struct hold *hold)
 {
     codec_block(codec, &hold->name, HOLD_NAME_MAX_BYTES);

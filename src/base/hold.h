@@ -26,7 +26,8 @@ struct holds {
     uint32_t count;           /* at most HOLDS_MAX */
 };
 
-/* Validate a name and a hold. Names have the same form as those of consumers. Errors: ERR_BAD_PARAMETER */
+/* Validate a name, a hold, and a list of holds with its order. Names have the same form as those of consumers
+ * (consumer_check_name). Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err hold_check_name(struct bytes name, struct why *why);
 MUST_USE enum err hold_check(const struct hold *hold, struct why *why);
 MUST_USE enum err holds_check(const struct holds *holds, struct why *why);
@@ -35,11 +36,14 @@ void holds_fields(struct codec *codec, struct holds *holds);
 
 /* Returns the index that a hold of this name has, or would get. */
 uint32_t holds_find(const struct holds *holds, struct bytes name, bool *ret_exists);
-/* Return the holds with one more, and without the one at an index. The new array is in arena, and its strings are
- * borrowed. The caller of holds_with must see to it that the name is new, and that there is room. */
+/* Returns a copy of the list with one more hold, at the position of its name. The name must be new, and the list
+ * must have fewer than HOLDS_MAX holds. The new array is in arena, and its strings are borrowed. */
 struct holds holds_with(const struct holds *holds, const struct hold *added, struct arena *arena);
+/* Returns a copy of the list without the hold at index `at`. The new array is in arena, and its strings are
+ * borrowed. */
 struct holds holds_without(const struct holds *holds, uint32_t at, struct arena *arena);
 
+/* Returns the hold's filter as a selection, which borrows from the hold. */
 struct selection hold_filter(const struct hold *hold);
 /* Returns the first hold that covers the channel, or NULL. */
 const struct hold *holds_covering(const struct holds *holds, struct channel channel);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A pool of byte strings with reference counts (intern.h). */
+/* A pool that keeps one copy of equal byte strings, with a reference count for each copy. */
 #include "base/intern.h"
 
 #include <stdlib.h>

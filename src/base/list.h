@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A doubly linked list. The links are members of the caller's structs. Not thread-safe. */
+/* A doubly linked list. The links are members of the caller's structs. The list is a ring through its head, a link
+ * that belongs to no item. Not thread-safe. */
 #ifndef BASE_LIST_H
 #define BASE_LIST_H
 

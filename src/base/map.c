@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The hash map consists of an array of entries, and a table of entry numbers with open addressing and linear
- * probing. A removed entry keeps its space in both until map_put rebuilds them. Keys of up to 16 bytes are stored in
- * the entry; longer keys are allocated separately. */
+ * probing. A place is an element of the table. It holds TABLE_EMPTY, TABLE_REMOVED, or the index of an entry plus 1.
+ * A removed entry keeps its space in the array and in the table until map_put rebuilds them. Keys of up to 16 bytes
+ * are stored in the entry; longer keys are allocated separately. */
 #include "base/map.h"
 
 #include <stdlib.h>
@@ -44,6 +45,7 @@ static struct bytes entry_key(const struct map_entry *entry)
     return bytes_of(is_inside ? entry->key.inside : entry->key.outside, entry->key_len);
 }
 
+/* Frees the entry's key, and marks the entry as removed: its value becomes NULL. */
 static void entry_done(struct map_entry *entry)
 {
     if (entry->key_len > KEY_INSIDE)
@@ -104,9 +106,11 @@ static void table_add(struct map *map, uint32_t hash, size_t number)
     map->table[at] = (uint32_t)number + 1;
 }
 
-/* Drops removed entries, and resizes the map so that at most half of its capacity (3/4 of the table) is in use. */
+/* Drops removed entries, and resizes the map. map_put calls it when the array of entries is full. */
 static void rebuild(struct map *map)
 {
+    /* The array gets room for 3/4 as many entries as the table has places. Choose the size so that the entries, with
+     * the one that is about to be added, fill at most half of that: 3/8 of the table. */
     size_t size = TABLE_MIN;
     while (size / 8 * 3 < map->count + 1)
         size *= 2;

@@ -54,6 +54,7 @@ static inline uint64_t message_expires_ms(const struct message_body *body, uint6
     return timestamp_ms + body->expire_s * UINT64_C(1000);
 }
 
+/* Returns the table of the body's members (fields.h). Their order is part of the stored format. */
 static inline struct fields message_fields(const struct message_body *body)
 {
     static const struct field table[] = {

@@ -46,7 +46,7 @@ static bool has_ip_address(const char *address)
 
 enum err name_split_member(const char *text, char ret_name[NAME_SIZE], const char **ret_address, struct why *why)
 {
-    /* Without "NAME@", the name is the first label of the host. An IP address has no such label. */
+    /* Without "NAME@", the name is the host name up to its first dot. An IP address gives no such name. */
     const char *at = strchr(text, '@');
     struct bytes name = bytes_of(text, at != NULL ? (size_t)(at - text) : strcspn(text, ".:"));
     if (at == NULL && has_ip_address(text))

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements node_set.h. */
+/* A small set of node ids, kept as a sorted array. */
 #include "base/node_set.h"
 
 #include <string.h>

@@ -6,6 +6,7 @@
 
 #include <string.h>
 
+/* Offsets and lengths of the parts of a `traceparent` header. The version and the flags have two hex digits each. */
 enum {
     TRACE_AT = 3,
     PARENT_AT = TRACE_AT + ORIGIN_TRACE_BYTES + 1,
@@ -20,14 +21,14 @@ bool origin_is_id(struct bytes text)
         return false;
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i];
-        bool is_word = (c >= '0' && c <= '9') || (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z');
-        if (!is_word && c != '.' && c != '_' && c != '-')
+        bool is_alphanumeric = (c >= '0' && c <= '9') || (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z');
+        if (!is_alphanumeric && c != '.' && c != '_' && c != '-')
             return false;
     }
     return true;
 }
 
-static bool is_hex(const uint8_t *at, size_t len)
+static bool is_lower_hex(const uint8_t *at, size_t len)
 {
     for (size_t i = 0; i < len; i++)
         if (!((at[i] >= '0' && at[i] <= '9') || (at[i] >= 'a' && at[i] <= 'f')))
@@ -38,10 +39,10 @@ static bool is_hex(const uint8_t *at, size_t len)
 /* Whether the text is a valid trace-id or parent-id: lower-case hex digits that are not all 0. */
 static bool is_hex_id(const uint8_t *at, size_t len)
 {
-    bool has_bit = false;
+    bool has_nonzero_digit = false;
     for (size_t i = 0; i < len; i++)
-        has_bit |= at[i] != '0';
-    return has_bit && is_hex(at, len);
+        has_nonzero_digit |= at[i] != '0';
+    return has_nonzero_digit && is_lower_hex(at, len);
 }
 
 bool origin_is_trace(struct bytes text)
@@ -58,7 +59,7 @@ bool origin_read_traceparent(struct bytes header, char ret_trace[ORIGIN_TRACE_BY
         return false;
 
     bool is_forbidden_version = at[0] == 'f' && at[1] == 'f';
-    if (!is_hex(at, 2) || is_forbidden_version)
+    if (!is_lower_hex(at, 2) || is_forbidden_version)
         return false;
 
     /* Only a later version may have more fields. */
@@ -70,7 +71,7 @@ bool origin_read_traceparent(struct bytes header, char ret_trace[ORIGIN_TRACE_BY
         return false;
     if (!is_hex_id(at + TRACE_AT, ORIGIN_TRACE_BYTES) || !is_hex_id(at + PARENT_AT, PARENT_BYTES))
         return false;
-    if (!is_hex(at + FLAGS_AT, 2))
+    if (!is_lower_hex(at + FLAGS_AT, 2))
         return false;
 
     memcpy(ret_trace, at + TRACE_AT, ORIGIN_TRACE_BYTES);

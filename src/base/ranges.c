@@ -32,26 +32,27 @@ size_t ranges_first_ending_from(const struct ranges *ranges, uint64_t value)
     return low;
 }
 
-/* Replaces `old` items, starting at position `at`, with one item. With old == 0 this inserts the item. */
-static void splice_one(struct ranges *ranges, size_t at, size_t old, struct range item)
+/* Replaces `replaced` items, starting at position `at`, with one item. If `replaced` is 0, this inserts the item. */
+static void splice_one(struct ranges *ranges, size_t at, size_t replaced, struct range item)
 {
-    if (old == 0 && ranges->count == ranges->capacity) {
+    if (replaced == 0 && ranges->count == ranges->capacity) {
         ranges->capacity = ranges->capacity == 0 ? 8 : ranges->capacity * 2;
         ranges->items = alloc_resize(ranges->items, ranges->capacity, sizeof(struct range));
     }
 
-    size_t behind = ranges->count - at - old;
-    if (old != 1 && behind > 0)
-        memmove(&ranges->items[at + 1], &ranges->items[at + old], behind * sizeof(struct range));
+    size_t items_after = ranges->count - at - replaced;
+    if (replaced != 1 && items_after > 0)
+        memmove(&ranges->items[at + 1], &ranges->items[at + replaced], items_after * sizeof(struct range));
 
     ranges->items[at] = item;
-    ranges->count = ranges->count + 1 - old;
+    ranges->count = ranges->count + 1 - replaced;
 }
 
 void ranges_add(struct ranges *ranges, uint64_t start, uint64_t end)
 {
     assert(start <= end);
-    /* Find the items that overlap or touch the new range, and replace them with their union. */
+    /* Find the items that overlap or touch the new range, and replace them with their union. These are the items
+     * that reach into [start - 1, end + 1]; the tests for 0 and UINT64_MAX keep those bounds from wrapping around. */
     size_t at = ranges_first_ending_from(ranges, start == 0 ? 0 : start - 1);
     size_t after = at;
     struct range item = {start, end};

@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Validates and encodes retention rules, and computes the limits that apply to a channel. */
+/* Validates and encodes retention rules, and computes the limits that apply to a channel.
+ *
+ * Terms: A retention rule limits the age, number or size of the messages in all channels that match its filter: a
+ * channel type and a prefix of channel ids. struct retention_rules has all rules of a cluster, sorted by name, and
+ * its legal holds (hold.h). Its revision counts the changes, so revision 0 has no rule and no hold. */
 #include "base/retention.h"
 
 #include "base/consumer.h"
@@ -9,6 +13,7 @@ static_assert((int)RULE_NAME_MAX_BYTES == (int)CONSUMER_NAME_MAX_BYTES, "one che
 
 enum err retention_check_name(struct bytes name, struct why *why)
 {
+    /* The names of rules and of consumers have the same form. Only the text of the error differs. */
     if (consumer_check_name(name, NULL) == OK)
         return OK;
     return why_set(why, ERR_BAD_PARAMETER,
@@ -87,7 +92,7 @@ bool retention_rules_decode(struct bytes encoded, struct arena *arena, struct re
 }
 
 /* Lowers *limit to `other`. For both, 0 means no limit. */
-static void lower(uint64_t *limit, uint64_t other)
+static void lower_limit(uint64_t *limit, uint64_t other)
 {
     if (other != 0 && (*limit == 0 || other < *limit))
         *limit = other;
@@ -101,10 +106,10 @@ struct retention retention_of(const struct retention_rules *rules, struct channe
             !bytes_has_prefix(channel.id, rule->channel_prefix))
             continue;
 
-        lower(&own.max_age_ms, rule->limits.max_age_ms);
-        lower(&own.max_messages, rule->limits.max_messages);
-        lower(&own.max_bytes, rule->limits.max_bytes);
-        lower(&own.max_idle_ms, rule->limits.max_idle_ms);
+        lower_limit(&own.max_age_ms, rule->limits.max_age_ms);
+        lower_limit(&own.max_messages, rule->limits.max_messages);
+        lower_limit(&own.max_bytes, rule->limits.max_bytes);
+        lower_limit(&own.max_idle_ms, rule->limits.max_idle_ms);
     }
     return own;
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Retention limits, and the rules that give them to many channels. Thread: any. */
+/* Retention limits, and the rules that give them to many channels. Messages that exceed a limit of their channel, on
+ * age, number or size, are deleted automatically. Thread: any. */
 #ifndef BASE_RETENTION_H
 #define BASE_RETENTION_H
 
@@ -21,21 +22,21 @@ static inline bool retention_is_none(const struct retention *limits)
     return (limits->max_age_ms | limits->max_messages | limits->max_bytes | limits->max_idle_ms) == 0;
 }
 
-/* Whether a channel is over max_messages or max_bytes. It may exceed them by 1/64, so that a channel at its limit does
- * not need a delete for every new message. */
+/* Whether a channel's number of messages or bytes, `size`, is over its limit `max` (0: none). It may exceed the
+ * limit by 1/64, so that a channel at its limit does not need a delete for every new message. */
 static inline bool retention_is_exceeded(uint64_t size, uint64_t max)
 {
     return max != 0 && size > max && size - max > max / 64;
 }
 
-/* Returns how long the deletion of an expired message may be delayed, so that one delete also covers the messages of
- * the channel that expire soon after it. */
+/* Returns how long the deletion of a message may be delayed after it has reached the age limit age_ms: 1/64 of that
+ * limit, but at most 2 seconds. One delete then also covers the messages of the channel that expire soon after it. */
 static inline uint64_t retention_grace_ms(uint64_t age_ms)
 {
     return MIN(age_ms / 64, 2000);
 }
 
-/* Returns the first time at which a message with this timestamp is older than age_ms plus the grace period. */
+/* Returns the first time at which a message with this timestamp is older than age_ms plus retention_grace_ms. */
 static inline uint64_t retention_due_ms(uint64_t timestamp_ms, uint64_t age_ms)
 {
     uint64_t due_ms = MIN(timestamp_ms, UINT64_MAX / 4) + MIN(age_ms, UINT64_MAX / 4); /* clamped against overflow */
@@ -74,9 +75,10 @@ void retention_rules_encode(const struct retention_rules *rules, struct buf *out
 /* Decodes rules, and allocates them and their strings in arena. Returns false if the bytes are invalid. */
 bool retention_rules_decode(struct bytes encoded, struct arena *arena, struct retention_rules *ret);
 
+/* Returns the rule's filter as a selection, which borrows from the rule. */
 struct selection retention_filter(const struct retention_rule *rule);
-/* Returns the limits that apply to a channel: for each kind of limit, the lowest of the channel's own value and the
- * values of the matching rules. */
+/* Returns the limits that apply to a channel. `own` has the limits that were set on the channel itself. For each
+ * kind of limit, the result is the lowest of that value and the values of the matching rules. */
 struct retention retention_of(const struct retention_rules *rules, struct channel channel, struct retention own);
 
 #endif

@@ -15,6 +15,7 @@ static inline struct rng rng_of(uint64_t seed)
     return (struct rng){seed};
 }
 
+/* Returns the next 64 bits. The constants and shifts are those of splitmix64. */
 static inline uint64_t rng_next(struct rng *rng)
 {
     uint64_t z = (rng->state += 0x9e3779b97f4a7c15ull);
@@ -26,6 +27,7 @@ static inline uint64_t rng_next(struct rng *rng)
 /* Uniform in [0, limit); 0 if limit is 0. */
 static inline uint64_t rng_below(struct rng *rng, uint64_t limit)
 {
+    /* The high half of the 128-bit product scales the random number to the limit, without a division. */
     return limit == 0 ? 0 : (uint64_t)(((unsigned __int128)rng_next(rng) * limit) >> 64);
 }
 
@@ -33,6 +35,7 @@ static inline uint64_t rng_below(struct rng *rng, uint64_t limit)
 static inline uint64_t rng_between(struct rng *rng, uint64_t low, uint64_t high)
 {
     uint64_t width = high - low + 1;
+    /* The width wraps around to 0 if the range has all 2^64 values. */
     return width == 0 ? rng_next(rng) : low + rng_below(rng, width);
 }
 

@@ -1,5 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Validates and evaluates selections, the conditions that choose messages for a delete job, a count or an export. */
+/* Validates and evaluates selections, the conditions that choose messages for a delete job, a count or an export.
+ *
+ * Terms: from_uid is the condition on the senders: a list of user names in one string, in ascending order, with
+ * SELECTION_SEPARATOR between them. To withhold a name (of users, of a channel, or a prefix of channel ids) is to
+ * remove it from the selection of a job that has ended, because it can be personal data. To forget a channel is to
+ * remove it together with its name. token_prefix is the prefix of channel ids to which the access token of the
+ * request is limited. */
 #include "base/selection.h"
 
 #include <stdlib.h>
@@ -8,16 +14,16 @@
 /* Checks the form of from_uid: names of a valid length, in ascending order and without duplicates. */
 static enum err check_users(struct bytes users, struct why *why)
 {
-    struct bytes name, last = BYTES_NONE;
+    struct bytes name, previous = BYTES_NONE;
     if (users.len > 0 && users.data[users.len - 1] == SELECTION_SEPARATOR)
         return why_set(why, ERR_BAD_PARAMETER, "'from_uid' has an empty name");
 
     for (uint32_t count = 1; selection_next_user(&users, &name); count++) {
-        bool ascends = bytes_compare(last, name) < 0; /* an empty name never does */
+        bool ascends = bytes_compare(previous, name) < 0; /* false for an empty name too */
         if (count > SELECTION_USERS_MAX || name.len > MESSAGE_FROM_UID_MAX_BYTES || !ascends)
             return why_set(why, ERR_BAD_PARAMETER, "'from_uid' must have at most %d different names of 1 to %d bytes",
                            SELECTION_USERS_MAX, MESSAGE_FROM_UID_MAX_BYTES);
-        last = name;
+        previous = name;
     }
     return OK;
 }
@@ -114,7 +120,7 @@ bool selection_has_channel(const struct selection *selection, struct channel cha
            bytes_has_prefix(channel.id, selection->channel_prefix);
 }
 
-/* Clears a name of the selection. If it was set, records `condition` in `withheld`. */
+/* Clears `name`, a member of the selection. If it was not empty, sets its bit `condition` in selection->withheld. */
 static void withhold(struct selection *selection, struct bytes *name, uint8_t condition)
 {
     if (name->len > 0)
@@ -132,7 +138,7 @@ void selection_withhold(struct selection *selection)
 
 bool selection_loses_channels(const struct selection *selection)
 {
-    struct selection left = *selection;
-    selection_withhold(&left);
-    return (left.withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) != 0;
+    struct selection copy = *selection;
+    selection_withhold(&copy);
+    return (copy.withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) != 0;
 }

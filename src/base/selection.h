@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A selection (in the API: a selector) describes the messages that a delete job removes, or that a query counts or
- * exports. A message is selected if it meets all conditions that are set. Thread: any. */
+ * exports. A message is selected if it meets all conditions that are set. Thread: any.
+ *
+ * Terms: To forget a channel is to remove it together with its name. A consumer is a named reader of the change feed
+ * (consumer.h); a job waits until the consumers of its channels have confirmed its deletes. A limited token is an
+ * access token for only some channels. */
 #ifndef BASE_SELECTION_H
 #define BASE_SELECTION_H
 
@@ -22,7 +26,7 @@ struct type_filter {
 };
 enum { CHANNEL_TYPE_ANY = -1, TYPE_FILTER_ENCODED_MAX = UINT8_MAX + 1 };
 
-/* type: 0 to 255, or CHANNEL_TYPE_ANY */
+/* Returns the filter for a type from 0 to 255, or for CHANNEL_TYPE_ANY. */
 static inline struct type_filter type_filter_of(int type)
 {
     return (struct type_filter){(uint32_t)(type + 1)};
@@ -56,11 +60,12 @@ struct selection {
     /* For a job of a limited token: the token's prefix, with which every selected channel id begins. selection_withhold
      * keeps it, so that an ended job does not wait for the consumers of other prefixes. */
     struct bytes token_prefix;
-    /* For a job that will lose its channel id or prefix: the consumers whose filters these names had excluded when it
-     * began (consumers_list_foreign). selection_withhold keeps it. */
+    /* For a job whose channel id or prefix selection_withhold will remove: the ids of the consumers that this id or
+     * prefix excluded when the job began (consumers_list_foreign). selection_withhold keeps them. */
     struct bytes foreign_consumers;
 };
 
+/* Returns the table of the selection's members (fields.h). Their order is part of the stored format. */
 static inline struct fields selection_fields(const struct selection *selection)
 {
     static const struct field table[] = {
@@ -89,14 +94,15 @@ bool selection_next_user(struct bytes *users, struct bytes *ret_name);
 /* Returns whether a from_uid value has this name. It is a binary search. */
 bool selection_has_user(struct bytes users, struct bytes name);
 uint32_t selection_count_users(const struct selection *selection);
+/* Returns whether the channel meets the selection's conditions on type, id and prefix. */
 bool selection_has_channel(const struct selection *selection, struct channel channel);
-/* Returns the selection of one channel. */
 static inline struct selection selection_of_channel(struct channel channel)
 {
     return (struct selection){.channel_type = type_filter_of(channel.type), .channel_id = channel.id};
 }
-/* Returns a selection that has the channel of a delete record. If that channel is forgotten, the selection has all
- * channels that it may have been, and only serves consumer_is_concerned. */
+/* Returns a selection for the channel of a delete record. If that channel is forgotten, its id is empty, and `trace`
+ * has what is still known about it. The selection then has all channels that it may have been, so pass it only to
+ * consumer_is_concerned. */
 static inline struct selection selection_of_record(struct channel channel, struct channel_trace trace)
 {
     struct selection ret = selection_of_channel(channel);

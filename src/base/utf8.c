@@ -4,7 +4,8 @@
 
 #include <string.h>
 
-/* The bounds of the second byte of a code point depend on the first byte (RFC 3629, section 4). */
+/* Whether `second` may follow `first` at the start of a code point. It must be a continuation byte, 0x80 to 0xbf.
+ * Some first bytes allow only a part of that range (RFC 3629, section 4). */
 static bool is_valid_second(uint8_t first, uint8_t second)
 {
     switch (first) {
@@ -21,9 +22,9 @@ static bool is_valid_second(uint8_t first, uint8_t second)
     }
 }
 
-/* Returns the length in bytes of the first code point, or 0 if it is invalid. left: the bytes from `at` on, at least
- * 1. */
-static size_t point_len(const uint8_t *at, size_t left)
+/* Returns the length in bytes of the code point at `at`, or 0 if it is invalid. `left` is the number of bytes that
+ * may be read, at least 1. */
+static size_t code_point_len(const uint8_t *at, size_t left)
 {
     uint8_t first = at[0];
     if (first < 0x80)
@@ -42,7 +43,7 @@ static size_t point_len(const uint8_t *at, size_t left)
     if (left < len || !is_valid_second(first, at[1]))
         return 0;
     for (size_t i = 2; i < len; i++)
-        if ((at[i] & 0xc0) != 0x80)
+        if ((at[i] & 0xc0) != 0x80) /* not a continuation byte */
             return 0;
     return len;
 }
@@ -51,7 +52,7 @@ bool utf8_is_valid(struct bytes bytes)
 {
     size_t i = 0;
     while (i < bytes.len) {
-        /* Most text is ASCII: check eight bytes at once. */
+        /* Most text is ASCII, whose bytes have no high bit: check eight bytes at once. */
         uint64_t word;
         if (bytes.len - i >= sizeof(word)) {
             memcpy(&word, bytes.data + i, sizeof(word));
@@ -61,7 +62,7 @@ bool utf8_is_valid(struct bytes bytes)
             }
         }
 
-        size_t len = point_len(bytes.data + i, bytes.len - i);
+        size_t len = code_point_len(bytes.data + i, bytes.len - i);
         if (len == 0)
             return false;
         i += len;
@@ -73,7 +74,7 @@ void utf8_repair(uint8_t *data, size_t len)
 {
     size_t i = 0;
     while (i < len) {
-        size_t valid_len = point_len(data + i, len - i);
+        size_t valid_len = code_point_len(data + i, len - i);
         if (valid_len == 0)
             data[i++] = '?';
         else
@@ -83,10 +84,11 @@ void utf8_repair(uint8_t *data, size_t len)
 
 bool utf8_has_control(struct bytes bytes)
 {
+    /* Go on after a control character, because an invalid byte later in the text makes the result false. */
     bool found = false;
     size_t i = 0;
     while (i < bytes.len) {
-        size_t len = point_len(bytes.data + i, bytes.len - i);
+        size_t len = code_point_len(bytes.data + i, bytes.len - i);
         if (len == 0)
             return false;
         uint8_t first = bytes.data[i];
@@ -111,9 +113,9 @@ static bool is_unsafe(uint32_t code)
 
 size_t utf8_next(struct bytes text, uint32_t *ret_unsafe)
 {
-    size_t len = point_len(text.data, text.len);
+    size_t len = code_point_len(text.data, text.len);
     if (len == 0) {
-        *ret_unsafe = 0xfffd;
+        *ret_unsafe = 0xfffd; /* the replacement character */
         return 1;
     }
 
@@ -129,7 +131,7 @@ size_t utf8_next(struct bytes text, uint32_t *ret_unsafe)
 void utf8_append_escaped(struct buf *out, struct bytes text)
 {
     for (size_t i = 0, len; i < text.len; i += len) {
-        uint32_t code;
+        uint32_t code; /* UTF8_SAFE, or the code point of an unsafe character */
         len = utf8_next(bytes_of(text.data + i, text.len - i), &code);
         bool is_line_end = code == '\n' || (code == '\r' && i + 1 < text.len && text.data[i + 1] == '\n');
         if (code == UTF8_SAFE || code == '\t' || is_line_end)
