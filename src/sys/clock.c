@@ -35,6 +35,7 @@ uint64_t clock_boot_ms(void)
 
 uint64_t clock_boot_id(void)
 {
+    /* The kernel chooses a random UUID at each boot. The result is its hash. */
     char text[64];
     FILE *file = fopen("/proc/sys/kernel/random/boot_id", "re");
     if (file == NULL)
@@ -79,12 +80,14 @@ void clock_format(uint64_t wall_ms, char ret_text[CLOCK_TEXT_SIZE])
     if (wall_ms > last_ms)
         wall_ms = last_ms;
 
+    /* Subtract whole years and months from the days since 1970. The month and the remaining days count from 0. */
     uint64_t seconds = wall_ms / 1000, days = seconds / (24 * 3600), year = 1970, month = 0;
     while (days >= days_of_year(year))
         days -= days_of_year(year++);
     while (days >= days_of_month(year, month))
         days -= days_of_month(year, month++);
 
+    /* Copy the pattern, and overwrite each group of letters, at its offset, with digits. */
     static const char form[CLOCK_TEXT_SIZE] = "YYYY-MM-DDThh:mm:ss.fffZ";
     memcpy(ret_text, form, sizeof(form));
     put_digits(ret_text, 4, year);
@@ -93,5 +96,5 @@ void clock_format(uint64_t wall_ms, char ret_text[CLOCK_TEXT_SIZE])
     put_digits(ret_text + 11, 2, seconds / 3600 % 24);
     put_digits(ret_text + 14, 2, seconds / 60 % 60);
     put_digits(ret_text + 17, 2, seconds % 60);
-    put_digits(ret_text + 20, 3, wall_ms);
+    put_digits(ret_text + 20, 3, wall_ms); /* its last three digits are the milliseconds */
 }

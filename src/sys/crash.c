@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reports a crash from a signal handler (crash.h).
+/* Reports a crash from a signal handler (crash.h). The report is one line of the log for the signal, and one for
+ * each frame of the stack. A module is the program or one of its shared libraries.
  *
  * The thread may have crashed inside the allocator or the log, so the handler takes no lock and allocates nothing.
- * crash_install lists the modules in advance. The compiler's unwinder needs no lock since glibc 2.35 and GCC 12. With
- * older ones it can hang, and on a damaged stack it can fault. So each frame is written as soon as it is known, and
- * both a timer and a second fault end the process. */
+ * crash_install lists the modules in advance. The compiler's unwinder needs no lock since glibc 2.35 and GCC 12.
+ * With older ones it can hang, and on a damaged stack it can fault. So each frame is written as soon as it is known,
+ * and both a timer and a second fault end the process. */
 #include "sys/crash.h"
 
 #include <dlfcn.h>
@@ -64,6 +65,7 @@ static _Thread_local volatile sig_atomic_t is_reporting;
  * header, a name and a value. The name and the value are padded to the alignment of the segment. */
 static void read_build_id(const char *notes, const ElfW(Phdr) * segment, struct loaded_module *module)
 {
+    /* (n + padding) & ~padding rounds n up to the alignment, which is 8 or 4. */
     size_t padding = segment->p_align == 8 ? 7 : 3;
     for (size_t at = 0; at + sizeof(ElfW(Nhdr)) <= segment->p_memsz;) {
         ElfW(Nhdr) note;
@@ -103,7 +105,6 @@ static int add_module(struct dl_phdr_info *info, size_t size, void *arg)
     return process.modules_count == MODULES_MAX; /* true ends the iteration */
 }
 
-/* Returns the module whose code contains the address, or NULL. */
 static const struct loaded_module *module_at(uintptr_t address)
 {
     for (size_t i = 0; i < process.modules_count; i++)
@@ -150,7 +151,7 @@ static void put_number(struct crash_fields *fields, const char *key, uint64_t va
 }
 
 /* Writes the first line of the report: the signal, the thread, the version, and the cause of an abort. */
-static void write_signal(const siginfo_t *info)
+static void write_signal_line(const siginfo_t *info)
 {
     struct crash_fields fields = {0};
     for (size_t i = 0; i < ARRAY_LEN(signals); i++)
@@ -159,9 +160,9 @@ static void write_signal(const siginfo_t *info)
 
     /* The kernel gives a fault a positive code. Other signals were sent, by abort() or by another process. */
     if (info->si_code > 0)
-        put_number(&fields, " code=", (uint64_t)info->si_code, 10);
+        put_number(&fields, " code=", (uint64_t)info->si_code, /* base */ 10);
     else if (info->si_pid != getpid())
-        put_number(&fields, " sender_pid=", (uint64_t)info->si_pid, 10);
+        put_number(&fields, " sender_pid=", (uint64_t)info->si_pid, /* base */ 10);
 
     char thread[THREAD_NAME_SIZE] = "";
     (void)prctl(PR_GET_NAME, thread, 0L, 0L, 0L); /* after a failure, the name is empty */
@@ -172,23 +173,23 @@ static void write_signal(const siginfo_t *info)
         put_text(&fields, " exception=", cause.exception);
     if (cause.condition != NULL) {
         put_text(&fields, " at=", cause.file);
-        put_number(&fields, ":", cause.line, 10);
+        put_number(&fields, ":", cause.line, /* base */ 10);
         put_text(&fields, " assertion=", cause.condition);
     }
     log_write_crash("the process has crashed", fields.text);
 }
 
 /* Writes the line for one frame of the stack. */
-static void write_frame(unsigned number, uintptr_t address)
+static void write_frame_line(unsigned number, uintptr_t address)
 {
     struct crash_fields fields = {0};
-    put_number(&fields, " frame=", number, 10);
+    put_number(&fields, " frame=", number, /* base */ 10);
 
     /* An address outside all code is left out: it may be data that has overwritten the stack. */
     const struct loaded_module *module = module_at(address);
     put_text(&fields, " file=", module == NULL ? "unknown" : module->name);
     if (module != NULL) {
-        put_number(&fields, " offset=0x", address - module->base, 16);
+        put_number(&fields, " offset=0x", address - module->base, /* base */ 16);
         put_text(&fields, " build_id=", module->build_id);
     }
     log_write_crash("stack", fields.text);
@@ -212,24 +213,27 @@ static _Unwind_Reason_Code visit_frame(struct _Unwind_Context *context, void *ar
 
     /* A return address can belong to the line after the call, so the report has the byte before it. */
     if (walk->has_left_handler && address != 0)
-        write_frame(walk->frames++, is_interrupted ? address : address - 1);
+        write_frame_line(walk->frames++, is_interrupted ? address : address - 1);
     return walk->frames < FRAMES_MAX ? _URC_NO_REASON : _URC_END_OF_STACK;
 }
 
-/* After a call through a wrong pointer, the thread is at an address without code, from which the unwinder finds no
- * caller. In that case, moves the registers back into the call, and returns true. */
-static bool undo_wrong_call(const siginfo_t *info, mcontext_t *registers)
+/* Lets the unwinder find the stack after a call through a bad function pointer. The thread has then faulted at an
+ * address without code, from which the unwinder finds no caller. In that case, sets the registers as if the thread
+ * were still in the call instruction, and returns true. */
+static bool rewind_bad_call(const siginfo_t *info, mcontext_t *registers)
 {
     bool is_fault = info->si_signo == SIGSEGV && info->si_code > 0;
 #if defined(__x86_64__)
     if (!is_fault || (uintptr_t)info->si_addr != (uintptr_t)registers->gregs[REG_RIP])
         return false;
+    /* Pop the return address from the stack. The byte before that address is part of the call. */
     registers->gregs[REG_RIP] = *(const greg_t *)registers->gregs[REG_RSP] - 1;
     registers->gregs[REG_RSP] += (greg_t)sizeof(greg_t);
     return true;
 #elif defined(__aarch64__)
     if (!is_fault || (uintptr_t)info->si_addr != registers->pc)
         return false;
+    /* Register 30 has the return address. The call is the instruction of 4 bytes before it. */
     registers->pc = registers->regs[30] - 4;
     return true;
 #else
@@ -244,8 +248,8 @@ static void write_stack(const siginfo_t *info, ucontext_t *context)
 {
     struct stack_walk walk = {0};
     const mcontext_t original = context->uc_mcontext;
-    if (undo_wrong_call(info, &context->uc_mcontext))
-        write_frame(walk.frames++, 0);
+    if (rewind_bad_call(info, &context->uc_mcontext))
+        write_frame_line(walk.frames++, /* address */ 0); /* the target of the bad call, shown as "unknown" */
 
     (void)_Unwind_Backtrace(visit_frame, &walk); /* it stops where it finds no caller */
     context->uc_mcontext = original;
@@ -254,7 +258,7 @@ static void write_stack(const siginfo_t *info, ucontext_t *context)
 /* ---- the handler ------------------------------------------------------------------------------- */
 
 /* Sets the handler of a signal, and unblocks the signal in this thread. These calls fail only for an invalid number. */
-static void take_signal(int number, struct sigaction action)
+static void set_signal_action(int number, struct sigaction action)
 {
     sigset_t set;
     sigemptyset(&set);
@@ -267,19 +271,22 @@ static void take_signal(int number, struct sigaction action)
 static _Noreturn void end_process(void)
 {
     int number = atomic_load(&first_signal);
-    take_signal(number, (struct sigaction){.sa_handler = SIG_DFL});
+    set_signal_action(number, (struct sigaction){.sa_handler = SIG_DFL});
     (void)raise(number);
 
     /* The first process of a container cannot end itself by a signal. This is the code that a shell would show. */
     _exit(128 + number);
 }
 
+/* Handles SIGALRM, which comes if the process is still there CRASH_REPORT_S after the crash. */
 static void on_timeout(int number)
 {
     (void)number;
     end_process();
 }
 
+/* Handles all of `signals`, in the thread that has crashed: writes the report, and ends the process by the same
+ * signal. */
 static void on_crash(int number, siginfo_t *info, void *context)
 {
     if (is_reporting) /* the report itself has crashed */
@@ -293,24 +300,26 @@ static void on_crash(int number, siginfo_t *info, void *context)
     is_reporting = true;
 
     /* Neither a closed nor a blocked stderr may keep the process from ending by the original signal. */
-    take_signal(SIGPIPE, (struct sigaction){.sa_handler = SIG_IGN});
-    take_signal(SIGALRM, (struct sigaction){.sa_handler = on_timeout, .sa_flags = SA_ONSTACK});
+    set_signal_action(SIGPIPE, (struct sigaction){.sa_handler = SIG_IGN});
+    set_signal_action(SIGALRM, (struct sigaction){.sa_handler = on_timeout, .sa_flags = SA_ONSTACK});
     alarm(CRASH_REPORT_S);
 
-    write_signal(info);
+    write_signal_line(info);
     write_stack(info, context);
 
-    /* After a return, the instruction faults again, so a core file shows the fault itself. If it does not, the timer
-     * ends the process. A trap would not be repeated. */
+    /* A signal that was sent (si_code <= 0) and a trap would not come again, so end the process here. After any
+     * other fault, return with the default action set: the instruction faults again, so a core file shows the fault
+     * itself. If it does not fault again, the timer ends the process. */
     if (info->si_code <= 0 || number == SIGTRAP)
         end_process();
-    take_signal(number, (struct sigaction){.sa_handler = SIG_DFL});
+    set_signal_action(number, (struct sigaction){.sa_handler = SIG_DFL});
 }
 
 /* ---- aborts ------------------------------------------------------------------------------------ */
 
 void crash_on_assertion(const char *condition, const char *file, unsigned line)
 {
+    /* Without crash_install there will be no report, so print the assertion here. */
     if (process.program == NULL)
         fprintf(stderr, "%s:%u: Assertion `%s' failed.\n", file, line, condition);
 
@@ -320,8 +329,8 @@ void crash_on_assertion(const char *condition, const char *file, unsigned line)
     abort();
 }
 
-/* Replaces the C++ library's handler for uncaught exceptions. That one prints the text of the exception, which can have
- * data, and it waits for stderr without a limit. */
+/* Runs for an uncaught C++ exception: notes its type for the report, and aborts. The C++ library's own handler would
+ * print the text of the exception, which can contain user data, and would wait for stderr without a limit. */
 static void on_terminate(void)
 {
     const char *const *type = process.exception_type();
@@ -330,8 +339,10 @@ static void on_terminate(void)
     abort();
 }
 
-/* The C++ library is there only if another library, such as RocksDB, has loaded it. */
-static void take_exceptions(void)
+/* Makes on_terminate the handler of uncaught C++ exceptions. The C++ library is there only if another library, such
+ * as RocksDB, has loaded it, so its functions are looked up by name. The first name is the mangled
+ * std::set_terminate. */
+static void handle_cpp_exceptions(void)
 {
     typedef void terminate_handler(void);
     terminate_handler *(*set_terminate)(terminate_handler *) = dlsym(RTLD_DEFAULT, "_ZSt13set_terminatePFvvE");
@@ -365,13 +376,14 @@ void crash_leave_thread(void *stack)
 
 bool crash_install(const char *program, const char *version)
 {
+    /* Only a program with a sanitizer has this symbol. */
     if (dlsym(RTLD_DEFAULT, "__sanitizer_print_stack_trace") != NULL)
         return false;
 
     process.program = program;
     process.version = version;
     (void)dl_iterate_phdr(add_module, NULL);
-    take_exceptions();
+    handle_cpp_exceptions();
     process.main_stack = crash_enter_thread();
 
     /* The unwinder sets itself up at its first use, which must not be in the handler. Outside a handler, this walk
@@ -382,6 +394,6 @@ bool crash_install(const char *program, const char *version)
      * Threads inherit that the signals are not blocked, also those of libraries. */
     const struct sigaction action = {.sa_sigaction = on_crash, .sa_flags = SA_SIGINFO | SA_ONSTACK | SA_NODEFER};
     for (size_t i = 0; i < ARRAY_LEN(signals); i++)
-        take_signal(signals[i].number, action);
+        set_signal_action(signals[i].number, action);
     return true;
 }

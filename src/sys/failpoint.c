@@ -1,7 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Implements failpoints, the places where a test build can crash, wait or fail (failpoint.h). The file is empty in
  * other builds. Each FAILPOINT puts a pointer into the section lethe_failpoints, so the linker collects the list of
- * all. After failpoint_start the selected actions are read-only. */
+ * all.
+ *
+ * The environment variable LETHE_FAIL is a list of items name:action[:n], each of which selects an action for the
+ * n-th time that execution reaches a failpoint. failpoint_start parses them into `selected`, which is read-only
+ * afterwards. */
 #include "sys/failpoint.h"
 
 #ifdef LETHE_FAILPOINTS
@@ -15,7 +19,7 @@
 
 #include "base/check.h"
 
-enum { ACTIONS_MAX = 16, EXIT_WRONG = 78, SLEEP_MS = 5000 };
+enum { ACTIONS_MAX = 16, EXIT_BAD_CONFIG = 78, DEFAULT_SLEEP_MS = 5000 };
 enum failpoint_action { FAIL_ABORT, FAIL_SLEEP, FAIL_ERROR };
 
 struct selected {
@@ -39,23 +43,23 @@ static struct failpoint *failpoint_find(const char *name)
     return NULL;
 }
 
-/* Prints the names of all failpoints, and exits. */
-static void failpoint_list(void)
+/* Prints the names of all failpoints, each with "error" if it supports that action, and exits. */
+static void list_and_exit(void)
 {
     for (struct failpoint *const *at = __start_lethe_failpoints; at < __stop_lethe_failpoints; at++)
         printf("%s%s\n", (*at)->name, (*at)->can_fail ? " error" : "");
-    exit(fflush(stdout) == 0 ? 0 : EXIT_WRONG);
+    exit(fflush(stdout) == 0 ? 0 : EXIT_BAD_CONFIG);
 }
 
 /* Reports what is wrong with the item `text` of LETHE_FAIL, and exits. */
-static _Noreturn void failpoint_wrong(const char *text, const char *what)
+static _Noreturn void exit_with_bad_item(const char *text, const char *what)
 {
     (void)fprintf(stderr, "LETHE_FAIL: '%s': %s; LETHE_FAIL=list prints all failpoints\n", text, what);
-    _exit(EXIT_WRONG);
+    _exit(EXIT_BAD_CONFIG);
 }
 
 /* Parses a number from 1 to 10,000,000. Returns false if text is anything else. */
-static bool failpoint_number(const char *text, unsigned *ret)
+static bool parse_positive_number(const char *text, unsigned *ret)
 {
     char *end;
     unsigned long value = strtoul(text, &end, 10);
@@ -64,46 +68,46 @@ static bool failpoint_number(const char *text, unsigned *ret)
 }
 
 /* Parses the action `word` into item. text is the whole item of LETHE_FAIL, for error messages. */
-static void failpoint_action_of(const char *text, const char *word, struct selected *item)
+static void parse_action(const char *text, const char *word, struct selected *item)
 {
-    item->sleep_ms = SLEEP_MS;
+    item->sleep_ms = DEFAULT_SLEEP_MS;
     if (strcmp(word, "abort") == 0) {
         item->action = FAIL_ABORT;
     } else if (strcmp(word, "error") == 0) {
         item->action = FAIL_ERROR;
-    } else if (strncmp(word, "sleep", 5) == 0) {
+    } else if (strncmp(word, "sleep", strlen("sleep")) == 0) {
         item->action = FAIL_SLEEP;
         const char *rest = word + strlen("sleep");
         if (rest[0] == '\0')
             return;
-        if (rest[0] != '=' || !failpoint_number(rest + 1, &item->sleep_ms))
-            failpoint_wrong(text, "sleep=ms takes 1 to 10000000");
+        if (rest[0] != '=' || !parse_positive_number(rest + 1, &item->sleep_ms))
+            exit_with_bad_item(text, "sleep=ms takes 1 to 10000000");
     } else {
-        failpoint_wrong(text, "the action must be abort, sleep or error");
+        exit_with_bad_item(text, "the action must be abort, sleep or error");
     }
 }
 
 /* Parses one item of LETHE_FAIL, name:action[:n], and adds it to `selected`. */
-static void failpoint_select(const char *text)
+static void select_item(const char *text)
 {
     char copy[128];
     char *rest = copy;
     if (selected_count == ACTIONS_MAX || strlen(text) >= sizeof(copy))
-        failpoint_wrong(text, "too many or too long");
+        exit_with_bad_item(text, "too many or too long");
     memcpy(copy, text, strlen(text) + 1);
 
     struct selected *item = &selected[selected_count];
     const char *name = strsep(&rest, ":"), *action = strsep(&rest, ":");
     item->nth = 1;
-    if (action == NULL || (rest != NULL && !failpoint_number(rest, &item->nth)))
-        failpoint_wrong(text, "must have the form name:action[:n]");
-    failpoint_action_of(text, action, item);
+    if (action == NULL || (rest != NULL && !parse_positive_number(rest, &item->nth)))
+        exit_with_bad_item(text, "must have the form name:action[:n]");
+    parse_action(text, action, item);
 
     const struct failpoint *point = failpoint_find(name);
     if (point == NULL)
-        failpoint_wrong(text, "no such failpoint");
+        exit_with_bad_item(text, "no such failpoint");
     if (item->action == FAIL_ERROR && !point->can_fail)
-        failpoint_wrong(text, "this failpoint cannot fail");
+        exit_with_bad_item(text, "this failpoint cannot fail");
 
     (void)snprintf(item->name, sizeof(item->name), "%s", name);
     selected_count++;
@@ -116,16 +120,17 @@ void failpoint_start(void)
     if (value == NULL || value[0] == '\0')
         return;
     if (strcmp(value, "list") == 0)
-        failpoint_list();
+        list_and_exit();
 
     char *copy = strdup(value), *rest = copy;
     for (const char *text = strsep(&rest, ","); text != NULL; text = strsep(&rest, ","))
-        failpoint_select(text);
+        select_item(text);
     free(copy);
 
     (void)unsetenv("LETHE_FAIL"); /* the configuration refuses unknown LETHE_ variables */
 }
 
+/* Tells the test, with a line on stderr, that a failpoint is about to act. */
 static void failpoint_report(const struct selected *item, const char *action)
 {
     char line[128];
@@ -134,7 +139,8 @@ static void failpoint_report(const struct selected *item, const char *action)
         abort(); /* without that line, a test could not tell why the process fails */
 }
 
-/* Carries out the action of a failpoint that has been reached `passed` times. Returns whether the caller must fail. */
+/* Carries out the action of a failpoint that has been reached `passed` times, which is at least item->nth. Returns
+ * whether the caller must fail. */
 static bool failpoint_act(const struct selected *item, unsigned passed)
 {
     /* An error lasts from the n-th time on. The other actions happen only once. */

@@ -23,7 +23,7 @@
 struct failpoint {
     const char *name;
     bool can_fail;
-    atomic_uint passed;
+    atomic_uint passed; /* how often execution has reached it */
 };
 
 /* Reads LETHE_FAIL. Exits with status 78 if it is invalid. */
@@ -31,17 +31,18 @@ void failpoint_start(void);
 /* Carries out the failpoint's action, if one is due. Returns whether the caller must fail. */
 bool failpoint_pass(struct failpoint *point);
 
-#define FAILPOINT_MADE(text, fallible)                                                                                 \
+/* Defines the failpoint here_, and enters it into the list that the linker collects. */
+#define FAILPOINT_DEFINE(text, fallible)                                                                               \
     static struct failpoint here_ = {.name = (text), .can_fail = (fallible)};                                          \
     static struct failpoint *const listed_ __attribute__((section("lethe_failpoints"), used)) = &here_
 #define FAILPOINT(text)                                                                                                \
     do {                                                                                                               \
-        FAILPOINT_MADE(text, false);                                                                                   \
+        FAILPOINT_DEFINE(text, false);                                                                                 \
         (void)failpoint_pass(&here_);                                                                                  \
     } while (0)
 #define FAILPOINT_FAILS(text)                                                                                          \
     ({                                                                                                                 \
-        FAILPOINT_MADE(text, true);                                                                                    \
+        FAILPOINT_DEFINE(text, true);                                                                                  \
         failpoint_pass(&here_);                                                                                        \
     })
 

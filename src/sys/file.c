@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Wrappers of the system calls for files and directories. They translate errno to enum err and a text, and include
- * the atomic replacement of a file. */
+/* Wrappers of the system calls for files and directories. They translate errno to enum err and a text in `why`.
+ *
+ * A struct file_output replaces a file atomically: the new content goes into a temporary file in the same directory,
+ * which is synced (fsync) and then renamed. A device or a pipe is written directly instead; output->path is then
+ * NULL. */
 #include "sys/file.h"
 
 #include <dirent.h>
@@ -18,9 +21,9 @@
 
 #include "base/alloc.h"
 
-static enum err err_of(int number)
+static enum err err_of_errno(int error_number)
 {
-    switch (number) {
+    switch (error_number) {
     case ENOENT:
     case ENOTDIR:
         return ERR_NOT_FOUND;
@@ -34,13 +37,13 @@ static enum err err_of(int number)
     }
 }
 
-/* Returns an error such as "cannot open 'x': Permission denied". number is an errno. */
-static enum err fail(struct why *why, int number, const char *doing, const char *path)
+/* Sets `why` to a text such as "cannot open 'x': Permission denied", and returns the error code for the errno. */
+static enum err fail(struct why *why, int error_number, const char *doing, const char *path)
 {
-    return why_set(why, err_of(number), "cannot %s '%s': %s", doing, path, strerror(number));
+    return why_set(why, err_of_errno(error_number), "cannot %s '%s': %s", doing, path, strerror(error_number));
 }
 
-static enum err refuse_type(struct why *why, const char *path)
+static enum err refuse_special_file(struct why *why, const char *path)
 {
     return why_set(why, ERR_IO, "'%s' is not a regular file", path);
 }
@@ -59,7 +62,7 @@ enum err file_open(const char *path, int flags, mode_t mode, int *ret_fd, struct
     bool is_read = (flags & O_ACCMODE) != O_WRONLY && (flags & O_DIRECTORY) == 0;
     if (is_read && (fstat(fd, &status) != 0 || !S_ISREG(status.st_mode))) {
         close(fd);
-        return refuse_type(why, path);
+        return refuse_special_file(why, path);
     }
 
     *ret_fd = fd;
@@ -73,11 +76,11 @@ enum err file_check_dir(const char *path, struct why *why)
 
     for (size_t i = 0; err == OK && i < names.count; i++) {
         struct stat status;
-        struct buf inner = BUF_INIT;
-        buf_printf(&inner, "%s/%s", path, names.items[i]);
-        if (stat(buf_string(&inner), &status) == 0 && !S_ISREG(status.st_mode) && !S_ISDIR(status.st_mode))
-            err = refuse_type(why, buf_string(&inner));
-        buf_done(&inner);
+        struct buf entry_path = BUF_INIT;
+        buf_printf(&entry_path, "%s/%s", path, names.items[i]);
+        if (stat(buf_string(&entry_path), &status) == 0 && !S_ISREG(status.st_mode) && !S_ISDIR(status.st_mode))
+            err = refuse_special_file(why, buf_string(&entry_path));
+        buf_done(&entry_path);
     }
 
     file_names_done(&names);
@@ -112,7 +115,7 @@ static enum err read_to_end(int fd, const char *path, size_t max_bytes, struct b
 enum err file_read(const char *path, size_t max_bytes, struct buf *buf, struct why *why)
 {
     int fd;
-    enum err err = file_open(path, O_RDONLY, 0, &fd, why);
+    enum err err = file_open(path, O_RDONLY, /* mode */ 0, &fd, why);
     if (err != OK)
         return err;
 
@@ -129,13 +132,13 @@ enum err file_read(const char *path, size_t max_bytes, struct buf *buf, struct w
 static int write_all(int fd, struct bytes bytes, uint64_t offset)
 {
     while (bytes.len > 0) {
-        ssize_t put = pwrite(fd, bytes.data, bytes.len, (off_t)offset);
-        if (put < 0 && errno == EINTR)
+        ssize_t written = pwrite(fd, bytes.data, bytes.len, (off_t)offset);
+        if (written < 0 && errno == EINTR)
             continue;
-        if (put <= 0)
-            return put < 0 ? errno : EIO;
-        bytes = bytes_of(bytes.data + put, bytes.len - (size_t)put);
-        offset += (uint64_t)put;
+        if (written <= 0)
+            return written < 0 ? errno : EIO;
+        bytes = bytes_of(bytes.data + written, bytes.len - (size_t)written);
+        offset += (uint64_t)written;
     }
     return 0;
 }
@@ -155,6 +158,7 @@ static char *parent_of(const char *path)
     return len == 0 ? alloc_string(".") : alloc_string_len(path, len);
 }
 
+/* Syncs the directory that contains path, so that the creation or renaming of path survives a crash. */
 static enum err sync_parent(const char *path, struct why *why)
 {
     char *parent = parent_of(path);
@@ -168,15 +172,17 @@ static enum err sync_parent(const char *path, struct why *why)
 #define ACL_ATTRIBUTE "system.posix_acl_access"
 
 /* Gives the temporary file the owner, group, ACL and mode of the file that it will replace. */
-static enum err copy_rights(const struct file_output *output, const struct stat *old, struct why *why)
+static enum err copy_permissions(const struct file_output *output, const struct stat *old, struct why *why)
 {
     char acl[4096];
-    struct stat own;
-    bool has_owner = fstat(output->fd, &own) == 0 && own.st_uid == old->st_uid && own.st_gid == old->st_gid;
-    if (!has_owner && fchown(output->fd, old->st_uid, old->st_gid) != 0)
+    struct stat current;
+    bool has_same_owner =
+        fstat(output->fd, &current) == 0 && current.st_uid == old->st_uid && current.st_gid == old->st_gid;
+    if (!has_same_owner && fchown(output->fd, old->st_uid, old->st_gid) != 0)
         return fail(why, errno, "keep the owner and group of", output->path);
 
-    /* Copy the ACL. ENOTSUP is no error: the file system has no ACLs. */
+    /* Copy the ACL (access control list), which is an extended attribute. Two results are no errors: ENODATA says
+     * that a file has no ACL, and ENOTSUP that the file system has none. */
     ssize_t len = getxattr(output->path, ACL_ATTRIBUTE, acl, sizeof(acl));
     int result = -1;
     if (len >= 0)
@@ -230,14 +236,14 @@ enum err file_output_open(const char *path, mode_t mode, struct file_output *ret
         return ret->fd >= 0 ? OK : fail(why, errno, "write", path);
     }
 
-    /* Replace the target of a symbolic link, not the link. The new content is private until it has the rights of the
-     * old file. */
+    /* Replace the target of a symbolic link, not the link. The new content is private until it has the permissions of
+     * the old file. */
     if (exists && realpath(path, resolved) == NULL)
         return fail(why, errno, "write", path);
     ret->path = alloc_string(exists ? resolved : path);
     enum err err = open_temporary(ret, exists ? 0600 : mode, why);
     if (err == OK && exists)
-        err = copy_rights(ret, &old, why);
+        err = copy_permissions(ret, &old, why);
     if (err != OK)
         file_output_abort(ret);
     return err;
@@ -245,13 +251,14 @@ enum err file_output_open(const char *path, mode_t mode, struct file_output *ret
 
 /* Sends the content to the disk in small steps. Otherwise the kernel would collect gigabytes and write them at once,
  * and each fsync on that disk, such as those of a node, would wait behind them. */
-static enum err write_behind(struct file_output *output, struct why *why)
+static enum err start_writeback(struct file_output *output, struct why *why)
 {
     enum { STEP_BYTES = 256 * 1024 };
     if (output->path == NULL || output->written_bytes - output->sent_bytes < STEP_BYTES)
         return OK;
 
-    /* Wait for the step before, and then start this one. The last page may still grow, so it is left out. */
+    /* Wait until the writes that the previous step started are done, and then start those of this step. The last
+     * page may still grow, so only whole steps are sent. */
     output->sent_bytes = output->written_bytes - output->written_bytes % STEP_BYTES;
     int result =
         sync_file_range(output->fd, 0, (off_t)output->sent_bytes, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE);
@@ -264,21 +271,22 @@ enum err file_output_write(struct file_output *output, struct bytes bytes, struc
 {
     output->written_bytes += bytes.len;
     while (bytes.len > 0) {
-        ssize_t put = write(output->fd, bytes.data, bytes.len);
-        if (put < 0 && errno == EINTR)
+        ssize_t written = write(output->fd, bytes.data, bytes.len);
+        if (written < 0 && errno == EINTR)
             continue;
-        if (put <= 0) {
+        if (written <= 0) {
             const char *name = output->path != NULL ? output->path : "the output";
-            return fail(why, put < 0 ? errno : EIO, "write", name);
+            return fail(why, written < 0 ? errno : EIO, "write", name);
         }
-        bytes = bytes_of(bytes.data + put, bytes.len - (size_t)put);
+        bytes = bytes_of(bytes.data + written, bytes.len - (size_t)written);
     }
-    return write_behind(output, why);
+    return start_writeback(output, why);
 }
 
 /* Gives the complete temporary file its final name, durably. */
 static enum err put_in_place(struct file_output *output, struct why *why)
 {
+    /* Through this path, linkat can give a name to a file that has none. */
     char link[32];
     (void)snprintf(link, sizeof(link), "/proc/self/fd/%d", output->fd);
 
@@ -328,8 +336,8 @@ enum err file_write_atomic(const char *path, struct bytes bytes, mode_t mode, st
 
 bool file_is_there(const char *path)
 {
-    struct stat stat;
-    return lstat(path, &stat) == 0;
+    struct stat status;
+    return lstat(path, &status) == 0;
 }
 
 bool file_is_open_to_others(const char *path)
@@ -357,6 +365,7 @@ enum err file_make_dirs(const char *path, mode_t mode, struct why *why)
 
     char *parent = parent_of(path);
     enum err err = OK;
+    /* Create the parents first. "/" and "." are their own parents, which ends the recursion. */
     if (strcmp(parent, path) != 0)
         err = file_make_dirs(parent, mode, why);
 
@@ -373,7 +382,7 @@ enum err file_make_dirs(const char *path, mode_t mode, struct why *why)
 enum err file_sync_dir(const char *path, struct why *why)
 {
     int fd;
-    enum err err = file_open(path, O_RDONLY | O_DIRECTORY, 0, &fd, why);
+    enum err err = file_open(path, O_RDONLY | O_DIRECTORY, /* mode */ 0, &fd, why);
     if (err != OK)
         return err;
     if (fsync(fd) != 0)
@@ -387,7 +396,7 @@ enum err file_rename(const char *from, const char *to, struct why *why)
     return rename(from, to) == 0 ? OK : fail(why, errno, "rename to", to);
 }
 
-static enum err remove_inside(int fd, const char *path, struct why *why);
+static enum err empty_dir_and_close(int fd, const char *path, struct why *why);
 
 /* Removes the entry `name` of the directory dir_fd, with all its content. path is only for error texts. */
 static enum err remove_entry(int dir_fd, const char *name, const char *path, struct why *why)
@@ -403,20 +412,20 @@ static enum err remove_entry(int dir_fd, const char *name, const char *path, str
     int fd = openat(dir_fd, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
     if (fd < 0)
         return fail(why, errno, "remove", path);
-    enum err err = remove_inside(fd, path, why);
+    enum err err = empty_dir_and_close(fd, path, why);
     if (err == OK && unlinkat(dir_fd, name, AT_REMOVEDIR) != 0)
         err = fail(why, errno, "remove", path);
     return err;
 }
 
-/* Removes all entries of the directory fd, and closes it. */
-static enum err remove_inside(int fd, const char *path, struct why *why)
+/* Removes all entries of the directory fd, and closes fd. path is only for error texts. */
+static enum err empty_dir_and_close(int fd, const char *path, struct why *why)
 {
     DIR *dir = fdopendir(fd);
     if (dir == NULL) {
-        int number = errno;
+        int error_number = errno;
         close(fd);
-        return fail(why, number, "list", path);
+        return fail(why, error_number, "list", path);
     }
 
     enum err err = OK;
@@ -432,10 +441,10 @@ static enum err remove_inside(int fd, const char *path, struct why *why)
         if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0)
             continue;
 
-        struct buf inner = BUF_INIT;
-        buf_printf(&inner, "%s/%s", path, entry->d_name);
-        err = remove_entry(dirfd(dir), entry->d_name, buf_string(&inner), why);
-        buf_done(&inner);
+        struct buf entry_path = BUF_INIT;
+        buf_printf(&entry_path, "%s/%s", path, entry->d_name);
+        err = remove_entry(dirfd(dir), entry->d_name, buf_string(&entry_path), why);
+        buf_done(&entry_path);
     }
 
     closedir(dir);
@@ -450,29 +459,30 @@ enum err file_remove_tree(const char *path, struct why *why)
 enum err file_pread(int fd, void *ret_data, size_t len, uint64_t offset, size_t *ret_len, struct why *why)
 {
     uint8_t *data = ret_data;
-    size_t done = 0;
-    while (done < len) {
-        ssize_t got = pread(fd, data + done, len - done, (off_t)(offset + done));
+    size_t read_len = 0;
+    while (read_len < len) {
+        ssize_t got = pread(fd, data + read_len, len - read_len, (off_t)(offset + read_len));
         if (got < 0 && errno == EINTR)
             continue;
         if (got < 0)
-            return why_set(why, err_of(errno), "cannot read at offset %" PRIu64 ": %s", offset + done, strerror(errno));
+            return why_set(why, err_of_errno(errno), "cannot read at offset %" PRIu64 ": %s", offset + read_len,
+                           strerror(errno));
         if (got == 0)
             break;
-        done += (size_t)got;
+        read_len += (size_t)got;
     }
 
-    *ret_len = done;
+    *ret_len = read_len;
     return OK;
 }
 
 enum err file_pwrite(int fd, struct bytes bytes, uint64_t offset, struct why *why)
 {
-    int number = write_all(fd, bytes, offset);
-    if (number == 0)
+    int error_number = write_all(fd, bytes, offset);
+    if (error_number == 0)
         return OK;
     return why_set(why, ERR_DISK_FAILED, "cannot write %zu bytes at offset %" PRIu64 ": %s", bytes.len, offset,
-                   strerror(number));
+                   strerror(error_number));
 }
 
 enum err file_sync_data(int fd, struct why *why)
@@ -485,14 +495,14 @@ enum err file_sync_data(int fd, struct why *why)
 enum err file_extend(int fd, uint64_t bytes, struct why *why)
 {
     struct stat before;
-    int number = fstat(fd, &before) != 0 ? errno : posix_fallocate(fd, 0, (off_t)bytes);
-    if (number == 0)
+    int error_number = fstat(fd, &before) != 0 ? errno : posix_fallocate(fd, 0, (off_t)bytes);
+    if (error_number == 0)
         return OK;
 
-    if (number == ENOSPC && ftruncate(fd, before.st_size) != 0) /* releases the partly allocated space */
-        number = errno;
-    enum err err = number == ENOSPC || number == EDQUOT ? ERR_DISK_FULL : ERR_IO;
-    return why_set(why, err, "cannot allocate %" PRIu64 " bytes: %s", bytes, strerror(number));
+    if (error_number == ENOSPC && ftruncate(fd, before.st_size) != 0) /* releases the partly allocated space */
+        error_number = errno;
+    enum err err = error_number == ENOSPC || error_number == EDQUOT ? ERR_DISK_FULL : ERR_IO;
+    return why_set(why, err, "cannot allocate %" PRIu64 " bytes: %s", bytes, strerror(error_number));
 }
 
 enum err file_reserve(const char *path, uint64_t bytes, struct why *why)
@@ -502,16 +512,16 @@ enum err file_reserve(const char *path, uint64_t bytes, struct why *why)
     if (err != OK)
         return err;
 
-    int number = bytes == 0 ? 0 : posix_fallocate(fd, 0, (off_t)bytes);
-    if (number != 0)
-        err = fail(why, number, "reserve space in", path);
+    int error_number = bytes == 0 ? 0 : posix_fallocate(fd, 0, (off_t)bytes);
+    if (error_number != 0)
+        err = fail(why, error_number, "reserve space in", path);
     else
         err = file_sync_data(fd, why);
     close(fd);
 
     if (err == OK)
         return sync_parent(path, why);
-    unlink(path);
+    unlink(path); /* give back the space that was allocated */
     return err;
 }
 

@@ -71,6 +71,7 @@ MUST_USE enum err file_reserve(const char *path, uint64_t bytes, struct why *why
 struct file_disk {
     uint64_t total_bytes, free_bytes; /* free: available without privileges */
 };
+/* Returns the size and the free space of the file system that contains path. */
 MUST_USE enum err file_disk_of(const char *path, struct file_disk *ret_disk, struct why *why);
 
 /* Fails if the directory contains a FIFO, a socket or a device, because a library that opens one could block
@@ -81,6 +82,7 @@ struct file_names {
     char **items; /* owned, sorted by strcmp, without "." and ".." */
     size_t count;
 };
+/* Lists the names in a directory. After a success, the caller frees them with file_names_done. */
 MUST_USE enum err file_list(const char *path, struct file_names *ret_names, struct why *why);
 void file_names_done(struct file_names *names);
 

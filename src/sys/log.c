@@ -1,10 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Formats and writes the lines of the program's log. Each line is built on the stack and written with one write(2),
- * so lines of several threads do not mix.
+/* Formats and writes the lines of the program's diagnostic log. Each line is built on the stack and written with one
+ * write(2), so lines of several threads do not mix.
  *
  * Callers pass the fields as a string `key=value key=value`. Quoted values already have the escapes of JSON, so the
  * JSON format copies them. It writes whole numbers, true and false as they are and other values as strings. From the
- * first part that does not have the form key=value, the rest becomes the member "text". */
+ * first part that does not have the form key=value, the rest becomes the member "text".
+ *
+ * Terms: A module is the part of the program that a line names, such as "net". It follows the general level unless
+ * it has a level of its own. The sentence is the fixed text of a line. A gate is the rate limit of one call site of
+ * log_every; it suppresses lines that come too soon. The writer is an optional thread that makes the write(2), so
+ * that a blocked stderr cannot block the callers; lines are then dropped and counted. An unsafe character is one
+ * that could mislead a terminal (utf8_next). */
 #include "sys/log.h"
 
 #include <errno.h>
@@ -20,7 +26,7 @@
 #include "sys/thread.h"
 
 enum { MODULES_MAX = 32, MODULE_SIZE = 24, FIELDS_MAX = LOG_LINE_MAX / 2, SUPPRESSED_MAX = 40 };
-enum { LEVEL_INHERIT = -1 };
+enum { LEVEL_INHERIT = -1 }; /* as the level of a module: the general level applies */
 
 static const char *const level_names[] = {"error", "warn", "info", "debug"};
 
@@ -112,9 +118,9 @@ bool log_is_on(enum log_level level, const char *module)
 {
     size_t count = atomic_load_explicit(&modules_count, memory_order_acquire);
     for (size_t i = 0; i < count; i++) {
-        int own = atomic_load_explicit(&modules[i].level, memory_order_relaxed);
-        if (own != LEVEL_INHERIT && strcmp(modules[i].name, module) == 0)
-            return (int)level <= own;
+        int module_level = atomic_load_explicit(&modules[i].level, memory_order_relaxed);
+        if (module_level != LEVEL_INHERIT && strcmp(modules[i].name, module) == 0)
+            return (int)level <= module_level;
     }
 
     if ((int)level <= atomic_load_explicit(&general_level, memory_order_relaxed))
@@ -144,15 +150,15 @@ void log_gate_list(struct log_gate *gate, enum log_level level, const char *modu
 
 void log_report_repeats(bool at_exit)
 {
-    /* The gates count time with 1 added; see log_gate_pass. */
+    /* log_gate_pass computes next_ms from the clock plus 1, so add 1 here too. */
     uint64_t now_ms = clock_mono_ms() + 1;
     for (struct log_gate *gate = atomic_load(&gates); gate != NULL; gate = gate->next) {
         if (!at_exit && now_ms < atomic_load(&gate->next_ms))
             continue;
         uint64_t times = atomic_exchange(&gate->suppressed, 0);
         if (times > 0)
-            log_write(gate->level, gate->module, 0, "a line was repeated", " sentence=%s times=%" PRIu64,
-                      LOG_QUOTED(gate->sentence), times);
+            log_write(gate->level, gate->module, /* suppressed */ 0, "a line was repeated",
+                      " sentence=%s times=%" PRIu64, LOG_QUOTED(gate->sentence), times);
     }
 }
 
@@ -162,9 +168,12 @@ bool log_gate_pass(struct log_gate *gate, uint64_t every_ms, uint64_t *ret_suppr
 {
     /* Add 1 so that the time is never 0: next_ms == 0 means that the gate has not let a line through yet. */
     uint64_t now_ms = clock_mono_ms() + 1;
+
+    /* The interval starts at every_ms. It doubles with each line, up to max_ms, and starts again once the call site
+     * has been quiet for max_ms after the end of an interval. */
     uint64_t next_ms = atomic_load(&gate->next_ms), max_ms = LOG_BACKOFF_MAX * every_ms;
     uint64_t interval_ms = every_ms;
-    if (next_ms != 0 && now_ms < next_ms + max_ms) { /* the last line was recent: double the interval */
+    if (next_ms != 0 && now_ms < next_ms + max_ms) {
         interval_ms = 2 * atomic_load(&gate->interval_ms);
         interval_ms = MIN(interval_ms, max_ms);
     }
@@ -196,12 +205,13 @@ static bool line_put(struct log_line *line, const char *text, size_t len)
     return true;
 }
 
-static bool line_text(struct log_line *line, const char *text)
+static bool line_put_string(struct log_line *line, const char *text)
 {
     return line_put(line, text, strlen(text));
 }
 
-/* Writes \uXXXX and returns its length. It does without snprintf, because the report of a crash comes here too. */
+/* Writes the escape \uXXXX for a code point, and returns its length. It avoids snprintf, because the signal handler
+ * that reports a crash calls it too. */
 static size_t escape_code(uint32_t code, char ret_text[8])
 {
     ret_text[0] = '\\';
@@ -211,9 +221,11 @@ static size_t escape_code(uint32_t code, char ret_text[8])
     return 6;
 }
 
-/* Encodes a byte for a JSON string and returns the length. Bytes of valid UTF-8 do not change. */
-static size_t escape(unsigned char byte, bool is_utf8, char ret_text[8])
+/* Encodes a byte for a JSON string, and returns the length. is_utf8 says whether the byte is from a text that is
+ * valid UTF-8. If not, bytes above 0x7f are escaped too. */
+static size_t escape_byte(unsigned char byte, bool is_utf8, char ret_text[8])
 {
+    /* The characters that have a short escape, and at the same positions the letters of those escapes. */
     const char *short_from = "\"\\\n\r\t", *short_to = "\"\\nrt";
     const char *found = byte == '\0' ? NULL : strchr(short_from, byte);
     if (found != NULL) {
@@ -229,7 +241,7 @@ static size_t escape(unsigned char byte, bool is_utf8, char ret_text[8])
 }
 
 /* Appends text as the inside of a JSON string. If it does not fit, appends "..." and returns false. */
-static bool line_escaped(struct log_line *line, const char *text, size_t len)
+static bool line_put_escaped(struct log_line *line, const char *text, size_t len)
 {
     const size_t ellipsis_len = 3;
     bool is_utf8 = utf8_is_valid(bytes_of(text, len));
@@ -237,22 +249,22 @@ static bool line_escaped(struct log_line *line, const char *text, size_t len)
         /* Take one character, and escape it if necessary. If the text is not valid UTF-8, each byte is a character. */
         char piece[8];
         uint32_t unsafe = UTF8_SAFE;
-        size_t step = is_utf8 ? utf8_next(bytes_of(text + i, len - i), &unsafe) : 1;
-        size_t size = step;
-        if (step == 1)
-            size = escape((unsigned char)text[i], is_utf8, piece);
+        size_t source_len = is_utf8 ? utf8_next(bytes_of(text + i, len - i), &unsafe) : 1;
+        size_t piece_len = source_len;
+        if (source_len == 1)
+            piece_len = escape_byte((unsigned char)text[i], is_utf8, piece);
         else if (unsafe != UTF8_SAFE)
-            size = escape_code(unsafe, piece);
+            piece_len = escape_code(unsafe, piece);
         else
-            memcpy(piece, text + i, step);
+            memcpy(piece, text + i, source_len);
 
         /* Always keep room for the "...". */
-        if ((size_t)(line->end - line->at) < size + ellipsis_len) {
-            line_text(line, "...");
+        if ((size_t)(line->end - line->at) < piece_len + ellipsis_len) {
+            line_put_string(line, "...");
             return false;
         }
-        line_put(line, piece, size);
-        i += step;
+        line_put(line, piece, piece_len);
+        i += source_len;
     }
     return true;
 }
@@ -276,12 +288,12 @@ const char *log_quote(char ret_text[LOG_QUOTE_SIZE], const char *text)
     /* Two bytes are reserved for the closing quote and the NUL. */
     struct log_line line = {ret_text, ret_text + LOG_QUOTE_SIZE - 2};
 
-    /* A text that may be cut gets quotes too. */
-    bool quotes = needs_quotes(bytes) || bytes.len > LOG_QUOTE_SIZE - 8;
-    if (quotes)
-        line_text(&line, "\"");
-    line_escaped(&line, (const char *)bytes.data, bytes.len);
-    if (quotes)
+    /* A text that is nearly as long as the buffer may be cut, so it gets quotes too. */
+    bool is_quoted = needs_quotes(bytes) || bytes.len > LOG_QUOTE_SIZE - 8;
+    if (is_quoted)
+        line_put_string(&line, "\"");
+    line_put_escaped(&line, (const char *)bytes.data, bytes.len);
+    if (is_quoted)
         *line.at++ = '"';
     *line.at = '\0';
     return ret_text;
@@ -294,7 +306,7 @@ const char *log_quote(char ret_text[LOG_QUOTE_SIZE], const char *text)
 static size_t escape_len(const char *text)
 {
     if (text[1] == 'u')
-        return strspn(text + 2, "0123456789abcdef") >= 4 ? 6 : 0;
+        return strspn(text + 2, "0123456789abcdef") >= 4 ? 6 : 0; /* \uXXXX */
     if (text[1] == '\0' || strchr("\"\\nrt", text[1]) == NULL)
         return 0;
     return 2;
@@ -323,7 +335,7 @@ static size_t quoted_len(const char *text)
 }
 
 /* Whether text is a whole number that is valid in JSON, and that a double represents exactly. */
-static bool is_number(const char *text, size_t len)
+static bool is_json_integer(const char *text, size_t len)
 {
     enum { DIGITS_MAX = 15 };
     size_t sign = text[0] == '-';
@@ -333,38 +345,39 @@ static bool is_number(const char *text, size_t len)
     return digits == 1 || text[sign] != '0'; /* JSON allows no leading zeros */
 }
 
-static bool is_word(const char *text, size_t len, const char *word)
+static bool equals_word(const char *text, size_t len, const char *word)
 {
     return strlen(word) == len && memcmp(text, word, len) == 0;
 }
 
 /* Whether key is the name of a fixed member of the JSON line. Such a field gets the prefix "field_". */
-static bool is_reserved(const char *key, size_t len)
+static bool is_reserved_key(const char *key, size_t len)
 {
-    return is_word(key, len, "time") || is_word(key, len, "level") || is_word(key, len, "module") ||
-           is_word(key, len, "message") || is_word(key, len, "text");
+    return equals_word(key, len, "time") || equals_word(key, len, "level") || equals_word(key, len, "module") ||
+           equals_word(key, len, "message") || equals_word(key, len, "text");
 }
 
-/* Appends one member, or nothing if it does not fit. */
-static void line_member(struct log_line *line, const char *key, size_t key_len, const char *value, size_t value_len)
+/* Appends a field as the JSON member `,"key":value`, or nothing if it does not fit. A value that is not valid JSON
+ * as it stands becomes a string. */
+static void line_put_member(struct log_line *line, const char *key, size_t key_len, const char *value, size_t value_len)
 {
-    struct log_line undo = *line;
-    bool is_plain = value[0] == '"' || is_number(value, value_len) || is_word(value, value_len, "true") ||
-                    is_word(value, value_len, "false");
+    struct log_line before_member = *line;
+    bool is_json_value = value[0] == '"' || is_json_integer(value, value_len) ||
+                         equals_word(value, value_len, "true") || equals_word(value, value_len, "false");
 
-    const char *prefix = is_reserved(key, key_len) ? ",\"field_" : ",\"";
-    bool fits = line_text(line, prefix) && line_put(line, key, key_len) && line_text(line, "\":");
-    if (fits && is_plain)
+    const char *prefix = is_reserved_key(key, key_len) ? ",\"field_" : ",\"";
+    bool fits = line_put_string(line, prefix) && line_put(line, key, key_len) && line_put_string(line, "\":");
+    if (fits && is_json_value)
         fits = line_put(line, value, value_len);
     else if (fits)
-        fits = line_text(line, "\"") && line_escaped(line, value, value_len) && line_text(line, "\"");
+        fits = line_put_string(line, "\"") && line_put_escaped(line, value, value_len) && line_put_string(line, "\"");
 
     if (!fits)
-        *line = undo;
+        *line = before_member;
 }
 
 /* Converts the fields, `key=value key=value`, to members of a JSON object. */
-static void line_members(struct log_line *line, const char *fields)
+static void line_put_members(struct log_line *line, const char *fields)
 {
     const char *key_letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.";
     const char *at = fields + strspn(fields, " ");
@@ -378,7 +391,7 @@ static void line_members(struct log_line *line, const char *fields)
         if (value[0] == '"' && value_len == 0)
             break;
 
-        line_member(line, at, key_len, value, value_len);
+        line_put_member(line, at, key_len, value, value_len);
         at = value + value_len;
         at += strspn(at, " ");
     }
@@ -386,39 +399,42 @@ static void line_members(struct log_line *line, const char *fields)
     /* What does not have the form key=value becomes the member "text". One byte is reserved for its closing quote. */
     enum { TEXT_MEMBER_MIN = 16 }; /* enough for the name, the quotes and "..." */
     if (*at != '\0' && line->end - line->at > TEXT_MEMBER_MIN) {
-        line_text(line, ",\"text\":\"");
+        line_put_string(line, ",\"text\":\"");
         struct log_line inner = {line->at, line->end - 1};
-        line_escaped(&inner, at, strlen(at));
+        line_put_escaped(&inner, at, strlen(at));
         line->at = inner.at;
-        line_text(line, "\"");
+        line_put_string(line, "\"");
     }
 }
 
+/* The parts of one line, before it is formatted. `fields` is empty or begins with a space. */
 struct event {
     const char *time, *level, *module, *sentence, *fields;
 };
 
-static void line_json(struct log_line *line, const struct event *event)
+/* Appends the event as a JSON object. The module and the sentence are cut, so that the fixed members always fit. */
+static void line_put_json(struct log_line *line, const struct event *event)
 {
     /* One byte is reserved for the closing brace. */
     struct log_line inner = {line->at, line->end - 1};
 
-    line_text(&inner, "{\"time\":\"");
-    line_text(&inner, event->time);
-    line_text(&inner, "\",\"level\":\"");
-    line_text(&inner, event->level);
-    line_text(&inner, "\",\"module\":\"");
-    line_escaped(&inner, event->module, strnlen(event->module, MODULE_SIZE));
-    line_text(&inner, "\",\"message\":\"");
-    line_escaped(&inner, event->sentence, strnlen(event->sentence, LOG_LINE_MAX / 8));
-    line_text(&inner, "\"");
+    line_put_string(&inner, "{\"time\":\"");
+    line_put_string(&inner, event->time);
+    line_put_string(&inner, "\",\"level\":\"");
+    line_put_string(&inner, event->level);
+    line_put_string(&inner, "\",\"module\":\"");
+    line_put_escaped(&inner, event->module, strnlen(event->module, MODULE_SIZE));
+    line_put_string(&inner, "\",\"message\":\"");
+    line_put_escaped(&inner, event->sentence, strnlen(event->sentence, LOG_LINE_MAX / 8));
+    line_put_string(&inner, "\"");
 
-    line_members(&inner, event->fields);
+    line_put_members(&inner, event->fields);
     line->at = inner.at;
-    line_text(line, "}");
+    line_put_string(line, "}");
 }
 
-static void line_plain(struct log_line *line, const struct event *event)
+/* Appends the event in the text format, "TIME LEVEL MODULE: SENTENCE FIELDS". What does not fit is cut off. */
+static void line_put_plain(struct log_line *line, const struct event *event)
 {
     const char *const parts[] = {event->time,   " ",  event->level,    " ",
                                  event->module, ": ", event->sentence, event->fields};
@@ -428,8 +444,9 @@ static void line_plain(struct log_line *line, const struct event *event)
     }
 }
 
-/* Replaces control characters and invalid UTF-8 in unquoted values. */
-static void clean(char *text)
+/* Replaces each byte of an unsafe character or of invalid UTF-8 with '?'. This protects against values that a caller
+ * has not passed through LOG_QUOTED. */
+static void replace_unsafe(char *text)
 {
     for (size_t i = 0, end = strlen(text), len; i < end; i += len) {
         uint32_t unsafe;
@@ -442,10 +459,10 @@ static void clean(char *text)
 /* Ends a cut text with "...", without splitting a code point. size is that of the array, including the NUL. */
 static void end_with_ellipsis(char *text, size_t size)
 {
-    size_t len = size - 4;
+    size_t len = size - sizeof("...");
     while (len > 0 && ((unsigned char)text[len] & 0xc0) == 0x80) /* a continuation byte of UTF-8 */
         len--;
-    memcpy(text + len, "...", 4);
+    memcpy(text + len, "...", sizeof("..."));
 }
 
 /* ---- writing a line ---- */
@@ -454,16 +471,16 @@ static void end_with_ellipsis(char *text, size_t size)
 static void write_line(const char *text, size_t len)
 {
     int fd = atomic_load_explicit(&out_fd, memory_order_relaxed);
-    if (fd < 0)
+    if (fd < 0) /* log_set_fd has turned the log off */
         return;
 
-    ssize_t put;
+    ssize_t written_bytes;
     do
-        put = write(fd, text, len);
-    while (put < 0 && errno == EINTR);
+        written_bytes = write(fd, text, len);
+    while (written_bytes < 0 && errno == EINTR);
 
     /* Count the lost line; report_dropped reports it before the next one. */
-    if (put != (ssize_t)len)
+    if (written_bytes != (ssize_t)len)
         atomic_fetch_add(&dropped, 1);
 }
 
@@ -480,6 +497,7 @@ static struct {
     uint64_t written;
 } writer = {.lock = {PTHREAD_MUTEX_INITIALIZER}};
 
+/* The writer thread: writes each line that send_line puts into writer.text, until log_stop_writer is called. */
 static void writer_run(void *arg)
 {
     (void)arg;
@@ -503,8 +521,9 @@ static void writer_run(void *arg)
     mutex_unlock(&writer.lock);
 }
 
-/* Waits up to LOG_PATIENCE_MS for the current line to be written, and sets is_stuck if it is not. Uses several short
- * waits, so that a pause of the whole process is not mistaken for a blocked stderr. */
+/* Waits up to LOG_PATIENCE_MS for the writer to write its current line, and sets is_stuck if it does not. Uses
+ * several short waits, so that a pause of the whole process is not mistaken for a blocked stderr. The caller holds
+ * writer.lock. */
 static void wait_written(void)
 {
     enum { WAITS = 10 };
@@ -570,9 +589,9 @@ static size_t format_event(const struct event *event, char ret_text[LOG_LINE_MAX
 {
     struct log_line line = {ret_text, ret_text + LOG_LINE_MAX - 1};
     if (atomic_load_explicit(&chosen_format, memory_order_relaxed) == LOG_FORMAT_JSON)
-        line_json(&line, event);
+        line_put_json(&line, event);
     else
-        line_plain(&line, event);
+        line_put_plain(&line, event);
     *line.at++ = '\n';
     return (size_t)(line.at - ret_text);
 }
@@ -590,7 +609,8 @@ void log_write_crash(const char *sentence, const char *fields)
     write_line(text, format_event(&(struct event){time, "error", "crash", sentence, fields}, text));
 }
 
-/* Reports the number of lines dropped since the last report. */
+/* Writes a warning with the number of lines dropped since the last such warning, if there are any. log_write calls
+ * it before each line. */
 static void report_dropped(const char *time)
 {
     mutex_lock(&writer.lock);
@@ -598,13 +618,14 @@ static void report_dropped(const char *time)
     mutex_unlock(&writer.lock);
 
     /* If several threads get here, only the one that updates dropped_reported writes the report. */
-    uint64_t now = atomic_load(&dropped);
+    uint64_t dropped_now = atomic_load(&dropped);
     uint64_t reported = atomic_load(&dropped_reported);
-    if (is_stuck || now == reported || !atomic_compare_exchange_strong(&dropped_reported, &reported, now))
+    if (is_stuck || dropped_now == reported ||
+        !atomic_compare_exchange_strong(&dropped_reported, &reported, dropped_now))
         return;
 
     char fields[48];
-    snprintf(fields, sizeof(fields), " lines=%" PRIu64, now - reported);
+    snprintf(fields, sizeof(fields), " lines=%" PRIu64, dropped_now - reported);
     struct event event = {time, "warn", "sys", "log lines were dropped because stderr is blocked", fields};
     write_event(&event);
 }
@@ -627,7 +648,7 @@ void log_write(enum log_level level, const char *module, uint64_t suppressed, co
     /* The macros put a space before the fields. Remove it if there are none. */
     if (fields[0] == ' ' && fields[1] == '\0')
         fields[0] = '\0';
-    clean(fields);
+    replace_unsafe(fields);
     if (suppressed > 0)
         snprintf(fields + strlen(fields), SUPPRESSED_MAX, " suppressed=%" PRIu64, suppressed);
 

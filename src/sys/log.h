@@ -94,13 +94,17 @@ struct log_gate {
     struct log_gate *next;
 };
 
+/* Returns whether lines of this level and module are written. */
 bool log_is_on(enum log_level level, const char *module);
 /* Adds a gate that has suppressed a line to the list of log_report_repeats, unless it is there. */
 void log_gate_list(struct log_gate *gate, enum log_level level, const char *module,
                    const char *sentence); /* all with static storage */
 /* Returns whether a line may be written now. If so, *ret_suppressed is the number of lines left out before it. */
 bool log_gate_pass(struct log_gate *gate, uint64_t every_ms, uint64_t *ret_suppressed);
+/* Implements LOG_QUOTED. Returns ret_text. */
 const char *log_quote(char ret_text[LOG_QUOTE_SIZE], const char *text);
+/* Writes a line, whatever the levels are. `format` gives the fields, after a space. `suppressed` is the number of
+ * lines that log_every has left out before this one. */
 void log_write(enum log_level level, const char *module, uint64_t suppressed, const char *sentence, const char *format,
                ...) PRINTF_LIKE(5, 6);
 

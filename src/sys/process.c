@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the metrics and limits of this process from /proc, the cgroup files and getrusage(2). */
+/* Reads the metrics and limits of this process from /proc, the cgroup files and getrusage(2). A control group
+ * (cgroup) is how Linux limits the memory and CPU time of processes, as in a container. Its versions v1 and v2 have
+ * different files. */
 #include "sys/process.h"
 
 #include <dirent.h>
@@ -48,7 +50,7 @@ static void read_memory(struct process_metrics *ret)
 
 /* Reads the number of threads and the start time, fields 20 and 22 of /proc/self/stat. The second field is a name in
  * parentheses that may contain anything, so counting starts after the last ')'. */
-static void read_stat(struct process_metrics *ret)
+static void read_threads_and_start(struct process_metrics *ret)
 {
     char text[1024];
     long ticks_per_s = sysconf(_SC_CLK_TCK);
@@ -70,13 +72,14 @@ static void read_stat(struct process_metrics *ret)
         at += strcspn(at, " ");
     }
 
-    /* start_ticks counts from the boot of the machine. Subtract the age of the process from the wall clock. */
+    /* start_ticks counts from the boot of the machine. So the age of the process is the time since the boot minus
+     * start_ticks, and its start time is the wall clock minus that age. */
     struct timespec since_boot;
     if (start_ticks == 0 || clock_gettime(CLOCK_BOOTTIME, &since_boot) != 0)
         return;
 
-    /* The start time is computed once, because rounding and jumps of the wall clock would change it from call to
-     * call. */
+    /* All calls return the start time that the first call has computed, because rounding and jumps of the wall clock
+     * would change it from call to call. A failed exchange puts that first result into stored_ms. */
     static atomic_uint_fast64_t first_ms;
     uint64_t boot_ms = (uint64_t)since_boot.tv_sec * 1000 + (uint64_t)since_boot.tv_nsec / 1000000;
     uint64_t start_ms = start_ticks * 1000 / (uint64_t)ticks_per_s;
@@ -89,6 +92,7 @@ static void read_stat(struct process_metrics *ret)
         ret->started_ms = stored_ms;
 }
 
+/* Reads the limit and the number of open file descriptors. */
 static void read_fds(struct process_metrics *ret)
 {
     struct rlimit limit;
@@ -110,7 +114,7 @@ void process_get_metrics(struct process_metrics *ret)
     struct rusage usage;
     *ret = (struct process_metrics){0};
     read_memory(ret);
-    read_stat(ret);
+    read_threads_and_start(ret);
     read_fds(ret);
 
     if (getrusage(RUSAGE_SELF, &usage) == 0)
@@ -118,8 +122,8 @@ void process_get_metrics(struct process_metrics *ret)
                       (uint64_t)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec);
 }
 
-/* Returns the number in a file of a control group, after skipping `skipped` words. Returns UINT64_MAX (no limit) if
- * the file is missing, or says "max" or -1. */
+/* Returns a number from a file of the control group in dir: its first word, or with `skipped` = 1 its second.
+ * Returns UINT64_MAX (no limit) if the file is missing, or says "max" or -1. */
 static uint64_t read_limit(const char *dir, const char *file, int skipped)
 {
     char path[PATH_MAX], text[64], *end;
@@ -136,15 +140,16 @@ static uint64_t read_limit(const char *dir, const char *file, int skipped)
 }
 
 /* Returns the memory limit of the control group in dir. It tries the files of cgroup v2 and v1. */
-static uint64_t memory_of(const char *dir)
+static uint64_t read_memory_limit(const char *dir)
 {
-    uint64_t max = read_limit(dir, "memory.max", 0), high = read_limit(dir, "memory.high", 0);
-    uint64_t v1 = read_limit(dir, "memory.limit_in_bytes", 0);
+    uint64_t max = read_limit(dir, "memory.max", /* skipped */ 0);
+    uint64_t high = read_limit(dir, "memory.high", /* skipped */ 0);
+    uint64_t v1 = read_limit(dir, "memory.limit_in_bytes", /* skipped */ 0);
     return MIN(MIN(max, high), v1);
 }
 
 /* Returns the number of processors that a CPU quota amounts to, rounded up. UINT64_MAX means no limit. */
-static uint64_t processors_in(uint64_t quota_us, uint64_t period_us)
+static uint64_t quota_to_processors(uint64_t quota_us, uint64_t period_us)
 {
     if (quota_us == UINT64_MAX || period_us == 0)
         return UINT64_MAX;
@@ -152,10 +157,13 @@ static uint64_t processors_in(uint64_t quota_us, uint64_t period_us)
 }
 
 /* Returns the CPU limit of the control group in dir, as a number of processors. */
-static uint64_t processors_of(const char *dir)
+static uint64_t read_cpu_limit(const char *dir)
 {
-    uint64_t v2 = processors_in(read_limit(dir, "cpu.max", 0), read_limit(dir, "cpu.max", 1));
-    uint64_t v1 = processors_in(read_limit(dir, "cpu.cfs_quota_us", 0), read_limit(dir, "cpu.cfs_period_us", 0));
+    /* In v2, cpu.max has the quota and then the period. In v1, each has its own file. */
+    uint64_t v2 =
+        quota_to_processors(read_limit(dir, "cpu.max", /* skipped */ 0), read_limit(dir, "cpu.max", /* skipped */ 1));
+    uint64_t v1 = quota_to_processors(read_limit(dir, "cpu.cfs_quota_us", /* skipped */ 0),
+                                      read_limit(dir, "cpu.cfs_period_us", /* skipped */ 0));
     return MIN(v2, v1);
 }
 
@@ -169,9 +177,10 @@ static bool is_listed(char *list, const char *word)
     return false;
 }
 
-/* Returns the lowest limit among the control group of this process and all groups above it. In a container, only the
- * container's own group may be visible, as the root. A line of /proc/self/cgroup is ID:CONTROLLERS:GROUP; for cgroup
- * v2, CONTROLLERS is empty. */
+/* Returns the lowest limit among the control group of this process and all groups above it; UINT64_MAX: none.
+ * `controller` names the resource in cgroup v1, "memory" or "cpu". limit_of reads the limit from the directory of
+ * one group. `root` is as for process_get_limits. In a container, only the container's own group may be visible, as
+ * the topmost one. */
 static uint64_t lowest_limit(const char *root, const char *controller, uint64_t (*limit_of)(const char *dir))
 {
     uint64_t lowest = UINT64_MAX;
@@ -180,6 +189,8 @@ static uint64_t lowest_limit(const char *root, const char *controller, uint64_t 
     buf_printf(&path, "%s/proc/self/cgroup", root);
     (void)read_text(buf_string(&path), text, sizeof(text));
 
+    /* Each line is ID:CONTROLLERS:GROUP. For cgroup v2, CONTROLLERS is empty. Two calls of strsep leave GROUP in
+     * `group`. */
     for (char *group = strtok_r(text, "\n", &rest); group != NULL; group = strtok_r(NULL, "\n", &rest)) {
         (void)strsep(&group, ":");
         char *controllers = strsep(&group, ":");
@@ -189,7 +200,7 @@ static uint64_t lowest_limit(const char *root, const char *controller, uint64_t 
         if (!is_v2 && !is_listed(controllers, controller))
             continue;
 
-        /* Read the limit of the root, of each group on the way, and of the group itself. */
+        /* GROUP is a path such as /a/b. Read the limit of each of its prefixes: "", "/a" and "/a/b". */
         for (size_t len = 0; len <= strlen(group); len++) {
             if (group[len] != '/' && group[len] != '\0')
                 continue;
@@ -208,13 +219,14 @@ struct process_limits process_get_limits(const char *root)
 {
     cpu_set_t allowed;
     long pages = sysconf(_SC_PHYS_PAGES), page_bytes = sysconf(_SC_PAGESIZE);
-    uint64_t installed = pages > 0 && page_bytes > 0 ? (uint64_t)pages * (uint64_t)page_bytes : 0;
+    uint64_t physical_bytes = pages > 0 && page_bytes > 0 ? (uint64_t)pages * (uint64_t)page_bytes : 0;
 
-    /* The call fails if the machine has more processors than fit into the set. */
-    uint64_t usable = sched_getaffinity(0, sizeof(allowed), &allowed) == 0 ? CPU_COUNT(&allowed) : CPU_SETSIZE;
+    /* sched_getaffinity fails if the machine has more processors than fit into the set. */
+    uint64_t allowed_count = sched_getaffinity(0, sizeof(allowed), &allowed) == 0 ? CPU_COUNT(&allowed) : CPU_SETSIZE;
 
-    uint64_t memory = lowest_limit(root, "memory", memory_of), quota = lowest_limit(root, "cpu", processors_of);
-    return (struct process_limits){MIN(installed, memory), (uint32_t)MIN(usable, quota)};
+    uint64_t memory = lowest_limit(root, "memory", read_memory_limit);
+    uint64_t quota = lowest_limit(root, "cpu", read_cpu_limit);
+    return (struct process_limits){MIN(physical_bytes, memory), (uint32_t)MIN(allowed_count, quota)};
 }
 
 uint64_t process_raise_file_limit(void)
@@ -235,8 +247,9 @@ enum err process_forbid_core_files(struct why *why)
     if (wanted != NULL && wanted[0] != '\0' && strcmp(wanted, "0") != 0)
         return why_set(why, ERR_BAD_CONFIG, "LETHE_CORE_FILES is '%.40s', but must be 0 or 1", wanted);
 
-    /* The kernel ignores the limit if core_pattern names a program, such as systemd-coredump, but it always obeys
-     * PR_SET_DUMPABLE. The limit is for valgrind and qemu, which write core files themselves. */
+    /* Both settings are needed. The kernel ignores RLIMIT_CORE if core_pattern names a program, such as
+     * systemd-coredump, but it always obeys PR_SET_DUMPABLE. RLIMIT_CORE is for valgrind and qemu, which write core
+     * files themselves. */
     if (prctl(PR_SET_DUMPABLE, 0L, 0L, 0L, 0L) != 0 || setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0}) != 0)
         return why_set(why, ERR_IO, "cannot forbid core files: %s; LETHE_CORE_FILES=1 allows them", strerror(errno));
     return OK;

@@ -28,7 +28,7 @@ struct process_limits {
  * the limits of its control groups (cgroup v1 and v2) if they are lower. root is the directory that contains proc
  * and sys; "" except in tests. */
 struct process_limits process_get_limits(const char *root);
-/* Raises the limit of open files as far as the system allows. Returns the limit. */
+/* Raises the limit of open files as far as the system allows. Returns the limit, or UINT64_MAX if it is unknown. */
 uint64_t process_raise_file_limit(void);
 /* Keeps the memory of this process out of core files, unless the environment has LETHE_CORE_FILES=1. As a side effect,
  * only root can then trace the process, or read its /proc/PID/fd and /proc/PID/io. Call it first in main.

@@ -12,7 +12,7 @@ struct queue {
     struct queue_options options;
     struct mutex mutex;
     /* The mutex protects all members below. */
-    struct queue_batch inside;
+    struct queue_batch queued;
     size_t bytes; /* sum of the sizes given to queue_push */
     bool is_closed;
 };
@@ -30,32 +30,33 @@ void queue_free(struct queue *queue)
 {
     if (queue == NULL)
         return;
-    assert(queue->inside.count == 0);
-    queue_batch_done(&queue->inside);
+    assert(queue->queued.count == 0);
+    queue_batch_done(&queue->queued);
     mutex_done(&queue->mutex);
     free(queue);
 }
 
-/* Returns OK if the queue can take an item of this size. An empty queue takes any item, which otherwise might never
- * fit. */
-static enum err admit(const struct queue *queue, size_t bytes)
+/* Returns OK if the queue has room for an item of this size. An empty queue takes any item, because one above
+ * max_bytes would otherwise never fit. The caller holds the mutex. */
+static enum err check_room(const struct queue *queue, size_t bytes)
 {
     if (queue->is_closed)
         return ERR_CLOSED;
-    if (queue->inside.count == 0)
+    if (queue->queued.count == 0)
         return OK;
-    if (queue->inside.count >= queue->options.max_items)
+    if (queue->queued.count >= queue->options.max_items)
         return ERR_QUEUE_FULL;
     if (queue->bytes >= queue->options.max_bytes || bytes > queue->options.max_bytes - queue->bytes)
         return ERR_QUEUE_FULL;
     return OK;
 }
 
-static void add(struct queue *queue, void *item, size_t bytes)
+/* The caller holds the mutex. */
+static void append_item(struct queue *queue, void *item, size_t bytes)
 {
-    struct queue_batch *inside = &queue->inside;
-    inside->items = alloc_grow(inside->items, inside->count, &inside->capacity, sizeof(void *));
-    inside->items[inside->count++] = item;
+    struct queue_batch *queued = &queue->queued;
+    queued->items = alloc_grow(queued->items, queued->count, &queued->capacity, sizeof(void *));
+    queued->items[queued->count++] = item;
     queue->bytes += bytes;
 }
 
@@ -63,10 +64,10 @@ enum err queue_push(struct queue *queue, void *item, size_t bytes)
 {
     assert(item != NULL);
     mutex_lock(&queue->mutex);
-    enum err err = admit(queue, bytes);
-    bool was_empty = queue->inside.count == 0;
+    enum err err = check_room(queue, bytes);
+    bool was_empty = queue->queued.count == 0;
     if (err == OK)
-        add(queue, item, bytes);
+        append_item(queue, item, bytes);
 
     /* Copy the callback while the lock is held: once the other thread has taken the item, it may free the queue. */
     void (*on_wake)(void *arg) = queue->options.on_wake;
@@ -83,8 +84,8 @@ bool queue_pop_all(struct queue *queue, struct queue_batch *batch)
     mutex_lock(&queue->mutex);
 
     /* Swap the arrays, so that the queue reuses the caller's old one. */
-    struct queue_batch full = queue->inside;
-    queue->inside = (struct queue_batch){batch->items, 0, batch->capacity};
+    struct queue_batch full = queue->queued;
+    queue->queued = (struct queue_batch){batch->items, 0, batch->capacity};
     queue->bytes = 0;
     mutex_unlock(&queue->mutex);
 
@@ -122,7 +123,7 @@ void queue_close(struct queue *queue)
 void queue_get_size(struct queue *queue, size_t *ret_count, size_t *ret_bytes)
 {
     mutex_lock(&queue->mutex);
-    *ret_count = queue->inside.count;
+    *ret_count = queue->queued.count;
     *ret_bytes = queue->bytes;
     mutex_unlock(&queue->mutex);
 }

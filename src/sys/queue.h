@@ -37,7 +37,7 @@ void queue_free(struct queue *queue);
  * Thread: any. Errors: ERR_QUEUE_FULL if max_items or max_bytes is reached; ERR_CLOSED after queue_close. */
 MUST_USE enum err queue_push(struct queue *queue, void *item, size_t bytes);
 
-/* Moves all items to batch, which forgets its old items. Returns whether there were any.
+/* Moves all items of the queue to batch, in place of the items that batch had. Returns whether there were any.
  * Thread: always the same one. */
 bool queue_pop_all(struct queue *queue, struct queue_batch *batch);
 void queue_batch_done(struct queue_batch *batch); /* frees the array, not the items */

@@ -38,6 +38,7 @@ static _Thread_local struct {
 
 void random_salt(void *ret, size_t len)
 {
+    /* A large request would use up the pool too fast to gain from it. */
     if (len > POOL_BYTES / 4) {
         random_fill(ret, len);
         return;
@@ -52,8 +53,8 @@ void random_salt(void *ret, size_t len)
     if (len > 0)
         memcpy(ret, from, len);
 
-    /* Wipe the used bytes. They may become the salt of a message, and no copy of that salt may remain once the
-     * message is deleted. */
+    /* Wipe the used bytes. They may become the salt of a message (random bytes that keep its hash from revealing its
+     * content), and no copy of that salt may remain once the message is deleted. */
     memset(from, 0, len);
     pool.left -= len;
 }

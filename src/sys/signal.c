@@ -28,6 +28,7 @@ enum err signal_open(struct signal_source *ret_source, struct why *why)
     int failed = pthread_sigmask(SIG_BLOCK, &set, NULL);
     assert(failed == 0);
 
+    /* A write to a closed pipe or socket then fails with EPIPE, and does not end the process. */
     struct sigaction ignore = {.sa_handler = SIG_IGN};
     failed = sigaction(SIGPIPE, &ignore, NULL);
     assert(failed == 0);
@@ -36,6 +37,7 @@ enum err signal_open(struct signal_source *ret_source, struct why *why)
     return OK;
 }
 
+/* Takes one pending signal from the descriptor, without waiting. Any signal but SIGHUP is SIGTERM or SIGINT. */
 static enum signal_event read_event(const struct signal_source *source)
 {
     struct signalfd_siginfo info;
@@ -60,10 +62,10 @@ enum signal_event signal_wait(struct signal_source *source, int timeout_ms)
         /* Wait again for the rest of the time, because poll may have been interrupted. */
         if (timeout_ms < 0)
             continue;
-        uint64_t gone_ms = clock_mono_ms() - start_ms;
-        if (ready == 0 || gone_ms >= (uint64_t)timeout_ms)
+        uint64_t elapsed_ms = clock_mono_ms() - start_ms;
+        if (ready == 0 || elapsed_ms >= (uint64_t)timeout_ms)
             return SIGNAL_NONE;
-        left_ms = timeout_ms - (int)gone_ms;
+        left_ms = timeout_ms - (int)elapsed_ms;
     }
 }
 

@@ -13,7 +13,8 @@ struct signal_source {
     int fd; /* owned; readable if there is an event, for poll(2) */
 };
 
-/* Call it before any other thread starts: threads inherit the blocked signals.
+/* Blocks SIGTERM, SIGINT and SIGHUP, and opens the descriptor that receives them. Call it before any other thread
+ * starts: threads inherit the blocked signals.
  * Errors: ERR_IO  signalfd(2) failed */
 MUST_USE enum err signal_open(struct signal_source *ret_source, struct why *why);
 /* Waits for the next event. Returns SIGNAL_NONE after timeout_ms (-1: no timeout). */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Wrappers of POSIX threads that assert on failure, and the scheduling settings of a thread. */
+/* Wrappers of POSIX threads that assert on failure, and the scheduling settings of a thread. A struct thread_owner
+ * records which thread may use some data, so that ASSERT_THREAD can check it. */
 #include "sys/thread.h"
 
 #include <errno.h>
@@ -13,6 +14,8 @@
 
 #include "sys/crash.h"
 
+/* The start routine of every thread. While the thread's function runs, the thread has a second stack for the report
+ * of a crash. */
 static void *run_thread(void *arg)
 {
     struct thread *thread = arg;
@@ -60,7 +63,8 @@ bool thread_is_runnable(int id)
     ssize_t len = read(fd, text, sizeof(text) - 1);
     (void)close(fd);
 
-    /* The text begins with "id (name) state". Only the name can contain a parenthesis. */
+    /* The text begins with "id (name) state", and the state R means runnable. Only the name can contain a
+     * parenthesis. */
     text[MAX(len, 0)] = '\0';
     const char *name_end = strrchr(text, ')');
     return name_end != NULL && strncmp(name_end, ") R", 3) == 0;
@@ -73,7 +77,7 @@ void thread_never_preempt(void)
 }
 
 /* Returns a number that identifies the calling thread: the address of a thread-local variable. */
-static uintptr_t self(void)
+static uintptr_t current_thread_mark(void)
 {
     static _Thread_local char here;
     return (uintptr_t)&here;
@@ -82,12 +86,12 @@ static uintptr_t self(void)
 uint64_t thread_block_count(void)
 {
     struct rusage usage;
-    return getrusage(RUSAGE_THREAD, &usage) == 0 ? (uint64_t)usage.ru_nvcsw : 0;
+    return getrusage(RUSAGE_THREAD, &usage) == 0 ? (uint64_t)usage.ru_nvcsw : 0; /* voluntary context switches */
 }
 
 void thread_claim(struct thread_owner *owner)
 {
-    atomic_store(&owner->who, self());
+    atomic_store(&owner->who, current_thread_mark());
 }
 
 void thread_release(struct thread_owner *owner)
@@ -98,7 +102,7 @@ void thread_release(struct thread_owner *owner)
 bool thread_is(const struct thread_owner *owner)
 {
     uintptr_t who = atomic_load_explicit(&owner->who, memory_order_relaxed);
-    return who == 0 || who == self();
+    return who == 0 || who == current_thread_mark();
 }
 
 void mutex_init(struct mutex *mutex)
