@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A table-driven base64 encoder and a strict decoder, for message payloads and cursors. */
+/* A table-driven base64 encoder and a strict decoder, for message payloads and cursors. Each character stands for 6
+ * bits, so four characters encode three bytes. The alphabet for URLs has '-' and '_' in place of '+' and '/', and is
+ * used without the padding '='. */
 #include "text/base64.h"
 
 #include <pthread.h>
@@ -18,6 +20,7 @@ static struct {
 } tables;
 static pthread_once_t tables_once = PTHREAD_ONCE_INIT;
 
+/* Runs once, through pthread_once, before the first encoding or decoding. */
 static void fill_tables(void)
 {
     memset(tables.standard_values, NOT_A_DIGIT, sizeof(tables.standard_values));
@@ -70,7 +73,7 @@ void base64_append(struct buf *buf, struct bytes bytes)
 static bool decode(struct bytes text, const uint8_t values[256], struct arena *arena, struct bytes *ret)
 {
     size_t rest = text.len % 4;
-    if (rest == 1)
+    if (rest == 1) /* one character has too few bits for a byte */
         return false;
 
     /* Decode four characters at a time. An invalid character sets NOT_A_DIGIT in `seen`, which is checked at the

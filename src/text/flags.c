@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses a command line according to a table of flags, and formats the help text from the same table. */
+/* Parses a command line according to a table of flags, and formats the help text from the same table.
+ *
+ * Terms: A word is one element of argv. A switch is a flag that is true or false. The target of a flag is the
+ * variable that receives its value. A flag may have a callback, flag->set, which then gets the value instead. */
 #include "text/flags.h"
 
 #include "base/alloc.h"
@@ -37,7 +40,7 @@ void flag_list_done(struct flag_list *list)
     list->count = 0;
 }
 
-/* This and the next set functions parse the text of a value, and store it in the flag's target. */
+/* Parses the value of a FLAG_NUMBER or FLAG_SIZE, checks its limits, and stores it in the flag's target. */
 static enum err set_number(const struct flag *flag, const char *text, struct why *why)
 {
     uint64_t value = 0;
@@ -54,7 +57,9 @@ static enum err set_number(const struct flag *flag, const char *text, struct why
     return OK;
 }
 
-static enum err set_time(const struct flag *flag, const char *text, struct why *why)
+/* Parses a duration, checks its limits, and stores it in the flag's target as milliseconds. A max of 0 sets no
+ * limit. */
+static enum err set_duration(const struct flag *flag, const char *text, struct why *why)
 {
     uint64_t ms = 0;
     if (!times_parse_duration(bytes_of_string(text), UINT64_MAX, &ms))
@@ -70,7 +75,7 @@ static enum err set_time(const struct flag *flag, const char *text, struct why *
     return OK;
 }
 
-static bool is_time(const char *text)
+static bool is_duration(const char *text)
 {
     uint64_t ms = 0;
     return times_parse_duration(bytes_of_string(text), UINT64_MAX, &ms);
@@ -85,6 +90,8 @@ static enum err set_switch(const struct flag *flag, const char *text, struct why
     return OK;
 }
 
+/* Parses text according to the flag's kind, and stores it in the flag's target. text is NULL only if the value of a
+ * FLAG_OPTIONAL_TIME was left out; the target then stays as it is. */
 static enum err set_value(const struct flag *flag, const char *text, struct why *why)
 {
     enum err err = OK;
@@ -100,10 +107,10 @@ static enum err set_value(const struct flag *flag, const char *text, struct why 
         err = set_number(flag, text, why);
         break;
     case FLAG_TIME:
-        err = set_time(flag, text, why);
+        err = set_duration(flag, text, why);
         break;
     case FLAG_OPTIONAL_TIME:
-        err = text != NULL ? set_time(flag, text, why) : OK;
+        err = text != NULL ? set_duration(flag, text, why) : OK;
         break;
     case FLAG_LIST:
         err = flag_list_add(flag->target, text, why);
@@ -112,8 +119,8 @@ static enum err set_value(const struct flag *flag, const char *text, struct why 
     return err;
 }
 
-/* Returns whether `written` is the flag's name. The user may have typed '_' for '-'. */
-static bool is_name(const char *name, struct bytes written)
+/* Returns whether `written` equals `name`. The user may have typed '_' for '-'. */
+static bool matches_name(const char *name, struct bytes written)
 {
     size_t at = 0;
     while (at < written.len && name[at] == (written.data[at] == '_' ? '-' : written.data[at]))
@@ -127,7 +134,7 @@ const struct flag *flags_find(const struct flag *flags, size_t count, struct byt
     bool is_short = word.len == 2 && word.data[0] == '-';
 
     for (size_t i = 0; i < count; i++) {
-        if (is_long && is_name(flags[i].name, bytes_of(word.data + 2, word.len - 2)))
+        if (is_long && matches_name(flags[i].name, bytes_of(word.data + 2, word.len - 2)))
             return &flags[i];
         if (is_short && word.data[1] == (uint8_t)flags[i].letter)
             return &flags[i];
@@ -137,36 +144,37 @@ const struct flag *flags_find(const struct flag *flags, size_t count, struct byt
 
 /* Reports an unknown flag. Suggests a flag whose name ends with the given one (--http-listen for --listen), or else
  * one with a similar name. */
-static enum err unknown_flag(const struct flag *flags, size_t count, const char *word, struct why *why)
+static enum err refuse_unknown_flag(const struct flag *flags, size_t count, const char *word, struct why *why)
 {
     const char *start = word + strspn(word, "-");
-    struct bytes wrong = bytes_of(start, strcspn(start, "=")), meant = BYTES_NONE;
+    struct bytes unknown = bytes_of(start, strcspn(start, "=")), suggestion = BYTES_NONE;
     struct buf names = BUF_INIT;
 
-    /* Look for a name that ends with "-" and the wrong one. Meanwhile collect the names for words_nearest. */
-    for (size_t i = 0; i < count && meant.len == 0; i++) {
+    /* Look for a name that ends with a dash and the unknown name. Meanwhile collect all names, among which
+     * words_nearest finds the most similar one. */
+    for (size_t i = 0; i < count && suggestion.len == 0; i++) {
         const char *name = flags[i].name;
         size_t len = strlen(name);
-        if (len > wrong.len && name[len - wrong.len - 1] == '-' && is_name(name + len - wrong.len, wrong))
-            meant = bytes_of_string(name);
+        if (len > unknown.len && name[len - unknown.len - 1] == '-' && matches_name(name + len - unknown.len, unknown))
+            suggestion = bytes_of_string(name);
         buf_printf(&names, "%s ", name);
     }
-    if (meant.len == 0)
-        meant = words_nearest(buf_string(&names), wrong);
+    if (suggestion.len == 0)
+        suggestion = words_nearest(buf_string(&names), unknown);
 
-    int shown = (int)strcspn(word, "="); /* leave the value out of the error: it may be a secret */
-    if (meant.len == 0)
-        why_set(why, ERR_BAD_PARAMETER, "unknown flag '%.*s'; see --help", shown, word);
+    int shown_len = (int)strcspn(word, "="); /* leave the value out of the error: it may be a secret */
+    if (suggestion.len == 0)
+        why_set(why, ERR_BAD_PARAMETER, "unknown flag '%.*s'; see --help", shown_len, word);
     else
-        why_set(why, ERR_BAD_PARAMETER, "unknown flag '%.*s'; did you mean '--%.*s'?", shown, word, (int)meant.len,
-                (const char *)meant.data);
+        why_set(why, ERR_BAD_PARAMETER, "unknown flag '%.*s'; did you mean '--%.*s'?", shown_len, word,
+                (int)suggestion.len, (const char *)suggestion.data);
 
     buf_done(&names);
     return ERR_BAD_PARAMETER;
 }
 
 /* Returns whether a flag's value is empty. A list that has only commas is empty too. */
-static bool is_empty(const struct flag *flag, const char *value)
+static bool is_empty_value(const struct flag *flag, const char *value)
 {
     size_t commas = flag->kind == FLAG_LIST ? strspn(value, ",") : 0;
     return value[commas] == '\0';
@@ -179,8 +187,8 @@ static bool may_repeat(const struct flag *flag)
     return flag->kind == FLAG_SWITCH || flag->kind == FLAG_LIST || flag->set != NULL || flag->last_wins;
 }
 
-/* Finds the value of a flag that was written without '='. `next` is the following argument, or NULL if there is none.
- * Sets *ret_value to NULL for an optional value, and *ret_takes_next to whether `next` is the value. */
+/* Finds the value of a flag that was written without '='. `next` is the following word, or NULL if there is none.
+ * Sets *ret_value, to NULL if the flag's value is optional. Sets *ret_takes_next to whether `next` is the value. */
 static enum err find_value(const struct flag *flag, const char *next, const char **ret_value, bool *ret_takes_next,
                            struct why *why)
 {
@@ -193,8 +201,9 @@ static enum err find_value(const struct flag *flag, const char *next, const char
     }
 
     if (flag->kind == FLAG_OPTIONAL_TIME) {
-        /* In `erase --wait 10s`, 10s would be an argument: the user whose messages are erased. */
-        if (next != NULL && is_time(next))
+        /* An optional value needs '='. Refuse a duration that follows without it: in `erase --wait 10s`, 10s would
+         * be taken for the argument of the command, the user whose messages are erased. */
+        if (next != NULL && is_duration(next))
             return why_set(why, ERR_BAD_PARAMETER, "write --%s=%.60s, or put the argument before --%s", flag->name,
                            next, flag->name);
         return OK;
@@ -207,10 +216,11 @@ static enum err find_value(const struct flag *flag, const char *next, const char
     return OK;
 }
 
-/* Stores the value of a flag, or passes it to the flag's `set`. value is NULL if an optional value was left out. */
-static enum err take_value(const struct flag *flag, const char *value, struct why *why)
+/* Stores the value of a flag, or passes it to the flag's callback, and records that the flag was given. value is
+ * NULL if an optional value was left out. Only a callback accepts an empty value. */
+static enum err apply_value(const struct flag *flag, const char *value, struct why *why)
 {
-    if (value != NULL && is_empty(flag, value) && flag->set == NULL)
+    if (value != NULL && is_empty_value(flag, value) && flag->set == NULL)
         return why_set(why, ERR_BAD_PARAMETER, "--%s is empty: give it a value, or leave it out", flag->name);
 
     enum err err = flag->set != NULL ? flag->set(flag, value, why) : set_value(flag, value, why);
@@ -242,7 +252,7 @@ static enum err parse_words(const struct flag *flags, size_t count, bool *is_see
         size_t len = strcspn(word, "=");
         const struct flag *flag = flags_find(flags, count, bytes_of(word, len));
         if (flag == NULL)
-            return unknown_flag(flags, count, word, why);
+            return refuse_unknown_flag(flags, count, word, why);
         if (is_seen[flag - flags] && !may_repeat(flag))
             return why_set(why, ERR_BAD_PARAMETER, "--%s is given twice, but takes only one value", flag->name);
         is_seen[flag - flags] = true;
@@ -255,7 +265,7 @@ static enum err parse_words(const struct flag *flags, size_t count, bool *is_see
         else
             err = find_value(flag, i + 1 < argc ? argv[i + 1] : NULL, &value, &takes_next, why);
         if (err == OK)
-            err = take_value(flag, value, why);
+            err = apply_value(flag, value, why);
         if (err != OK)
             return err;
 
@@ -299,8 +309,8 @@ void flags_help(const struct flag *flags, size_t count, struct buf *out)
 /* Appends one line of a help text, broken between words. line[len] must be its newline. */
 static void wrap_line(const char *line, size_t len, struct buf *out)
 {
-    /* Continuation lines are indented to the second column, which begins after the last two spaces in the left half
-     * of the line. */
+    /* A row of the help has two columns, with at least two spaces between them. Continuation lines are indented to
+     * the second column. It begins after the last pair of spaces in the first HELP_COLUMNS / 2 characters. */
     size_t indent = 0, column = 0;
     for (size_t i = 2; i < len && i < HELP_COLUMNS / 2; i++)
         if (line[i - 2] == ' ' && line[i - 1] == ' ')

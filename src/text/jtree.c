@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Helpers around the jansson library that build, write and read JSON trees. jtree.h says when to use them. */
+/* Helpers around the jansson library that build, write and read JSON trees. The functions that make a value cannot
+ * fail, and their caller owns the result. jtree.h says when to use them. */
 #include "text/jtree.h"
 
 #include <math.h>
@@ -9,7 +10,8 @@
 #include "base/utf8.h"
 #include "text/jwrite.h"
 
-/* Runs before main, because jansson needs both settings before the first value and the first thread. */
+/* Gives jansson an allocator that aborts on failure, and seeds it. Runs before main, because jansson needs both
+ * settings before the first value and the first thread. */
 __attribute__((constructor)) static void set_up_jansson(void)
 {
     json_set_alloc_funcs(alloc, free);

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Implements jvalue.h with a recursive descent parser. JVALUE_MAX_DEPTH limits the recursion and JVALUE_MAX_VALUES
- * the nodes. To find duplicate keys, all open objects share one stack with at most JVALUE_MAX_MEMBERS keys. */
+ * the nodes. To find duplicate keys, all open objects share one stack with at most JVALUE_MAX_MEMBERS keys.
+ *
+ * Each parse function reads at p->at, and moves it past what it has read. `depth` is the number of arrays and
+ * objects around the value. A node (struct jvalue) is made only for values down to p->node_depth. For a deeper
+ * value, `ret` is NULL, and the value is only validated, which takes less than half the time. */
 #include "text/jvalue.h"
 
 #include <stdlib.h>
@@ -13,20 +17,18 @@
 struct parser {
     const uint8_t *start, *at, *end; /* the text is [start, end), and `at` is the next byte to read */
     struct arena *arena;
-    uint32_t node_depth, values; /* node_depth: see jvalue_parse. values: the number of nodes so far */
-    struct bytes *keys;          /* owned; keys of all open objects, innermost last */
+    uint32_t node_depth, nodes_count; /* node_depth: see jvalue_parse */
+    struct bytes *keys;               /* owned; keys of all open objects, innermost last */
     uint32_t keys_count, keys_capacity;
     struct why *why;
 };
 
 enum { KEYS_COMPARED_IN_PAIRS = 12 };
 
-/* Parses one JSON value. In this and the other parse functions, a NULL ret means that the value is only validated,
- * which takes less than half the time. */
 static enum err parse_value(struct parser *p, uint32_t depth, struct jvalue *ret);
 
 /* Returns ERR_BAD_JSON with the text `what`, and the line and column of `where`. */
-static enum err fault(struct parser *p, const uint8_t *where, const char *what)
+static enum err syntax_error(struct parser *p, const uint8_t *where, const char *what)
 {
     size_t line = 1;
     const uint8_t *line_start = p->start;
@@ -69,16 +71,17 @@ static int32_t read_hex4(const struct parser *p, const uint8_t *at)
 
 /* Reads a \u escape whose digits begin at p->at, including the second half of a surrogate pair, and
  * moves past it. Returns the code point, or -1 for invalid digits or a lone surrogate. */
-static int32_t read_unicode(struct parser *p)
+static int32_t read_unicode_escape(struct parser *p)
 {
     int32_t point = read_hex4(p, p->at);
     if (point < 0)
         return -1;
     p->at += 4;
-    if (point < 0xd800 || point > 0xdfff)
+    if (point < 0xd800 || point > 0xdfff) /* not a surrogate */
         return point;
 
-    /* A surrogate must be a high one (0xd800 to 0xdbff), followed by the escape of a low one. */
+    /* A surrogate must be a high one (0xd800 to 0xdbff), followed by the 6 bytes of the escape of a low one (0xdc00
+     * to 0xdfff). Each gives 10 bits of a code point from 0x10000 on. */
     if (point > 0xdbff || p->end - p->at < 6 || p->at[0] != '\\' || p->at[1] != 'u')
         return -1;
     int32_t low = read_hex4(p, p->at + 2);
@@ -89,8 +92,9 @@ static int32_t read_unicode(struct parser *p)
     return 0x10000 + ((point - 0xd800) << 10) + (low - 0xdc00);
 }
 
-/* Writes a code point in UTF-8, and returns the position after it. */
-static uint8_t *put_point(uint8_t *to, int32_t point)
+/* Writes a code point in UTF-8, and returns the position after it. The first byte marks the length (0xc0: two bytes,
+ * 0xe0: three, 0xf0: four) and has the highest bits. Each further byte is 0x80 with the next 6 bits. */
+static uint8_t *put_utf8(uint8_t *to, int32_t point)
 {
     if (point < 0x80) {
         *to++ = (uint8_t)point;
@@ -112,28 +116,30 @@ static uint8_t *put_point(uint8_t *to, int32_t point)
     return to;
 }
 
-/* Moves past the escape at p->at. Writes its bytes to *to unless *to is NULL. */
+/* Moves past the escape whose backslash is at p->at. Unless *to is NULL, writes the decoded bytes there, and
+ * advances *to. */
 static enum err read_escape(struct parser *p, uint8_t **to)
 {
+    /* The letters of the short escapes, and at the same positions the characters that they stand for. */
     static const char from[] = "\"\\/bfnrt", into[] = "\"\\/\b\f\n\r\t";
     const uint8_t *where = p->at;
     if (p->end - p->at < 2)
-        return fault(p, where, "a string is not terminated");
+        return syntax_error(p, where, "a string is not terminated");
     uint8_t c = p->at[1];
     p->at += 2;
 
     if (c == 'u') {
-        int32_t point = read_unicode(p);
+        int32_t point = read_unicode_escape(p);
         if (point < 0)
-            return fault(p, where, "an invalid \\u escape");
+            return syntax_error(p, where, "an invalid \\u escape");
         if (*to != NULL)
-            *to = put_point(*to, point);
+            *to = put_utf8(*to, point);
         return OK;
     }
 
     const char *found = c == 0 ? NULL : strchr(from, c);
     if (found == NULL)
-        return fault(p, where, "an unknown escape");
+        return syntax_error(p, where, "an unknown escape");
     if (*to != NULL)
         *(*to)++ = (uint8_t)into[found - from];
     return OK;
@@ -144,7 +150,7 @@ static enum err read_escape(struct parser *p, uint8_t **to)
 /* Returns whether one of the eight bytes of word ends a run of plain characters: a quote, a backslash, or a byte below
  * 0x20. This is from Anderson's "Bit Twiddling Hacks": (x - n) & ~x has the top bit of a byte set if that byte of x is
  * less than n. The XOR with a character turns the bytes that equal it into 0, which is less than 1. */
-static bool has_special(uint64_t word)
+static bool has_non_plain_byte(uint64_t word)
 {
     uint64_t quote = word ^ EACH_BYTE('"'), backslash = word ^ EACH_BYTE('\\');
     uint64_t quotes = (quote - EACH_BYTE(1)) & ~quote;
@@ -160,7 +166,7 @@ static void skip_plain(struct parser *p)
     uint64_t word;
     while (p->end - p->at >= (ptrdiff_t)sizeof(word)) {
         memcpy(&word, p->at, sizeof(word));
-        if (has_special(word))
+        if (has_non_plain_byte(word))
             break;
         p->at += sizeof(word);
     }
@@ -181,7 +187,8 @@ static enum err parse_string(struct parser *p, struct bytes *ret)
         return OK;
     }
 
-    /* Find the closing quote to size the result: a decoded string is never longer than its source. */
+    /* Allocate the result, and copy the plain characters so far. The distance to the closing quote gives the size: a
+     * decoded string is never longer than its source. */
     uint8_t *out = NULL, *to = NULL;
     if (ret != NULL) {
         const uint8_t *quote = p->at;
@@ -194,13 +201,14 @@ static enum err parse_string(struct parser *p, struct bytes *ret)
         to = out + (p->at - first);
     }
 
+    /* Decode escapes and copy runs of plain characters, up to the closing quote. */
     for (;;) {
         if (p->at >= p->end)
-            return fault(p, first - 1, "a string is not terminated");
+            return syntax_error(p, first - 1, "a string is not terminated");
         if (*p->at == '"')
             break;
         if (*p->at < 0x20)
-            return fault(p, p->at, "a control character in a string");
+            return syntax_error(p, p->at, "a control character in a string");
         if (*p->at == '\\') {
             enum err err = read_escape(p, &to);
             if (err != OK)
@@ -259,37 +267,37 @@ static enum err parse_number(struct parser *p, struct jvalue *ret)
         p->at++;
     const uint8_t *digits = p->at;
     if (!skip_digits(p))
-        return fault(p, first, "an invalid number");
+        return syntax_error(p, first, "an invalid number");
     if (*digits == '0' && p->at - digits > 1)
-        return fault(p, first, "a number with a leading zero");
+        return syntax_error(p, first, "a number with a leading zero");
 
-    bool is_plain = true;
+    bool has_only_digits = true;
     if (p->at < p->end && *p->at == '.') {
-        is_plain = false;
+        has_only_digits = false;
         p->at++;
         if (!skip_digits(p))
-            return fault(p, first, "an invalid number");
+            return syntax_error(p, first, "an invalid number");
     }
 
-    if (p->at < p->end && (*p->at | 0x20) == 'e') {
-        is_plain = false;
+    if (p->at < p->end && (*p->at == 'e' || *p->at == 'E')) {
+        has_only_digits = false;
         p->at++;
         if (p->at < p->end && (*p->at == '+' || *p->at == '-'))
             p->at++;
         if (!skip_digits(p))
-            return fault(p, first, "an invalid number");
+            return syntax_error(p, first, "an invalid number");
     }
 
     if (ret == NULL)
         return OK;
     ret->kind = JVALUE_NUMBER;
-    if (is_plain)
+    if (has_only_digits)
         set_integer(ret, first, p->at);
     return OK;
 }
 
 /* Parses true, false or null. */
-static enum err parse_word(struct parser *p, struct jvalue *ret)
+static enum err parse_literal(struct parser *p, struct jvalue *ret)
 {
     static const struct {
         const char *word;
@@ -305,11 +313,12 @@ static enum err parse_word(struct parser *p, struct jvalue *ret)
             return OK;
         }
     }
-    return fault(p, p->at, "an unexpected character");
+    return syntax_error(p, p->at, "an unexpected character");
 }
 
-/* Parses one element or member of a container, and counts it in parent. Creates a node for it unless it is deeper
- * than p->node_depth. *last is the previous child of parent, or NULL, and is updated. */
+/* Parses one element of an array or the value of one member of an object, and counts it in parent. Unless it is
+ * deeper than p->node_depth, makes a node for it, and links that after *last, the previous child of parent (NULL:
+ * none). *last is then the new node. key is empty in an array. */
 static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, struct jvalue *parent,
                             struct jvalue **last)
 {
@@ -318,9 +327,9 @@ static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, 
     if (depth > p->node_depth)
         return parse_value(p, depth, NULL);
 
-    /* The limit does not apply to trusted text (jvalue_parse). */
-    p->values++;
-    if (p->values > JVALUE_MAX_VALUES && p->node_depth < JVALUE_MAX_DEPTH)
+    /* A node_depth of JVALUE_MAX_DEPTH or more marks trusted text, for which the number of nodes has no limit. */
+    p->nodes_count++;
+    if (p->nodes_count > JVALUE_MAX_VALUES && p->node_depth < JVALUE_MAX_DEPTH)
         return why_set(p->why, ERR_TOO_LARGE, "the body has more than %d JSON values", JVALUE_MAX_VALUES);
 
     struct jvalue *child = arena_zero(p->arena, sizeof(*child));
@@ -334,6 +343,7 @@ static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, 
     return parse_value(p, depth, child);
 }
 
+/* Parses the array whose '[' is at p->at. */
 static enum err parse_array(struct parser *p, uint32_t depth, struct jvalue *ret)
 {
     struct jvalue *last = NULL;
@@ -348,7 +358,7 @@ static enum err parse_array(struct parser *p, uint32_t depth, struct jvalue *ret
     }
 
     for (;;) {
-        enum err err = parse_child(p, depth + 1, BYTES_NONE, ret, &last);
+        enum err err = parse_child(p, depth + 1, /* key */ BYTES_NONE, ret, &last);
         if (err != OK)
             return err;
 
@@ -361,7 +371,7 @@ static enum err parse_array(struct parser *p, uint32_t depth, struct jvalue *ret
             p->at++;
             return OK;
         }
-        return fault(p, p->at, "expected ',' or ']'");
+        return syntax_error(p, p->at, "expected ',' or ']'");
     }
 }
 
@@ -393,7 +403,8 @@ static bool has_duplicate(struct bytes *keys, size_t count)
 /* Puts a key on the stack of the open objects, for the search for duplicates. */
 static enum err push_key(struct parser *p, struct bytes key)
 {
-    bool is_reply = p->node_depth > JVALUE_MAX_DEPTH; /* see jvalue_parse */
+    /* A node_depth above JVALUE_MAX_DEPTH marks a reply of the server, which may have twice as many keys. */
+    bool is_reply = p->node_depth > JVALUE_MAX_DEPTH;
     uint32_t keys_max = is_reply ? 2 * JVALUE_MAX_MEMBERS : JVALUE_MAX_MEMBERS;
     if (p->keys_count == keys_max)
         return why_set(p->why, ERR_TOO_LARGE, "an object in the body has more than %d members", JVALUE_MAX_MEMBERS);
@@ -402,12 +413,12 @@ static enum err push_key(struct parser *p, struct bytes key)
     return OK;
 }
 
-/* Parses `"key": value` in the object `ret`. */
+/* Parses `"key": value` in the object `ret`. *last is the object's previous child, as for parse_child. */
 static enum err parse_member(struct parser *p, uint32_t depth, struct jvalue *ret, struct jvalue **last)
 {
     skip_space(p);
     if (p->at >= p->end || *p->at != '"')
-        return fault(p, p->at, "expected a key in quotes");
+        return syntax_error(p, p->at, "expected a key in quotes");
     struct bytes key;
     enum err err = parse_string(p, &key);
     if (err == OK)
@@ -417,12 +428,13 @@ static enum err parse_member(struct parser *p, uint32_t depth, struct jvalue *re
 
     skip_space(p);
     if (p->at >= p->end || *p->at != ':')
-        return fault(p, p->at, "expected ':'");
+        return syntax_error(p, p->at, "expected ':'");
     p->at++;
 
     return parse_child(p, depth + 1, key, ret, last);
 }
 
+/* Parses the object whose '{' is at p->at, and refuses duplicate keys. */
 static enum err parse_object(struct parser *p, uint32_t depth, struct jvalue *ret)
 {
     const uint8_t *first = p->at;
@@ -449,27 +461,28 @@ static enum err parse_object(struct parser *p, uint32_t depth, struct jvalue *re
             continue;
         }
         if (p->at >= p->end || *p->at != '}')
-            return fault(p, p->at, "expected ',' or '}'");
+            return syntax_error(p, p->at, "expected ',' or '}'");
         p->at++;
         break;
     }
 
     /* This object's keys are on top of the stack. Check them, and pop them. */
     if (has_duplicate(p->keys + keys_before, p->keys_count - keys_before))
-        return fault(p, first, "a duplicate key in the object");
+        return syntax_error(p, first, "a duplicate key in the object");
     p->keys_count = keys_before;
     return OK;
 }
 
+/* Parses a value of any kind, after optional white space. */
 static enum err parse_value(struct parser *p, uint32_t depth, struct jvalue *ret)
 {
-    /* Only JVALUE_REPLY_DEPTH as node_depth allows deeper nesting. */
+    /* A node_depth above JVALUE_MAX_DEPTH, which is used for replies, raises the limit of nesting to that depth. */
     if (depth > JVALUE_MAX_DEPTH && depth > p->node_depth)
         return why_set(p->why, ERR_TOO_LARGE, "the body is nested deeper than %d levels", JVALUE_MAX_DEPTH);
 
     skip_space(p);
     if (p->at >= p->end)
-        return fault(p, p->at, "a value is missing");
+        return syntax_error(p, p->at, "a value is missing");
 
     const uint8_t *first = p->at;
     enum err err;
@@ -484,7 +497,7 @@ static enum err parse_value(struct parser *p, uint32_t depth, struct jvalue *ret
     } else if (*p->at == '-' || (*p->at >= '0' && *p->at <= '9')) {
         err = parse_number(p, ret);
     } else {
-        err = parse_word(p, ret);
+        err = parse_literal(p, ret);
     }
 
     if (ret != NULL)
@@ -508,11 +521,11 @@ enum err jvalue_parse(struct bytes text, uint32_t node_depth, struct arena *aren
         return why_set(why, ERR_BAD_JSON, "the body is not valid UTF-8");
 
     struct jvalue *value = arena_zero(arena, sizeof(*value));
-    enum err err = parse_value(&parser, 0, value);
+    enum err err = parse_value(&parser, /* depth */ 0, value);
     if (err == OK) {
         skip_space(&parser);
         if (parser.at < parser.end)
-            err = fault(&parser, parser.at, "unexpected text after the value");
+            err = syntax_error(&parser, parser.at, "unexpected text after the value");
     }
 
     free(parser.keys);
@@ -560,8 +573,8 @@ struct bytes jvalue_compact(struct bytes raw, struct arena *arena)
     return bytes_of(first, (size_t)(to - first));
 }
 
-/* Begins a new line that is indented for `depth`, unless buf is too large already. */
-static void put_line(struct buf *buf, size_t depth)
+/* Begins a new line, indented by two spaces for each level. Does nothing once buf has JVALUE_PRETTY_MAX_BYTES. */
+static void put_line_break(struct buf *buf, size_t depth)
 {
     if (buf->len >= JVALUE_PRETTY_MAX_BYTES)
         return;
@@ -591,15 +604,15 @@ void jvalue_append_pretty(struct buf *buf, struct bytes raw)
                 buf_put_u8(buf, raw.data[next]);
                 i = next;
             } else {
-                put_line(buf, ++depth);
+                put_line_break(buf, ++depth);
             }
         } else if (c == '}' || c == ']') {
-            put_line(buf, --depth);
+            put_line_break(buf, --depth);
             buf_put_u8(buf, c);
         } else {
             buf_put_u8(buf, c);
             if (c == ',')
-                put_line(buf, depth);
+                put_line_break(buf, depth);
             else if (c == ':')
                 buf_put_u8(buf, ' ');
         }

@@ -17,6 +17,7 @@ static bool is_plain(uint8_t c)
 /* Appends the escape for a byte: a backslash and a letter if JSON has one for it, and otherwise \u00XX. */
 static void put_escape(struct buf *buf, uint8_t c)
 {
+    /* The characters that have a short escape, and at the same positions the letters of those escapes. */
     static const char from[] = "\"\\\b\f\n\r\t", into[] = "\"\\bfnrt";
     const char *found = c == 0 ? NULL : strchr(from, c);
     if (found != NULL) {
@@ -34,16 +35,17 @@ static void put_escape(struct buf *buf, uint8_t c)
 
 #define EACH_BYTE(value) (0x0101010101010101ull * (value))
 
-/* Returns whether one of the eight bytes of word may need an escape. has_special in jvalue.c explains the method. The
- * caller checks again byte by byte, so false positives are harmless. */
-static bool has_special(uint64_t word)
+/* Returns whether one of the eight bytes of word needs an escape: a quote, a backslash, DEL (0x7f) or a byte below
+ * 0x20. Subtracting n from each byte of x and masking with ~x leaves a top bit set if some byte of x is less than n.
+ * The XOR with a character turns the bytes that equal it into 0, which is less than 1. */
+static bool has_non_plain_byte(uint64_t word)
 {
-    uint64_t quote = word ^ EACH_BYTE('"'), backslash = word ^ EACH_BYTE('\\'), rubout = word ^ EACH_BYTE(0x7f);
+    uint64_t quote = word ^ EACH_BYTE('"'), backslash = word ^ EACH_BYTE('\\'), del = word ^ EACH_BYTE(0x7f);
     uint64_t quotes = (quote - EACH_BYTE(1)) & ~quote;
     uint64_t backslashes = (backslash - EACH_BYTE(1)) & ~backslash;
-    uint64_t rubouts = (rubout - EACH_BYTE(1)) & ~rubout;
+    uint64_t dels = (del - EACH_BYTE(1)) & ~del;
     uint64_t controls = (word - EACH_BYTE(0x20)) & ~word;
-    return ((quotes | backslashes | rubouts | controls) & EACH_BYTE(0x80)) != 0;
+    return ((quotes | backslashes | dels | controls) & EACH_BYTE(0x80)) != 0;
 }
 
 /* Returns the number of leading bytes that need no escape. */
@@ -54,7 +56,7 @@ static size_t plain_len(struct bytes text)
     uint64_t word;
     while (text.len - i >= sizeof(word)) {
         memcpy(&word, text.data + i, sizeof(word));
-        if (has_special(word))
+        if (has_non_plain_byte(word))
             break;
         i += sizeof(word);
     }
@@ -137,6 +139,7 @@ void jwrite_key(struct buf *buf, const char *name)
     size_t len = strlen(name);
     jwrite_comma(buf);
 
+    /* The three more bytes are the quotes and the colon. */
     uint8_t *to = buf_extend(buf, len + 3);
     to[0] = '"';
     memcpy(to + 1, name, len);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes JSON into a buffer. Commas are added where needed. Strings must be UTF-8, except those
- * passed to jwrite_member_text and jwrite_member_bytes. Thread: any. */
+/* Writes JSON into a buffer. Commas are added where needed. Each jwrite_member function appends `"name":value` to an
+ * object. Strings must be UTF-8, except those passed to jwrite_member_text and jwrite_member_bytes. Thread: any. */
 #ifndef TEXT_JWRITE_H
 #define TEXT_JWRITE_H
 
@@ -32,8 +32,9 @@ void jwrite_member_bool(struct buf *buf, const char *name, bool value);
 void jwrite_member_null(struct buf *buf, const char *name);
 /* Appends a member with the value, or with null if is_known is false. */
 void jwrite_member_known(struct buf *buf, const char *name, bool is_known, uint64_t value);
-void jwrite_member_digits(struct buf *buf, const char *name, uint64_t value); /* as a string */
-/* Appends one JSON member for each field. All fields must be FIELD_BYTES. */
+/* Appends a member whose value is a number written as a string: "name":"123". */
+void jwrite_member_digits(struct buf *buf, const char *name, uint64_t value);
+/* Appends one JSON member for each field of a struct (base/fields.h). All fields must be FIELD_BYTES. */
 void jwrite_texts(struct buf *buf, struct fields fields);
 /* Appends a comma, unless the buffer is empty or ends with an opening brace or bracket, a colon or
  * a newline. */

@@ -39,6 +39,7 @@ bool number_parse_pair(struct bytes text, uint64_t max, uint64_t *ret_first, uin
 
 bool number_parse_size(struct bytes text, uint64_t max, uint64_t *ret)
 {
+    /* Each unit is 2 to the power of `shift` bytes. */
     static const struct {
         const char *name;
         unsigned shift;

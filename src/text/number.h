@@ -20,7 +20,7 @@ static inline int number_hex_digit(uint8_t c)
 {
     if (c >= '0' && c <= '9')
         return c - '0';
-    c |= 0x20;
+    c |= 0x20; /* turns an upper-case ASCII letter into lower case */
     return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
 }
 

@@ -38,13 +38,16 @@ static uint32_t days_in_month(uint32_t year, uint32_t month)
     return days[month - 1] + (month == 2 && is_leap(year) ? 1u : 0u);
 }
 
-/* Returns the days from 1970-01-01 to the date (Hinnant, "chrono-compatible low-level date
- * algorithms"). */
-static int64_t days_of(uint32_t year, uint32_t month, uint32_t day)
+/* Returns the days from 1970-01-01 to the date. January is month 1. This is days_from_civil of Hinnant's
+ * "chrono-compatible low-level date algorithms". */
+static int64_t days_since_1970(uint32_t year, uint32_t month, uint32_t day)
 {
     /* Count years from March, so that a leap day is the last day of its year. An era is 400 years, or 146097 days. */
     int64_t y = (int64_t)year - (month <= 2);
     int64_t era = y / 400, year_of_era = y - era * 400;
+
+    /* From March on, each five months have 153 days. So (153 * m + 2) / 5 is the number of days before month m,
+     * where March is 0. */
     int64_t day_of_year = (153 * ((int64_t)month + (month > 2 ? -3 : 9)) + 2) / 5 + day - 1;
 
     /* 1970-01-01 is day 719468 since 0000-03-01. */
@@ -68,11 +71,11 @@ static bool read_fraction(struct bytes text, size_t *at, uint32_t *ret_ms)
     return *at > first;
 }
 
-/* Reads the time zone, "Z" or "+hh:mm" or "-hh:mm", which must end the text. A space counts as '+', because URL
- * decoding turns '+' into a space. */
+/* Reads the time zone at the offset `at`: "Z" or "+hh:mm" or "-hh:mm", which must end the text. Sets *ret_ms to how
+ * far the zone is ahead of UTC. A space counts as '+', because URL decoding turns '+' into a space. */
 static bool read_zone(struct bytes text, size_t at, int64_t *ret_ms)
 {
-    if (at + 1 == text.len && (text.data[at] | 0x20) == 'z') {
+    if (at + 1 == text.len && (text.data[at] == 'Z' || text.data[at] == 'z')) {
         *ret_ms = 0;
         return true;
     }
@@ -95,7 +98,8 @@ static bool read_zone(struct bytes text, size_t at, int64_t *ret_ms)
     return true;
 }
 
-/* Parses a time like "2026-01-01T00:00:00.5Z". All fields up to the seconds have fixed positions. */
+/* Parses a time like "2026-01-01T00:00:00.5Z" into milliseconds since 1970. All fields up to the seconds have fixed
+ * offsets: the year 0, the month 5, the day 8, the hour 11, the minute 14 and the second 17. */
 static bool parse_rfc3339(struct bytes text, uint64_t *ret_ms)
 {
     uint32_t year, month, day, hour, minute, second, ms;
@@ -119,7 +123,7 @@ static bool parse_rfc3339(struct bytes text, uint64_t *ret_ms)
     if (!read_fraction(text, &at, &ms) || at >= text.len || !read_zone(text, at, &offset_ms))
         return false;
 
-    int64_t minutes = (days_of(year, month, day) * 24 + hour) * 60 + minute;
+    int64_t minutes = (days_since_1970(year, month, day) * 24 + hour) * 60 + minute;
     int64_t value = minutes * 60000 + (int64_t)second * 1000 + ms - offset_ms;
     if (value < 0 || (uint64_t)value > LAST_MS)
         return false;
@@ -143,7 +147,7 @@ static struct bytes take_run(struct bytes *text, bool of_digits)
     return ret;
 }
 
-/* Returns the length of the unit with this name, or 0 if there is no such unit. */
+/* Returns the milliseconds of the unit with this name, or 0 if there is no such unit. */
 static uint64_t find_unit_ms(struct bytes name)
 {
     static const struct {
@@ -157,12 +161,13 @@ static uint64_t find_unit_ms(struct bytes name)
     return 0;
 }
 
-/* Consumes one term of a duration, such as "30m", from the start of *text. Units must descend: the unit must be
- * smaller than *unit_ms, and is stored there for the next term. */
+/* Consumes one term of a duration, such as the "1h" of "1h30m", from the start of *text, and sets *ret_ms to its
+ * value. Returns false if it is invalid. Units must descend: *unit_ms is the unit of the previous term, or
+ * UINT64_MAX before the first, and is set to the unit of this one. */
 static bool take_term(struct bytes *text, uint64_t *unit_ms, uint64_t *ret_ms)
 {
     uint64_t whole;
-    if (!number_parse(take_run(text, true), UINT64_MAX, &whole))
+    if (!number_parse(take_run(text, /* of_digits */ true), UINT64_MAX, &whole))
         return false;
 
     /* A fraction may have at most three digits. */
@@ -172,11 +177,12 @@ static bool take_term(struct bytes *text, uint64_t *unit_ms, uint64_t *ret_ms)
         return false;
     *text = bytes_of(text->data + fraction_len, text->len - fraction_len);
 
-    uint64_t this_unit_ms = find_unit_ms(take_run(text, false));
+    uint64_t this_unit_ms = find_unit_ms(take_run(text, /* of_digits */ false));
     if (this_unit_ms == 0 || this_unit_ms >= *unit_ms)
         return false;
     *unit_ms = this_unit_ms;
 
+    /* Thousandths of a unit, times its milliseconds, are microseconds. */
     uint64_t fraction_us = thousandths * this_unit_ms;
     if (fraction_us % 1000 != 0) /* a part of a millisecond */
         return false;

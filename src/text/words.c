@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Searches lists of names, and suggests a name for a misspelt one by edit distance. */
+/* Searches lists of names, and suggests a name for a misspelt one by edit distance. A list, `words`, is one string
+ * with single spaces between the names: "limit cursor order". */
 #include "text/words.h"
 
 #include <string.h>
@@ -27,7 +28,8 @@ size_t words_distance(struct bytes a, struct bytes b)
 {
     assert(b.len <= WORDS_MAX_BYTES);
 
-    /* row[j] is the distance between the bytes of `a` so far and the first j bytes of b. */
+    /* This is the usual table of edit distances, of which only one row is kept. row[j] is the distance between the
+     * bytes of `a` so far and the first j bytes of b. */
     size_t row[WORDS_MAX_BYTES + 1];
     for (size_t j = 0; j <= b.len; j++)
         row[j] = j;
