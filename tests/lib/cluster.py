@@ -188,12 +188,15 @@ class Cluster:
         return [node for node, state in states.items() if state and state["replica_state"] not in ABSENT]
 
     def deletes(self, node):
-        """All records of the delete log of all slots, from GET /v1/deletes. Their ranges are pairs, as in a dump."""
+        """All records of the delete log of all slots, from GET /v1/deletes. They have the form of a dump's rows."""
         records, cursor = [], None
         while True:
             query = {"include_automatic": "true", "limit": 1000, **({"cursor": cursor} if cursor else {})}
             page = node.insist("GET", "/v1/deletes?" + urlencode(query), expect=200).json
-            records += [{**one, "ranges": pairs_of(one["ranges"])} for one in page["deletes"]]
+            for one in page["deletes"]:
+                records.append(
+                    {**one, "ranges": pairs_of(one["ranges"]), "already_deleted": one["already_deleted_count"]}
+                )
             cursor = page.get("next_cursor")
             if not page["more"]:
                 return records

@@ -104,7 +104,7 @@ static void append_encodings(struct buf *out, uint64_t number)
  * rows. A hash that stays on disk would let someone confirm a guess of the erased payload. */
 static struct ctl_search *new_hash_search(const struct drill *drill)
 {
-    /* The hash keys that nodes use: MSG_KEY_REQUEST in msg/apply/state.h, and KEY_SLICE in store/rowhash.c. */
+    /* The hash keys that nodes use: MSG_KEY_REQUEST in msg/apply/state.h, and SEED_STRING in store/rowhash.c. */
     static const uint64_t keys[] = {0x4c53564c4c544802ull, 0x4c65746865536c63ull};
     struct buf all = BUF_INIT;
 
