@@ -300,6 +300,7 @@ static enum err preview_delete(struct view *view, const struct msg_delete_reques
 
     if (err == ERR_END_BEYOND_LAST) { /* not a failure of the query: the result reports the last seq */
         *ret = (struct msg_delete_result){.err = err, .last_seq = view->last_seq};
+        demand = (struct delete_demand){0}; /* a refused plan must not restrict a later undo */
         err = OK;
     } else if (err == OK) {
         err = fill_result(&preview, ret, why);

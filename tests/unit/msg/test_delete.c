@@ -342,6 +342,12 @@ START_TEST(previews_resolve_every_form)
     result = preview(&rig, request);
     ck_assert(result.deleted_count == 1 && result.end_seq == 3 && result.demand.last_seq == 10);
 
+    /* A plan that is refused has no demand, which would keep an undo from bringing messages back. */
+    request.ranges = &(struct range){3, 11};
+    result = preview(&rig, request);
+    ck_assert(result.err == ERR_END_BEYOND_LAST && result.last_seq == 10);
+    ck_assert_uint_eq(result.demand.last_seq, 0);
+
     struct range ranges[] = {{1, 3}, {4, 6}, {9, 12}};
     request =
         (struct msg_delete_request){.form = MSG_DELETE_RANGES, .ranges = ranges, .ranges_count = 3, .clamp = true};
