@@ -108,7 +108,8 @@ static void assess_health(struct overview *overview)
 
     bool are_nodes_ready = overview->ready == json_array_size(overview->nodes);
     bool are_slots_whole = overview->slots_with_leader == overview->slots_total && overview->degraded == 0;
-    bool have_all_answered = json_array_size(json_object_get(overview->alarms, "unreachable")) == 0;
+    bool have_all_answered =
+        overview->alarms != NULL && json_array_size(json_object_get(overview->alarms, "unreachable")) == 0;
     overview->is_healthy = are_nodes_ready && are_slots_whole && overview->alarms_count == 0 && have_all_answered;
 }
 

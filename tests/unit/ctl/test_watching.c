@@ -18,6 +18,7 @@
      "{\"cluster_name\":\"c\",\"version\":\"9\"," COPIES NODES("up") ",\"slot_count\":1,\"led_slot_count\":" led       \
                                                                      ",\"degraded_slot_count\":" degraded "}"}
 #define READY {"GET /readyz", "ok"}
+#define NO_ALARMS {"GET /v1/alarms", "{\"alarms\":[]}"}
 #define SLOTS                                                                                                          \
     {"GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":1,\"view\":\"leader\","                                     \
                        "\"log_count\":1234,\"log_bytes\":2048,\"delete_log_count\":5,"                                 \
@@ -31,7 +32,7 @@
 
 START_TEST(test_status)
 {
-    struct probe well = {.rows = {CLUSTER("1", "0"), SLOTS, {"GET /v1/alarms", "{\"alarms\":[]}"}}};
+    struct probe well = {.rows = {CLUSTER("1", "0"), SLOTS, NO_ALARMS}};
     ck_assert_int_eq(PROBE(&well, "status"), CTL_OK);
     ck_assert(probe_said(&well, "c, version 9, ") &&
               probe_said(&well, ": healthy\nnodes     1: 1 ready\n"
@@ -43,24 +44,29 @@ START_TEST(test_status)
                                 "logs      1,234 entries in 2.0 KiB; 5 delete records; 3 channels\n"
                                 "alarms    none\n"));
     ck_assert(probe_said(&well, "   1  -     yes    up         1        1    0  9.8"));
-    struct probe degraded = {.rows = {CLUSTER("1", "1"), SLOTS}};
+    struct probe degraded = {.rows = {CLUSTER("1", "1"), SLOTS, NO_ALARMS}};
     ck_assert_int_eq(PROBE(&degraded, "status"), CTL_REFUSED);
     ck_assert(probe_said(&degraded, "NOT HEALTHY"));
-    struct probe behind = {.rows = {CLUSTER("1", "0"), DEGRADED}};
+    struct probe behind = {.rows = {CLUSTER("1", "0"), DEGRADED, NO_ALARMS}};
     ck_assert_int_eq(PROBE(&behind, "status"), CTL_REFUSED);
     ck_assert(probe_said(&behind, "1 with a leader, 1 degraded\n"));
     ck_assert(probe_said(&behind, "lag       in 1 slot\n"));
-    struct probe leaderless = {.rows = {CLUSTER("0", "0"), SLOTS}};
+    struct probe leaderless = {.rows = {CLUSTER("0", "0"), SLOTS, NO_ALARMS}};
     ck_assert_int_eq(PROBE(&leaderless, "status", "-o", "json"), CTL_REFUSED);
     ck_assert(probe_said(&leaderless, "\"healthy\": false,"));
     /* Only the leader of a slot knows how far its replicas are behind. */
     struct probe unknown = {.rows = {CLUSTER("0", "1"),
+                                     NO_ALARMS,
                                      {"GET /v1/slots ", "{\"slots\":[{\"slot\":0,\"leader\":0,\"view\":\"local\","
                                                         "\"replicas\":[{\"node\":1,\"lag_count\":0}]}]}"}}};
     ck_assert_int_eq(PROBE(&unknown, "status"), CTL_REFUSED);
     ck_assert(probe_said(&unknown, "   1  -     yes    up         1        1    -  9.8"));
     ck_assert(probe_said(&unknown, "   0     -  -     no leader    -  -"));
     ck_assert(probe_said(&unknown, "lag       none seen; unknown in 1 slot without a leader\n"));
+    /* Alarms that cannot be listed may exist. */
+    struct probe unlisted = {.rows = {CLUSTER("1", "0"), SLOTS, {"GET /v1/alarms", "{}", 500}}};
+    ck_assert_int_eq(PROBE(&unlisted, "status"), CTL_REFUSED);
+    ck_assert(probe_said(&unlisted, "NOT HEALTHY") && probe_said(&unlisted, "alarms    unknown: status 500\n"));
     struct probe alarmed = {
         .rows = {CLUSTER("1", "0"),
                  SLOTS,
@@ -84,7 +90,8 @@ START_TEST(test_status)
                                      "member of this cluster, but the data "
                                      "directory of this node is from a time before that, and so it may lack messages "
                                      "that were acknowledged: replace this node (lethectl node replace)\"}}]}"},
-                 SLOTS}};
+                 SLOTS,
+                 NO_ALARMS}};
     ck_assert_int_eq(PROBE(&unready, "status"), CTL_REFUSED);
     ck_assert(probe_said(&unready, "node 1: node 2 is a member") &&
               probe_said(&unready, "replace this node (lethectl node replace)\n"));
@@ -106,7 +113,7 @@ START_TEST(test_status_shows_an_open_upgrade)
 #undef LEVELS
 
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        struct probe probe = {.rows = {{"GET /v1/cluster", rows[i].cluster}, SLOTS}};
+        struct probe probe = {.rows = {{"GET /v1/cluster", rows[i].cluster}, SLOTS, NO_ALARMS}};
         bool is_open = rows[i].line != NULL;
         ck_assert_int_eq(PROBE(&probe, "status"), CTL_REFUSED); /* the nodes have sent no reports */
         ck_assert_msg(is_open ? probe_said(&probe, rows[i].line) : !probe_said(&probe, "upgrade"), "%s", probe.out);
@@ -118,7 +125,7 @@ END_TEST
 
 START_TEST(test_watch)
 {
-    struct probe probe = {.rows = {CLUSTER("1", "0"), SLOTS}};
+    struct probe probe = {.rows = {CLUSTER("1", "0"), SLOTS, NO_ALARMS}};
     ck_assert_int_eq(PROBE(&probe, "status", "--watch=100ms", "--count", "3"), CTL_OK);
     const char *second = strstr(probe.out + 1, "\n\ncluster ");
     ck_assert(second != NULL && strstr(second + 2, "\n\ncluster ") != NULL);
