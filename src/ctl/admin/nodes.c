@@ -417,21 +417,17 @@ int ctl_run_upgrade_finalize(struct ctl *ctl)
 
 /* ---- leader balance ------------------------------------------------------------------------------- */
 
-/* Prints the moves of leaderships in the server's reply. After a table, returns CTL_REFUSED if a move has failed. */
-static int show_balance(struct ctl *ctl, const json_t *root)
+/* Prints the moves of leaderships in the server's reply as a table. */
+static int print_balance_table(const json_t *root)
 {
     static const char *const headings[] = {">SLOT", ">FROM", ">TO", "RESULT"};
     const json_t *moves = json_object_get(root, "moves");
     bool is_plan = jtree_get_bool(root, "dry_run", false);
-    size_t failed = 0;
-    if (ctl->is_json)
-        return ctl_write_tree(ctl, root, /* list */ NULL);
 
     struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     JTREE_EACH (move, moves) {
         bool is_done = jtree_get_bool(move, "done", true);
         const char *result = is_done ? "done" : jtree_get_text(move, "detail", "failed");
-        failed += !is_done;
         ctl_add_u64(table, move, "slot");
         ctl_add_u64(table, move, "from");
         ctl_add_u64(table, move, "to");
@@ -446,7 +442,17 @@ static int show_balance(struct ctl *ctl, const json_t *root)
     int code = ctl_write(buf_bytes(&out));
     client_table_free(table);
     buf_done(&out);
+    return code;
+}
 
+/* Prints the server's reply as JSON or as a table. Returns CTL_REFUSED if a move has failed. */
+static int show_balance(struct ctl *ctl, const json_t *root)
+{
+    size_t failed = 0;
+    JTREE_EACH (move, json_object_get(root, "moves"))
+        failed += !jtree_get_bool(move, "done", true);
+
+    int code = ctl->is_json ? ctl_write_tree(ctl, root, /* list */ NULL) : print_balance_table(root);
     if (code == CTL_OK && failed > 0)
         return ctl_fail(CTL_REFUSED, "%s failed", client_plural(failed, "move").text);
     return code;

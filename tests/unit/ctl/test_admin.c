@@ -152,8 +152,13 @@ START_TEST(test_leader_balance)
     ck_assert_int_eq(PROBE(&probe, "leader", "balance"), CTL_REFUSED);
     ck_assert(probe_said(&probe, "   1     2   3  done\n   2     2   3  timeout\n"));
     ck_assert(probe_sent(&probe, "{\"dry_run\":false}"));
-    ck_assert_int_eq(PROBE(&probe, "leader", "balance", "--dry-run", "-o", "json"), CTL_OK);
-    ck_assert(probe_sent(&probe, "{\"dry_run\":true}"));
+    ck_assert_int_eq(PROBE(&probe, "leader", "balance", "-o", "json"), CTL_REFUSED);
+    ck_assert(probe_said(&probe, "\"done\": false") && probe_told(&probe, "1 move failed"));
+
+    struct probe plan = {.rows = {{"POST /v1/admin/leaders:balance",
+                                   "{\"dry_run\":true,\"moves\":[{\"slot\":1,\"from\":2,\"to\":3}]}"}}};
+    ck_assert_int_eq(PROBE(&plan, "leader", "balance", "--dry-run", "-o", "json"), CTL_OK);
+    ck_assert(probe_sent(&plan, "{\"dry_run\":true}"));
 }
 END_TEST
 
