@@ -158,7 +158,13 @@ static char *parent_of(const char *path)
     return len == 0 ? alloc_string(".") : alloc_string_len(path, len);
 }
 
-/* Syncs the directory that contains path, so that the creation or renaming of path survives a crash. */
+/* Syncs the open directory fd. path is only for error texts. */
+static enum err sync_open_dir(int fd, const char *path, struct why *why)
+{
+    return fsync(fd) == 0 ? OK : why_set(why, ERR_DISK_FAILED, "cannot sync '%s': %s", path, strerror(errno));
+}
+
+/* Syncs the directory that contains path, so that the creation of path survives a crash. */
 static enum err sync_parent(const char *path, struct why *why)
 {
     char *parent = parent_of(path);
@@ -283,8 +289,8 @@ enum err file_output_write(struct file_output *output, struct bytes bytes, struc
     return start_writeback(output, why);
 }
 
-/* Gives the complete temporary file its final name, durably. */
-static enum err put_in_place(struct file_output *output, struct why *why)
+/* Gives the complete temporary file its final name. */
+static enum err give_final_name(struct file_output *output, struct why *why)
 {
     /* Through this path, linkat can give a name to a file that has none. */
     char link[32];
@@ -299,7 +305,25 @@ static enum err put_in_place(struct file_output *output, struct why *why)
         return fail(why, errno, "write", output->path);
     enum err err = file_rename(output->temporary, output->path, why);
     output->has_name = err != OK; /* after a failure, file_output_abort removes the temporary name */
-    return err == OK ? sync_parent(output->path, why) : err;
+    return err;
+}
+
+/* Gives the complete temporary file its final name, durably. The directory is opened before the rename, so that a
+ * failure to open it leaves the old content in place. */
+static enum err put_in_place(struct file_output *output, struct why *why)
+{
+    int parent_fd = -1;
+    char *parent = parent_of(output->path);
+    enum err err = file_open(parent, O_RDONLY | O_DIRECTORY, /* mode */ 0, &parent_fd, why);
+    if (err == OK)
+        err = give_final_name(output, why);
+    if (err == OK)
+        err = sync_open_dir(parent_fd, parent, why);
+
+    if (parent_fd >= 0)
+        close(parent_fd);
+    free(parent);
+    return err;
 }
 
 enum err file_output_commit(struct file_output *output, struct why *why)
@@ -385,8 +409,7 @@ enum err file_sync_dir(const char *path, struct why *why)
     enum err err = file_open(path, O_RDONLY | O_DIRECTORY, /* mode */ 0, &fd, why);
     if (err != OK)
         return err;
-    if (fsync(fd) != 0)
-        err = why_set(why, ERR_DISK_FAILED, "cannot sync '%s': %s", path, strerror(errno));
+    err = sync_open_dir(fd, path, why);
     close(fd);
     return err;
 }

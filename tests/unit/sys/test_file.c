@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -156,6 +157,27 @@ START_TEST(failed_replacement_keeps_the_old_file)
 }
 END_TEST
 
+/* Without a free file descriptor, the directory cannot be opened for its sync. */
+START_TEST(commit_without_descriptors_keeps_the_old_file)
+{
+    struct file_output output;
+    struct rlimit limit;
+    write_text(in_dir("config"), "old");
+    ck_assert_int_eq(file_output_open(in_dir("config"), 0600, &output, NULL), OK);
+    ck_assert_int_eq(file_output_write(&output, bytes_of_string("new"), NULL), OK);
+
+    ck_assert_int_eq(getrlimit(RLIMIT_NOFILE, &limit), 0);
+    ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &(struct rlimit){0, limit.rlim_max}), 0);
+    enum err err = file_output_commit(&output, NULL);
+    ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &limit), 0);
+
+    ck_assert_int_eq(err, ERR_IO);
+    check_text(in_dir("config"), "old");
+    check_count(1);
+    done();
+}
+END_TEST
+
 START_TEST(owner_mode_and_link_are_kept)
 {
     struct stat status;
@@ -265,7 +287,7 @@ END_TEST
 Suite *suite_file(void)
 {
     return UNIT_SUITE("file", 60, write_and_read, errors_have_codes_and_texts, only_regular_files_are_read,
-                      failed_replacement_keeps_the_old_file, owner_mode_and_link_are_kept,
-                      directories_are_created_listed_and_removed, read_and_write_at_offsets,
-                      disk_space_is_reported_and_reserved);
+                      failed_replacement_keeps_the_old_file, commit_without_descriptors_keeps_the_old_file,
+                      owner_mode_and_link_are_kept, directories_are_created_listed_and_removed,
+                      read_and_write_at_offsets, disk_space_is_reported_and_reserved);
 }
