@@ -166,15 +166,19 @@ static json_t *replica_json(const struct node_replica *replica)
         {"transfer", has_transfer ? copy_progress_json(replica) : NULL});
 }
 
+/* Returns the applied index for the body and the header of a reply. A digest is meaningful only with the log index at
+ * which it was computed. So /local (is_local) shows that index if it shows a digest. */
+static uint64_t shown_applied_index(const struct node_slot *slot, bool is_local)
+{
+    return is_local && slot->has_counts ? slot->digest_index : slot->applied_index;
+}
+
 /* Returns a slot as JSON. is_local is true for /v1/slots/{slot}/local. `view_name` says which node supplied the data:
  * "leader" or "local". */
 static json_t *slot_json(const struct node_slot *slot, bool is_local, const char *view_name)
 {
     char digest[HASH128_HEX_SIZE];
     hash128_hex(slot->digest, digest);
-    /* A digest is meaningful only with the log index at which it was computed. So /local shows that index as
-     * applied_index. */
-    bool shows_digest_index = is_local && slot->has_counts;
 
     json_t *replicas = json_array();
     for (uint32_t i = 0; i < slot->replicas_count; i++)
@@ -182,7 +186,7 @@ static json_t *slot_json(const struct node_slot *slot, bool is_local, const char
 
     return JTREE_OBJECT({"slot", jtree_u64(slot->slot)}, {"leader", jtree_u64(slot->leader)},
                         {"term", jtree_u64(slot->term)}, {"commit_index", jtree_u64(slot->commit_index)},
-                        {"applied_index", jtree_u64(shows_digest_index ? slot->digest_index : slot->applied_index)},
+                        {"applied_index", jtree_u64(shown_applied_index(slot, is_local))},
                         {"first_index", jtree_u64(slot->first_index)}, {"last_index", jtree_u64(slot->last_index)},
                         {"log_count", jtree_u64(slot->log_count)}, {"log_bytes", jtree_u64(slot->log_bytes)},
                         {"delete_log_floor", jtree_known(slot->has_counts, slot->delete_log_floor)},
@@ -430,7 +434,7 @@ void slots_check_stop(struct request *req, request_handler *on_safe)
 /* Replies with one slot, and sets the header Lethe-Applied-Index. is_local and view_name are as for slot_json. */
 static void reply_with_slot(struct request *req, const struct node_slot *slot, bool is_local, const char *view_name)
 {
-    reply_set_applied(req, is_local ? slot->digest_index : slot->applied_index);
+    reply_set_applied(req, shown_applied_index(slot, is_local));
     reply_json_take(req, 200, slot_json(slot, is_local, view_name));
 }
 

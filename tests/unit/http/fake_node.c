@@ -885,6 +885,8 @@ bool node_try_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
     ret->applied_index = ret->commit_index = ret->last_index = node->log_index;
     ret->digest_index = node->log_index;
     ret->has_counts = !node->holds;
+    if (node->holds)
+        ret->digest_index++; /* the store may be ahead of the node's view of the slot */
     ret->voters[0] = 1;
     ret->voters[1] = 2; /* except in slot 3 */
     ret->voters_count = node->follower_applied == 0 || slot == 3 ? 1 : 2;

@@ -477,6 +477,27 @@ START_TEST(a_request_that_has_written_is_not_refused)
 }
 END_TEST
 
+START_TEST(a_slot_without_counts_has_one_applied_index)
+{
+    struct client client;
+    start(3600000, 100);
+    ck_assert_int_eq(ask_once("POST", "/v1/channels/1/b/messages", "Content-Type: application/octet-stream\r\n", "x"),
+                     201);
+    fake_node_set_slow(node, true);
+    fake_node_hold(node, true);
+
+    client_open(&client, http_address(http));
+    ck_assert_int_eq(client_ask(&client, "GET", "/v1/slots/3/local", NULL, NULL), 200);
+    ck_assert(client_has(&client, "\"digest_index\":null") &&
+              client_has(&client, "\"applied_index\":1,\"first_index\""));
+    ck_assert(client_has(&client, "Lethe-Applied-Index: 1\r\n"));
+    client_close(&client);
+
+    fake_node_hold(node, false);
+    stop();
+}
+END_TEST
+
 START_TEST(pending_deletes_are_left_out_while_they_are_unknown)
 {
     struct client client;
@@ -626,7 +647,7 @@ Suite *suite_slow(void)
                       connects_after_a_long_pause, unread_reply, unread_tail, client_disconnects, long_work,
                       event_loops_do_not_wait_for_the_disk, reads_wait_for_the_disk_at_the_same_time,
                       requests_do_not_wait_for_ever_behind_reads_that_hang, a_request_that_has_written_is_not_refused,
-                      pending_deletes_are_left_out_while_they_are_unknown,
+                      a_slot_without_counts_has_one_applied_index, pending_deletes_are_left_out_while_they_are_unknown,
                       a_waiting_tail_leaves_its_loop_to_read_the_disk, client_leaves_long_work,
                       slow_reads_of_the_server_do_not_end_an_export, busy_128, busy_256, busy_512, busy_1024);
 }
