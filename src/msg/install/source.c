@@ -208,7 +208,8 @@ static void move_cursor_to(struct chunk_writer *writer, struct channel channel, 
 
 /* Moves the cursor before the first message of the channel after `channel` (empty id: of the slot's first channel).
  * *ret_found: there is such a channel. */
-static enum err skip_to_next_channel(struct chunk_writer *writer, struct channel channel, bool *ret_found)
+static enum err skip_to_next_channel(struct chunk_writer *writer, struct channel channel, bool *ret_found,
+                                     struct why *why)
 {
     const struct msg_source *source = writer->source;
     struct store_iter *iter =
@@ -216,7 +217,9 @@ static enum err skip_to_next_channel(struct chunk_writer *writer, struct channel
     *ret_found = store_iter_next(iter);
     if (*ret_found)
         move_cursor_to(writer, store_iter_channel(iter), /* seq */ 0);
-    return store_iter_done(iter);
+
+    enum err err = store_iter_done(iter);
+    return err == OK ? OK : source_fault(source, err, "channels", why);
 }
 
 /* Called when the iterator over the messages has met damage right after the cursor. If the next seq is deleted, or
@@ -230,7 +233,7 @@ static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_foun
     struct row_deleted deleted_range;
     struct row_message row;
     if (!store_message_key_parse(bytes_of(writer->at.key, writer->at.key_len), &channel, &seq))
-        return skip_to_next_channel(writer, channel, ret_found); /* no row was sent yet: go to the first channel */
+        return skip_to_next_channel(writer, channel, ret_found, why); /* no row was sent yet: go to the first channel */
 
     /* Skip the rest of a deleted range that contains the next seq. */
     enum err err =
@@ -244,7 +247,7 @@ static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_foun
     /* The next seq is not deleted. If it has no row, the channel has ended. Otherwise the damage hides a message. */
     err = store_get_message(source->store, source->snapshot, source->slot, channel, seq + 1, &source->value, &row);
     if (err == ERR_NOT_FOUND)
-        return skip_to_next_channel(writer, channel, ret_found);
+        return skip_to_next_channel(writer, channel, ret_found, why);
     return why_set(why, err == OK ? ERR_CORRUPT : err, "message %" PRIu64 " of channel %u/%.*s is damaged", seq + 1,
                    channel.type, (int)channel.id.len, (const char *)channel.id.data);
 }

@@ -853,6 +853,39 @@ START_TEST(damaged_rows_are_not_sent)
 }
 END_TEST
 
+/* After damage among the messages, the source looks for the next channel. That read can fail too. */
+START_TEST(a_failed_read_after_damage_has_a_reason)
+{
+    /* Let each read fail in turn, until the source gets as far as the damaged message. */
+    enum err err = ERR_DISK_FAILED;
+    for (uint64_t n = 1; err == ERR_DISK_FAILED && n < 100; n++) {
+        struct pair pair;
+        pair_open(&pair, 6, false);
+        pair_fill(&pair, ROOM, 3, false);
+        rig_sync(&pair.leader);
+        ck_assert(memdisk_spoil(pair.leader.disk, STORE_MESSAGES, 0, 1));
+
+        struct transfer transfer;
+        struct why fault = {0};
+        struct chunk_out out;
+        struct buf cursor = BUF_INIT;
+        bool done;
+        transfer_begin(&transfer, &pair, room_slot(), MSG_INSTALL_FULL, 0, 0);
+        chunk_out_init(&out, room_slot(), 7, 1, 0);
+
+        memdisk_fail_read(pair.leader.disk, n);
+        err = msg_source_next(transfer.source, BYTES_NONE, 0, 0, &out, &cursor, &done, &fault);
+        ck_assert_int_eq(fault.err, err);
+
+        chunk_out_done(&out);
+        buf_done(&cursor);
+        transfer_drop(&transfer);
+        pair_close(&pair);
+    }
+    ck_assert_int_eq(err, ERR_CORRUPT);
+}
+END_TEST
+
 START_TEST(estimates_are_near_what_is_sent)
 {
     struct pair pair;
@@ -889,17 +922,17 @@ END_TEST
 /* Some tests run with both engines: _i 1 is RocksDB. */
 Suite *suite_install(void)
 {
-    Suite *suite = UNIT_SUITE("install", 300, delta_contains_every_form_of_delete,
-                              sparse_deletes_with_equal_counts_are_told_apart, newest_deleted_and_seqs_go_on,
-                              dedup_rows_of_deleted_messages_come_along, dropped_generations_and_collected_records_go,
-                              the_table_of_nodes_comes_along, a_table_made_from_another_one_is_refused,
-                              delta_below_the_floor_is_refused, full_of_an_empty_slot_empties,
-                              crash_at_every_chunk_of_a_delta, crash_at_every_chunk_of_a_full_install,
-                              end_counts_only_with_target_counts_and_digest, bad_chunks_of_a_delta_change_nothing,
-                              rows_beyond_the_limits_are_refused, a_stored_key_beyond_the_limits_is_not_sent,
-                              bad_chunks_of_a_full_install_change_nothing, rows_of_another_slot_are_refused,
-                              what_may_begin_over_what, messages_larger_than_a_chunk, many_deleted_ranges_go_in_steps,
-                              failed_reads_are_reported, damaged_rows_are_not_sent, estimates_are_near_what_is_sent);
+    Suite *suite = UNIT_SUITE(
+        "install", 300, delta_contains_every_form_of_delete, sparse_deletes_with_equal_counts_are_told_apart,
+        newest_deleted_and_seqs_go_on, dedup_rows_of_deleted_messages_come_along,
+        dropped_generations_and_collected_records_go, the_table_of_nodes_comes_along,
+        a_table_made_from_another_one_is_refused, delta_below_the_floor_is_refused, full_of_an_empty_slot_empties,
+        crash_at_every_chunk_of_a_delta, crash_at_every_chunk_of_a_full_install,
+        end_counts_only_with_target_counts_and_digest, bad_chunks_of_a_delta_change_nothing,
+        rows_beyond_the_limits_are_refused, a_stored_key_beyond_the_limits_is_not_sent,
+        bad_chunks_of_a_full_install_change_nothing, rows_of_another_slot_are_refused, what_may_begin_over_what,
+        messages_larger_than_a_chunk, many_deleted_ranges_go_in_steps, failed_reads_are_reported,
+        damaged_rows_are_not_sent, a_failed_read_after_damage_has_a_reason, estimates_are_near_what_is_sent);
     TCase *both = tcase_create("both engines");
     tcase_set_timeout(both, 300);
     tcase_add_loop_test(both, missed_delete_of_100_to_200_leaves_899, 0, 2);
