@@ -243,8 +243,8 @@ static void fill_gauges(struct node *node, struct node_metrics *ret)
         ret->slots_full += space_refuses_appends(group);
     }
 
-    calls_get_open(node, ret);
-    ret->tail_bytes = node->tail_bytes;
+    calls_get_open(node, ret); /* sets ret->open_calls: the number of requests to the node that are in progress */
+    ret->tail_bytes = node->tail_bytes; /* the size of the newest Raft log entries, which are kept in memory */
     ret->log_max_bytes = node->options.log_max_bytes;
 
     /* Each part of the node reports its late work. For each kind of work, the most overdue item is kept. */

@@ -410,10 +410,15 @@ static enum err cover_log(struct store *store, const struct store_options *optio
     /* The cover may claim only promises that are durable, so it is written after their sync. */
     raftlog_get_places(store->log, &places);
     struct promise_cover cover = {.boot_id = options->boot_id, .place = places.synced};
+
+    /* With accept_short_log, the store opens even if a slot's Raft log has lost entries that were promised. was_behind
+     * records such a loss, so that the next start does not take it for a new one (find_suspect). */
     if (options->accept_short_log)
         err = find_slot_behind(store, &cover.was_behind, why);
     if (err == OK)
         err = promise_write_cover(store->promise, cover, why);
+
+    /* Sync the same file again, for the cover. promise_sync would skip that, because no promise has changed. */
     return err == OK ? store->engine->ops->sync_promise(store->engine, why) : err;
 }
 

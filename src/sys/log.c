@@ -396,11 +396,10 @@ static void line_put_members(struct log_line *line, const char *fields)
         at += strspn(at, " ");
     }
 
-    /* What does not have the form key=value becomes the member "text". One byte is reserved for its closing quote. */
     enum { TEXT_MEMBER_MIN = 16 }; /* enough for the name, the quotes and "..." */
     if (*at != '\0' && line->end - line->at > TEXT_MEMBER_MIN) {
         line_put_string(line, ",\"text\":\"");
-        struct log_line inner = {line->at, line->end - 1};
+        struct log_line inner = {line->at, line->end - 1}; /* reserves one byte for the closing quote */
         line_put_escaped(&inner, at, strlen(at));
         line->at = inner.at;
         line_put_string(line, "\"");

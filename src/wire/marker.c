@@ -5,7 +5,15 @@
  *
  * An install brings a replica of a slot (a shard of the data) up to date with database rows instead of log entries.
  * The replica stores a marker while the install runs, so that it knows after a restart that its rows are incomplete.
- * The session is the id of the install, and the target is the last log entry that the rows reflect. */
+ *
+ * Terms:
+ * - The *session* is the id of the install.
+ * - The *kind* is full (all rows are sent) or delta (only the rows that have changed).
+ * - *from* is the id of the leader that sends the rows, and *term* is the Raft term (the number of the election) in
+ *   which the replica accepted the install.
+ * - The *base* of a delta is the index of the last log entry that the replica had applied before the install.
+ * - The *target* is the last log entry that the rows reflect.
+ * - The *configuration* lists the slot's replicas, and config_pos is its position in the log. */
 #include "wire/marker.h"
 
 #include "wire/config.h"

@@ -10,8 +10,8 @@
 
 struct marker {
     struct raft_install install;
-    raft_term term;
-    node_id from; /* the leader that sends the install */
+    raft_term term; /* in which the replica accepted the install */
+    node_id from;   /* the leader that sends the install */
 };
 
 void marker_encode(struct buf *buf, const struct marker *marker);

@@ -62,7 +62,6 @@ static int show_compacted_totals(const json_t *items)
     return ctl_write_take(&out);
 }
 
-/* Prints the reply to a compaction: a row for each replica with --wide or --slot, and otherwise only the totals. */
 static int show_compacted(struct ctl *ctl, const json_t *root)
 {
     static const char *const headings[] = {">SLOT", ">NODE", ">REMOVED", ">FIRST KEPT", ">APPLIED", "SKIPPED"};

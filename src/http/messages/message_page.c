@@ -259,7 +259,9 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
 
     query->limit = (uint32_t)limit;
 
-    /* `newest` selects the last messages of the range instead of the first. A cursor has already set it. */
+    /* `newest` makes an ascending page take the last messages of the range instead of the first, as a chat window
+     * shows them. A descending page begins at the last message anyway, and so does not need the flag. If the request
+     * has a cursor, read_cursor has set the flag. */
     if (!query_has(&req->query, "cursor"))
         query->newest = !query->descending && !begins_at_start(&req->query);
     return err;

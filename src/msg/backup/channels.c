@@ -137,7 +137,8 @@ static enum err rebuild_channel(struct msg_merge *merge, const struct store_snap
 /* ---- lost messages --------------------------------------------------------------------------------- */
 
 /* Removes the dedup rows of lost messages. Such a row marks a send as a repetition, so it would keep the sender from
- * storing the message again. The row of an edited message stays, because a retry has the replaced text. */
+ * storing the message again. The row of an edited message stays: a retry of the send carries the original text, so
+ * storing it would bring back the text that the edit has removed. */
 static enum err remove_dedup_rows_of_lost(struct msg_merge *merge, const struct store_snapshot *snapshot,
                                           struct why *why)
 {
@@ -154,6 +155,8 @@ static enum err remove_dedup_rows_of_lost(struct msg_merge *merge, const struct 
         if (!is_lost)
             continue;
 
+        /* The edit may be known to the deciding source, or only to another source, which has then revoked the
+         * message. A message that was revoked for a delete does not get here, because it does not count as lost. */
         bool is_edited = listed_last_edit(channel, row->seq) != 0 || ranges_has(&channel->merged->revoked, row->seq);
         if (is_edited)
             continue;

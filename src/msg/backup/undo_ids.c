@@ -291,8 +291,11 @@ static enum err remove_records(struct msg_merge *merge, struct why *why)
         store_remove_delete_record(merge->batch, slot, record);
         merge_sub_hash(merge, row_delete_record_hash(slot, record));
         merge->state.delete_records--;
-        /* kept_count counts the records that have outlived the floor. */
-        merge->state.floor.kept_count -= record->log_index <= merge->state.floor.index;
+
+        /* Old records are removed up to the log index floor.index. But those of deletes that a client has requested
+         * can be kept longer than those of expiries and edits. kept_count counts the records that are kept so. */
+        if (record->log_index <= merge->state.floor.index)
+            merge->state.floor.kept_count--;
         err = merge_write_if_full(merge, why);
     }
 

@@ -476,29 +476,38 @@ void disk_hand_over(struct node *node)
 
     /* The two jobs alternate. The one that has just finished is empty, and is filled next. */
     struct node_disk_job *job = disk->filling;
-    struct node_disk_job *next = job == &disk->jobs[0] ? &disk->jobs[1] : &disk->jobs[0];
-    assert(next->apply.runs_count == 0 && next->installed_count == 0);
-    assert(list_is_empty(&next->install_tasks) && list_is_empty(&next->write_tasks));
-    /* Run at most one chunk of an install per job: a chunk takes milliseconds, and delays the writes of all groups. */
-    move_tasks(&job->install_tasks, &next->install_tasks, find_runnable_task(&job->install_tasks));
+    struct node_disk_job *next_job = job == &disk->jobs[0] ? &disk->jobs[1] : &disk->jobs[0];
+    assert(next_job->apply.runs_count == 0 && next_job->installed_count == 0);
+    assert(list_is_empty(&next_job->install_tasks) && list_is_empty(&next_job->write_tasks));
+
+    /* This job keeps at most one install task, and the others move to the next job. Such a task takes milliseconds,
+     * and delays the writes of all groups. */
+    const struct disk_task *kept = find_runnable_task(&job->install_tasks);
+    move_tasks(&job->install_tasks, &next_job->install_tasks, kept);
 
     job->has_install = !list_is_empty(&job->install_tasks) || job->installed_count > 0;
     job->has_apply = job->apply.runs_count > 0;
     job->has_write = disk_write_is_due(node);
     job->has_upkeep = disk->upkeep_due;
+
+    /* job->installed has the last rows of installs. The same job must sync them, and only its part WRITE does that. */
     assert(job->has_write || job->installed_count == 0);
 
     /* A batch that is not due yet moves to the next job, together with its tasks. */
     if (!job->has_write) {
         struct disk_write write = job->write;
-        job->write = next->write;
-        next->write = write;
-        move_tasks(&job->write_tasks, &next->write_tasks, /* kept */ NULL);
+        job->write = next_job->write;
+        next_job->write = write;
+        move_tasks(&job->write_tasks, &next_job->write_tasks, /* kept */ NULL);
     }
 
     disk->upkeep_due = false;
+
+    /* job->next is the part that the disk thread runs next, and job->delivered the part whose result the event loop
+     * handles next. Both begin at the first part that the job has. */
     job->next = job->delivered = disk_part_from(job, NODE_DISK_INSTALL);
-    disk->filling = next;
+
+    disk->filling = next_job;
     disk->in_flight = job;
     disk->in_flight_since_ms = node->now_ms;
     node->world.disk_submit(node->world.arg, job);

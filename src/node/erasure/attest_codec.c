@@ -26,8 +26,8 @@ static void slot_fields(struct codec *codec, struct certificate_slot *slot)
                   &slot->ended_ms, &slot->purged_ms);
 }
 
-/* Encodes or decodes the statement, depending on the direction of the codec. The record of a delete and the removed
- * nodes are not part of the encoding. */
+/* attested->part is one node's part of the certificate: its statement, its public key and its signature. The statement
+ * points to its strings, job and slots as const, so the codec uses their copies in the other fields of `attested`. */
 static void attested_fields(struct codec *codec, struct attested *attested)
 {
     struct certificate_job *job = &attested->job;
@@ -45,6 +45,7 @@ static void attested_fields(struct codec *codec, struct attested *attested)
     CODEC_ARRAY(codec, attested->slots, attested->slots_count, SLOTS_MAX, slot_fields);
 }
 
+/* statement->record and statement->removed are not sent: the receiver fills them in from its own data. */
 void attested_encode(struct buf *buf, const struct certificate_part *part)
 {
     const struct certificate_statement *statement = &part->statement;

@@ -5,8 +5,8 @@
  *
  * After the clocks were set back, the newest generation can be dated in the future, and nothing would expire until
  * that date. The leader then proposes a new generation, which resets the dates of the earlier ones to the current
- * time. The leader first waits for FUTURE_MS, because the clock of a machine that was suspended is behind for some
- * seconds, and using that time would make records expire early. */
+ * time. The leader first waits for FUTURE_WAIT_MS, because the clock of a machine that was suspended is behind for
+ * some seconds, and using that time would make records expire early. */
 #include "node/calls/calls.h"
 #include "node/health/fail.h"
 #include "node/state/clock.h"
@@ -16,7 +16,7 @@
 enum {
     CHECKS_PER_GENERATION = 8, /* how often the leader checks whether a new generation is due */
     INTERVAL_MAX_MS = 60000,   /* it also checks at least once in this time */
-    FUTURE_MS = 60000          /* see the first comment of this file */
+    FUTURE_WAIT_MS = 60000     /* how long a generation must stay dated in the future before the leader acts */
 };
 
 /* Prefetches the slot's state, so that dedup_generation_second need not wait for the disk (disk/reads.h). */
@@ -34,7 +34,7 @@ void dedup_generation_second(struct group *group, uint64_t now_ms)
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
     if (group->role != RAFT_LEADER || !time_is_trusted(node)) {
-        upkeep->future_ms = 0;
+        upkeep->future_since_ms = 0;
         return;
     }
 
@@ -46,7 +46,10 @@ void dedup_generation_second(struct group *group, uint64_t now_ms)
     uint64_t interval_ms = MIN(quarter_ms / CHECKS_PER_GENERATION, (uint64_t)INTERVAL_MAX_MS);
     if (node->now_ms - upkeep->generation_ms < interval_ms)
         return;
-    if (!reads_pass(&upkeep->generation_gate, group, prefetch_state, 0))
+
+    /* If the slot's state is not in memory, reads_pass has another thread read it, and returns false. A later call
+     * then tries again. The gate keeps track of that read between the calls. */
+    if (!reads_pass(&upkeep->generation_gate, group, prefetch_state, /* unused */ 0))
         return;
     upkeep->generation_ms = node->now_ms;
 
@@ -62,10 +65,10 @@ void dedup_generation_second(struct group *group, uint64_t now_ms)
 
     /* Track how long the newest generation has been dated in the future, by at least the length of a generation. */
     if (state.dedup_started_ms < now_ms + quarter_ms)
-        upkeep->future_ms = 0;
-    else if (upkeep->future_ms == 0)
-        upkeep->future_ms = node->now_ms;
-    bool is_future = upkeep->future_ms != 0 && node->now_ms - upkeep->future_ms >= FUTURE_MS;
+        upkeep->future_since_ms = 0;
+    else if (upkeep->future_since_ms == 0)
+        upkeep->future_since_ms = node->now_ms;
+    bool is_future = upkeep->future_since_ms != 0 && node->now_ms - upkeep->future_since_ms >= FUTURE_WAIT_MS;
 
     /* A slot without records needs no new generation. */
     bool is_old = now_ms >= state.dedup_started_ms + quarter_ms;

@@ -38,11 +38,11 @@ struct slot_upkeep {
     raft_index damaged;    /* an applied entry that cannot be read; 0: none */
     struct list compacts;  /* COMPACT calls that wait for the disk */
 
-    raft_index commit;      /* log_retention.c: the last commit index that was written */
-    uint64_t current_ms;    /* when current.c last recorded that the replica is up to date; 0: not since the start */
-    uint64_t generation_ms; /* when dedup_generation.c last checked the slot */
-    uint64_t future_ms;     /* since when the newest dedup generation has been dated in the future; 0: it is not */
-    uint64_t collected_ms;  /* when delete_log_collection.c last checked the slot */
+    raft_index commit;        /* log_retention.c: the last commit index that was written */
+    uint64_t current_ms;      /* when current.c last recorded that the replica is up to date; 0: not since the start */
+    uint64_t generation_ms;   /* when dedup_generation.c last checked the slot */
+    uint64_t future_since_ms; /* since when the newest dedup generation has been dated in the future; 0: it is not */
+    uint64_t collected_ms;    /* when delete_log_collection.c last checked the slot */
     struct reads_gate generation_gate, collection_gate; /* prefetch the rows that these two checks read */
     struct removed_front front;
 
