@@ -73,8 +73,9 @@ paths:
       summary: Reports whether this node serves requests as well as any other node.
       description: >-
         A node is ready if it reaches the leaders of the slots, and its replicas are up to date. An election does not
-        count, and neither does a slot without a majority while this node reaches most nodes. After a start, a node
-        waits once for all slots. A node is not ready if damaged rows have halted all slots. For rolling updates, use `exclude=leaders`.
+        count, and neither does a slot without a majority while this node reaches most nodes. After a start, however, a
+        node becomes ready only when all its replicas have caught up, even those of a slot without a majority. A node is
+        not ready if damaged rows have halted all slots. For rolling updates, use `exclude=leaders`.
       parameters:
       - $ref: '#/components/parameters/verbose'
       - $ref: '#/components/parameters/exclude'
