@@ -142,7 +142,7 @@ def kinds():
         "delete_log": numbers_of("src/store/layout.c", "DELETE_LOG_RECORD"),
         "indexes": numbers_of("src/store/layout.c", "INDEXES_EDIT"),
         "users": numbers_of("src/store/layout.c", "USERS_PROOF"),
-        "default": {text: text for text in re.findall(r'add_text\(ret, "(\w+)"\)', read("src/store/layout.c"))},
+        "default": {text: text for text in re.findall(r'begin_with_text\(ret, "(\w+)"\)', read("src/store/layout.c"))},
         "command": numbers_of("src/wire/command.h", "COMMAND_APPEND"),
     }
     del ret["family"]["STORE_FAMILIES"]
