@@ -742,14 +742,22 @@ START_TEST(a_request_sent_before_the_stop_is_answered)
     static const char request[] = "GET " MESSAGES " HTTP/1.1\r\nHost: x\r\n\r\n";
     for (int i = 0; i < 20; i++) {
         struct client other;
+        struct thread stopper = {.is_started = false};
+
+        /* A stop waits only for connections that were used a moment ago. On a busy machine, that moment could pass. */
+        unit_clock_stop();
         start();
         ck_assert_int_eq(ask("GET", "/livez", NULL, NULL), 200);
         client_open(&other, http_address(http));
         client_send(&other, request, sizeof(request) - 1);
         client_send(&client, request, sizeof(request) - 1);
-        http_stop(http, 10000);
+
+        ck_assert_int_eq(thread_start(&stopper, "stopper", stop_http, NULL), OK);
         ck_assert(client_read(&client, UNIT_WAIT_MS));
         ck_assert(client_read(&other, UNIT_WAIT_MS));
+        unit_clock_run();
+        thread_join(&stopper);
+
         client_close(&other);
         client_close(&client);
         fake_node_free(node);
