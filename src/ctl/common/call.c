@@ -39,27 +39,28 @@ void ctl_print_stderr(const char *format, ...)
     va_end(args);
 }
 
+__attribute__((format(printf, 1, 0))) static void vprint_message(const char *format, va_list args)
+{
+    fputs("lethectl: ", stderr);
+    vprint_stderr(format, args);
+    fputc('\n', stderr);
+}
+
 int ctl_fail(int code, const char *format, ...)
 {
     va_list args;
-
-    fputs("lethectl: ", stderr);
     va_start(args, format);
-    vprint_stderr(format, args);
+    vprint_message(format, args);
     va_end(args);
-    fputc('\n', stderr);
     return code;
 }
 
 void ctl_notice(const char *format, ...)
 {
     va_list args;
-
-    fputs("lethectl: ", stderr);
     va_start(args, format);
-    vprint_stderr(format, args);
+    vprint_message(format, args);
     va_end(args);
-    fputc('\n', stderr);
 }
 
 int ctl_code_of_error(enum err err)

@@ -146,7 +146,7 @@ void worker_stop(struct worker_pool *worker)
 /* Returns whether ex, which is being queued, may go before a request that is already in the queue. */
 static bool may_overtake(const struct exchange *ex, const struct exchange *queued)
 {
-    /* ex is being queued at this moment, so its time stands for now. */
+    /* ex is being queued at this moment, so its worker_since_ms is the current time. */
     uint64_t waited_ms = ex->worker_since_ms - queued->worker_since_ms;
     return sort_key(queued) > sort_key(ex) && waited_ms < OVERTAKE_MAX_MS;
 }
