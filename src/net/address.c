@@ -135,11 +135,13 @@ bool net_address_of_caller(const char *remote, const char *configured, struct ne
     struct net_addresses found;
     char text[NET_ADDRESS_MAX_BYTES];
     const char *port = strrchr(configured, ':');
-    if (port == NULL || look_up(configured, AI_NUMERICHOST, &found, NULL) == OK)
+    bool is_numeric = look_up(configured, AI_NUMERICHOST, &found, NULL) == OK;
+    if (port == NULL || is_numeric)
         return false;
 
     /* Join the host of `remote` and the configured port. `port` begins with its colon. */
-    (void)snprintf(text, sizeof(text), "%.*s%s", (int)(strrchr(remote, ':') - remote), remote, port);
+    int host_len = (int)(strrchr(remote, ':') - remote);
+    (void)snprintf(text, sizeof(text), "%.*s%s", host_len, remote, port);
     if (look_up(text, AI_NUMERICHOST, &found, NULL) != OK)
         return false;
     *ret = found.items[0];
@@ -162,8 +164,9 @@ static void lookup_unref(struct net_lookup *lookup)
 static void deliver_result(void *arg)
 {
     struct net_lookup *lookup = arg;
-    net_on_addresses *on_done = lookup->loop != NULL ? lookup->on_done : NULL;
-    if (on_done != NULL) {
+    net_on_addresses *on_done = lookup->on_done;
+    bool is_cancelled = lookup->loop == NULL;
+    if (!is_cancelled) {
         if (lookup->err == OK)
             on_done(&lookup->found, NULL, lookup->arg);
         else
@@ -202,11 +205,16 @@ static void *lookup_thread(void *arg)
 struct net_lookup *net_address_resolve(struct net_loop *loop, const char *text, net_on_addresses *on_done, void *arg,
                                        struct net_addresses *ret, enum err *ret_err, struct why *why)
 {
-    /* A numeric address needs no thread, and neither does one that is malformed or has no host. */
+    /* A numeric address needs no thread. */
     *ret_err = look_up(text, AI_NUMERICHOST, ret, why);
+    if (*ret_err == OK)
+        return NULL;
+
+    /* A malformed address cannot be resolved either. look_up has set the error for it. */
     char copy[NET_ADDRESS_MAX_BYTES];
     char *host, *port;
-    if (*ret_err == OK || split_host_port(text, copy, &host, &port, NULL) != OK || host[0] == '\0')
+    bool has_host = split_host_port(text, copy, &host, &port, NULL) == OK && host[0] != '\0';
+    if (!has_host)
         return NULL;
 
     struct net_lookup *lookup = alloc_zero(sizeof(*lookup));

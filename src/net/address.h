@@ -32,10 +32,9 @@ void net_address_format(const struct sockaddr *raw, socklen_t len, char ret_text
  * Errors: ERR_BAD_PARAMETER  not host:port, or unknown host */
 MUST_USE enum err net_address_of_listener(const char *text, struct net_address *ret, struct why *why);
 
-/* Builds an address at which to try a peer whose host name leads nowhere, as happens while DNS is outdated: the host
- * of `remote`, from which the peer has connected to this node, with the port of `configured`, the peer's configured
- * address. `remote` is a result of net_address_format. Returns false if `configured` has a numeric host, because DNS
- * cannot be at fault then. */
+/* Builds a fallback address for a peer whose DNS entry may be outdated. If the peer is configured as "node2:7101" and
+ * has connected to this node from `remote`, "10.0.0.7:40312", the result is 10.0.0.7:7101. `remote` is a result of
+ * net_address_format. Returns false if `configured` has a numeric host, because DNS cannot be at fault then. */
 bool net_address_of_caller(const char *remote, const char *configured, struct net_address *ret);
 
 /* A running lookup of a host name. */

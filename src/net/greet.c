@@ -64,8 +64,8 @@ enum err net_count_refusal(struct net *net, enum net_refusal refusal, enum err e
     return err;
 }
 
-/* Returns the peer with this name, or NULL. A member and its replacement may have the same name. It then prefers the
- * one with this incarnation (0: unknown), and next one that is not being removed (as members_find_named does). */
+/* Returns the peer with this name, or NULL. While a member is being replaced, two peers may have the name. The one with
+ * this incarnation (0: unknown) is then chosen, or else the one that is not leaving the cluster. */
 static struct net_peer *find_peer_by_name(const struct net *net, const char *name, uint64_t incarnation)
 {
     struct net_peer *ret = NULL;
@@ -101,8 +101,9 @@ static void explain_address_conflict(const struct net *net, const char *found, c
 {
     const char *found_address = address_of(net, found), *expected_address = address_of(net, expected);
     bool is_shared = found_address[0] != 0 && strcmp(found_address, expected_address) == 0;
+    bool has_separate_address = found_address[0] != 0 && expected_address[0] != 0 && !is_shared;
 
-    if (is_blank && (is_shared || found_address[0] == 0 || expected_address[0] == 0)) {
+    if (is_blank && !has_separate_address) {
         (void)why_set(
             why, ERR_WRONG_IDENTITY,
             "node %s is at the address of node %s: to replace node %s, run 'lethectl node replace %u %s@%.*s'", found,
@@ -203,10 +204,12 @@ static enum err check_cluster_identity(struct net *net, const struct hello *hell
     return net_count_refusal(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
 }
 
-/* Returns whether the HELLO's list of recent starts has the last start of the peer that this node saw, whose counter
- * is seen_boot, with the same nonce. If not, the peer runs on an old copy of its data directory that has been
- * started often enough to pass the check of the start counter. Also returns true if there is nothing to compare: no
- * nonce is known, the peer has not restarted, or the list does not reach back that far. */
+/* Returns whether the peer remembers its start number seen_boot, the last one that this node saw. If not, it runs on an
+ * old copy of its data directory. For example, this node saw start 7. A copy from start 5 is started three times, and
+ * reports start 8. That counter looks right, but the copy's start 7 had another nonce.
+ *
+ * Also returns true if there is nothing to compare: no nonce is known, the peer has not restarted, or the HELLO's list
+ * of recent starts does not reach back that far. */
 static bool has_last_seen_start(const struct net_peer *peer, uint64_t seen_boot, const struct hello *hello)
 {
     if (!peer->has_nonce || hello->boot <= seen_boot)
@@ -228,13 +231,13 @@ static enum err check_data_directory(struct net *net, const struct net_peer *pee
                                      struct why *why)
 {
     const char *sender = hello->name;
-    uint64_t incarnation = COUNT_OF(peer->incarnation), boot = COUNT_OF(peer->boot);
+    uint64_t seen_incarnation = COUNT_OF(peer->incarnation), seen_boot = COUNT_OF(peer->boot);
 
     /* The top of this file explains the four checks. */
-    if (incarnation != 0 && hello->incarnation != incarnation) {
+    if (seen_incarnation != 0 && hello->incarnation != seen_incarnation) {
         (void)why_set(why, ERR_NEW_DIRECTORY,
                       "node %s has a new data directory (%016" PRIx64 ", was %016" PRIx64 "): " DIRECTORY_ADVICE,
-                      sender, hello->incarnation, incarnation);
+                      sender, hello->incarnation, seen_incarnation);
 
         /* For a blank node, the owner may replace the advice in `why`. */
         if (cluster_identity_is_none(&hello->identity) && !peer->is_newer && net->events.on_blank != NULL)
@@ -242,27 +245,27 @@ static enum err check_data_directory(struct net *net, const struct net_peer *pee
         return net_count_refusal(net, NET_REFUSAL_INCARNATION, ERR_NEW_DIRECTORY);
     }
 
-    if (hello->boot < boot) {
+    if (hello->boot < seen_boot) {
         (void)why_set(why, ERR_OLD_DIRECTORY,
                       "node %s is at start %" PRIu64 ", but was at %" PRIu64
                       ": its data directory is an old copy; " DIRECTORY_ADVICE,
-                      sender, hello->boot, boot);
+                      sender, hello->boot, seen_boot);
         return net_count_refusal(net, NET_REFUSAL_ROLLED_BACK, ERR_OLD_DIRECTORY);
     }
 
-    if (hello->boot == boot && peer->has_nonce && memcmp(hello->nonce, peer->nonce, sizeof(peer->nonce)) != 0) {
+    if (hello->boot == seen_boot && peer->has_nonce && memcmp(hello->nonce, peer->nonce, sizeof(peer->nonce)) != 0) {
         (void)why_set(why, ERR_OLD_DIRECTORY,
                       "two processes have the name %s and are at start %" PRIu64
                       ": one data directory is a copy; stop that node",
-                      sender, boot);
+                      sender, seen_boot);
         return net_count_refusal(net, NET_REFUSAL_COPIED, ERR_OLD_DIRECTORY);
     }
 
-    if (!has_last_seen_start(peer, boot, hello)) {
+    if (!has_last_seen_start(peer, seen_boot, hello)) {
         (void)why_set(why, ERR_OLD_DIRECTORY,
                       "node %s does not know its own start %" PRIu64
                       ": its data directory is an old copy; " DIRECTORY_ADVICE,
-                      sender, boot);
+                      sender, seen_boot);
         return net_count_refusal(net, NET_REFUSAL_ROLLED_BACK, ERR_OLD_DIRECTORY);
     }
     return OK;
@@ -337,7 +340,7 @@ static enum err check_ids(struct net *net, const struct hello *hello, const stru
         return net_count_refusal(net, NET_REFUSAL_REMOVED, ERR_REMOVED);
     }
 
-    /* The sender's id must belong to the sender's name. */
+    /* If this node knows the sender's id, as its own or as a peer's, the name must match. An unknown id passes. */
     const char *name_of_id = hello->name;
     if (hello->node == net->self)
         name_of_id = net->name;
@@ -352,6 +355,49 @@ static enum err check_ids(struct net *net, const struct hello *hello, const stru
     if (hello->to != 0 && hello->to != net->self)
         return refuse_id(net, net->name, net->self, hello->to, why);
     return OK;
+}
+
+/* Decides on a sender that this node's member table lacks. A node of this cluster may know a newer table, so it is
+ * added as a newer peer and returned in *ret_peer. Any other node is refused. */
+static enum err admit_non_member(struct net *net, const struct hello *hello, struct net_peer **ret_peer,
+                                 struct why *why)
+{
+    bool is_blank = cluster_identity_is_none(&net->identity);
+    bool is_peer_blank = cluster_identity_is_none(&hello->identity);
+
+    /* A blank node at the address of a member is probably meant to replace it, so the refusal says how. */
+    const struct net_peer *replaced = find_peer_by_address(net, hello->peer_address);
+    if (is_peer_blank && !is_blank && replaced != NULL) {
+        explain_address_conflict(net, hello->name, replaced->name, replaced->id, hello->peer_address,
+                                 /* is_blank */ true, why);
+        return net_count_refusal(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
+    }
+
+    /* The caller has refused the nodes of other clusters. */
+    bool is_of_this_cluster = !is_blank && !is_peer_blank;
+    *ret_peer = NULL;
+    if (is_of_this_cluster)
+        *ret_peer = net_add_newer_peer(net, hello);
+    if (*ret_peer != NULL)
+        return OK;
+
+    (void)why_set(why, ERR_WRONG_IDENTITY,
+                  "node %s is not a member of the cluster of node %s: add it with 'lethectl node add'", hello->name,
+                  net->name);
+    return net_count_refusal(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
+}
+
+/* Tells the owner that a node of some cluster has connected and regards this node as a member (on_called). A blank node
+ * thus learns that a cluster exists, and does not create another one. is_compatible: check_compatible has passed. */
+static void report_caller(struct net *net, const struct hello *hello, bool is_compatible)
+{
+    bool is_probe = hello->to == 0; /* it only asks which node listens here */
+    if (is_probe || cluster_identity_is_none(&hello->identity) || net->events.on_called == NULL)
+        return;
+
+    /* A restore may rename the nodes, so a relative may fail check_compatible. The owner must still learn of it. */
+    if (is_compatible || cluster_identity_is_relative(&net->identity, &hello->identity))
+        net->events.on_called(hello->node, hello->name, &hello->identity, net->events.arg);
 }
 
 enum err net_greet_check(struct net_link *link, const struct hello *hello, const struct net_peer *expected,
@@ -369,21 +415,18 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
     *ret_peer = peer;
 
     enum err err = check_certificate(link, hello, why);
-    /* Two relatives must learn of each other even if check_compatible fails, because a restore may rename the nodes. */
-    bool is_relative = err == OK && cluster_identity_is_relative(&net->identity, &hello->identity);
-    if (err == OK)
-        err = check_compatible(net, hello, expected, why);
+    if (err != OK)
+        return err;
 
-    /* Tell the owner that a node of some cluster has connected and regards this node as a member (on_called). Do it
-     * before the remaining checks: a blank node must learn that a cluster exists even if it refuses. */
-    bool is_incoming_link = expected == NULL && hello->to != 0; /* without a receiver, it is only a probe (probe.c) */
-    bool is_reported = is_incoming_link && !is_peer_blank && (err == OK || is_relative);
-    if (is_reported && net->events.on_called != NULL)
-        net->events.on_called(hello->node, hello->name, &hello->identity, net->events.arg);
+    /* The owner learns of a node that has connected to this one even if the handshake is then refused. */
+    err = check_compatible(net, hello, expected, why);
+    if (expected == NULL)
+        report_caller(net, hello, /* is_compatible */ err == OK);
+    if (err != OK)
+        return err;
 
     /* The sender must be of this cluster, have the right ids, and be the very peer that this node connected to. */
-    if (err == OK)
-        err = check_cluster_identity(net, hello, why);
+    err = check_cluster_identity(net, hello, why);
     if (err == OK && has_ids)
         err = check_ids(net, hello, peer, why);
     if (err == OK && expected != NULL && peer != expected)
@@ -391,22 +434,11 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
     if (err != OK)
         return err;
 
-    /* The sender may be no member. A blank one at the address of a member is meant to replace it. One that belongs
-     * to this cluster may know a newer member table. */
-    const struct net_peer *replaced =
-        is_peer_blank && !is_blank ? find_peer_by_address(net, hello->peer_address) : NULL;
-    if (peer == NULL && replaced != NULL) {
-        explain_address_conflict(net, hello->name, replaced->name, replaced->id, hello->peer_address,
-                                 /* is_blank */ true, why);
-        return net_count_refusal(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
-    }
-    if (peer == NULL && has_ids)
-        *ret_peer = peer = net_add_newer_peer(net, hello);
     if (peer == NULL) {
-        (void)why_set(why, ERR_WRONG_IDENTITY,
-                      "node %s is not a member of the cluster of node %s: add it with 'lethectl node add'", hello->name,
-                      net->name);
-        return net_count_refusal(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
+        err = admit_non_member(net, hello, ret_peer, why);
+        if (err != OK)
+            return err;
+        peer = *ret_peer;
     }
 
     /* A node without a cluster does not vote or store entries yet, so it need not check the peer's data directory. */

@@ -93,7 +93,8 @@ void net_link_close(struct net_link *link, enum net_close cause, const struct wh
     if (link->is_closed)
         return;
 
-    /* The link must outlive on_closed. If a callback is running already, its end_callback frees the link. */
+    /* on_closed still uses the link, so the link is freed afterwards: here, or, if this call comes from another of its
+     * callbacks (was_busy), when that callback ends. */
     link->is_closed = true;
     bool was_busy = link->is_busy;
     link->is_busy = true;
@@ -116,7 +117,9 @@ static void close_with_reason(struct net_link *link, enum net_close cause, enum 
  * the sender's clock, and the PONG returns that time. */
 static enum err handle_ping_or_pong(struct net_link *link, const struct frame *frame, struct why *why)
 {
-    if ((frame->kind == FRAME_PONG) != link->is_outgoing)
+    /* Only the side that made the connection sends pings. */
+    enum frame_kind expected_kind = link->is_outgoing ? FRAME_PONG : FRAME_PING;
+    if (frame->kind != expected_kind)
         return why_set(why, ERR_BAD_FORMAT, "a ping from the accepting side, or a pong from the connecting side");
 
     uint64_t sent_us = 0;
@@ -183,8 +186,9 @@ static void close_after_socket_error(struct net_link *link, int error)
                       error != 0 ? strerror(error) : "the connection failed");
 }
 
-/* Reads the data that remains after libevent's first 4 KiB. Without TLS it reads the socket directly, because
- * libevent needs three system calls for every 4 KiB. With TLS it asks the loop to poll again. */
+/* Reads the rest of a large transfer. libevent reads only 4 KiB for each event, at the cost of three system calls, so
+ * this function reads the socket directly. Encrypted data must pass through libevent, so with TLS it only asks the loop
+ * to poll again. */
 static void read_more(struct net_link *link)
 {
     if (link->session != NULL) {
@@ -285,7 +289,8 @@ static bool accept_certificate_or_close(struct net_link *link)
 static void close_after_tls_error(struct net_link *link, unsigned long error)
 {
     struct why why = {0};
-    if (net_tls_explain(link->session, error, &why) || !link->is_outgoing)
+    bool is_rejected_here = net_tls_explain(link->session, error, &why);
+    if (is_rejected_here || !link->is_outgoing)
         (void)net_count_refusal(link->net, NET_REFUSAL_CERTIFICATE, ERR_WRONG_IDENTITY);
     else
         COUNT(link->net->refused_there, 1);
@@ -408,7 +413,8 @@ enum err net_link_connect(struct net *net, const struct net_link_owner *owner, c
     net_address_format(raw, address->len, link->remote);
     link->state = NET_LINK_CONNECTING;
 
-    /* libevent may call on_event from within this call, before the caller has the link. */
+    /* If the attempt fails at once, libevent may call on_event from within this call, before the owner has the link.
+     * The flag makes on_event ignore that failure, which is returned below instead. */
     link->is_connecting_now = true;
     errno = 0;
     int failed = bufferevent_socket_connect(link->bev, raw, (int)address->len);
@@ -446,8 +452,9 @@ void net_link_open(struct net_link *link)
 
     /* The other side is known, so it may send all kinds of frames, and more bytes at a time. */
     frame_reader_trust(&link->reader);
-    /* A newer peer is a node that this node's member table lacks, and from which it needs only a new table. Such a
-     * peer may send large frames before that table, so they are skipped instead of closing the link. */
+
+    /* A node that this node's member table lacks (is_newer) is admitted only to deliver a newer table. Its frames that
+     * are too large to be one are skipped. For a member nothing is skipped (0). */
     link->reader.skip_above = link->peer->is_newer ? NET_NEWER_MAX_BYTES : 0;
     (void)bufferevent_set_max_single_read(link->bev, NET_READ_BYTES);
 }
@@ -494,8 +501,11 @@ void net_link_pump(struct net_link *link, struct net_sendq *sendq)
     struct evbuffer *output = bufferevent_get_output(link->bev);
     for (unsigned round = 0; round < WRITE_ROUNDS_MAX; round++) {
         bool is_direct = evbuffer_get_length(output) == 0;
-        size_t given = pump_into(link, sendq, is_direct ? link->direct_output : output);
-        if (given == 0 || !is_direct || !write_direct_output(link))
+        size_t moved_bytes = pump_into(link, sendq, is_direct ? link->direct_output : output);
+        if (moved_bytes == 0 || !is_direct)
+            return;
+        bool has_taken_all = write_direct_output(link);
+        if (!has_taken_all)
             return;
     }
 
@@ -554,11 +564,11 @@ static void check_open_link(struct net_link *link, uint64_t now_ms)
 {
     /* A long transfer delays the pings and so their replies. Progress in writing a full buffer therefore counts as a
      * sign of life. */
-    size_t waiting = net_link_waiting_bytes(link);
-    uint64_t written = link->given_bytes - waiting;
-    if (waiting > 0 && written > link->written_bytes)
+    size_t waiting_bytes = net_link_waiting_bytes(link);
+    uint64_t written_bytes = link->given_bytes - waiting_bytes;
+    if (waiting_bytes > 0 && written_bytes > link->written_bytes)
         link->heard_ms = now_ms;
-    link->written_bytes = written;
+    link->written_bytes = written_bytes;
 
     if (now_ms >= link->heard_ms + link->net->silent_ms) {
         COUNT(link->net->timeouts, 1);

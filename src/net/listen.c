@@ -54,7 +54,7 @@ static enum err handle_hello(struct net_link *link, const struct frame *frame, s
         if (peer != NULL)
             net_report_refused(link->net, peer->id, /* is_by_peer */ false, err, refusal.text);
         refuse_link(link, err, &refusal);
-    } else if (hello.to == 0) { /* a probe (probe.c): answer it, but keep the sender's existing link */
+    } else if (hello.to == 0) { /* a HELLO without a receiver is a probe, which needs only the reply */
         reply_and_close(link, (struct hello_reply){.err = OK, .version = hello_common_version(&hello)});
     } else {
         net_peer_attach_incoming(peer, link, &hello, hello_common_version(&hello));
@@ -145,8 +145,10 @@ static bool is_from_peer(const struct net_link *link)
 {
     const struct net *net = link->net;
     for (uint32_t i = 0; i < net->peers_count; i++) {
+        if (net->peers[i]->is_newer)
+            continue;
         const struct net_addresses *known = &net_peer_outlet(net->peers[i], HELLO_LANE_MAIN)->addresses;
-        for (unsigned k = 0; k < known->count && !net->peers[i]->is_newer; k++)
+        for (unsigned k = 0; k < known->count; k++)
             if (is_from_host(link, &known->items[k]))
                 return true;
     }

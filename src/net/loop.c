@@ -196,7 +196,8 @@ static void loop_wait(struct net_loop *loop, uint64_t deadline_ms)
     loop_poll(loop, /* may_wait */ deadline_ms > now_ms && !atomic_load(&loop->is_turn_wanted));
     atomic_store(&loop->is_asleep, false);
 
-    /* With TLS, each poll reads only a little from a socket (net_loop_poll_again). Collect more before the turn. */
+    /* One poll reads only a few KiB from a TLS connection. A connection that may have more sets polls_again, so that
+     * one turn gets all of its data. */
     for (unsigned i = 1; i < POLLS_MAX && loop->polls_again; i++)
         loop_poll(loop, /* may_wait */ false);
 
@@ -222,7 +223,8 @@ void net_loop_run(struct net_loop *loop)
     for (;;) {
         run_jobs(loop);
         uint64_t deadline_ms = loop->on_turn != NULL ? loop->on_turn(loop->arg) : UINT64_MAX;
-        if (deadline_ms == 0 || atomic_load(&loop->is_stopping))
+        bool is_last_turn = deadline_ms == 0;
+        if (is_last_turn || atomic_load(&loop->is_stopping))
             break;
         loop_wait(loop, deadline_ms);
     }

@@ -66,33 +66,34 @@ static void check_links(struct net *net)
     }
 }
 
-/* Closes the outlet's link if it is an INSTALL link that has been idle for NET_INSTALL_IDLE_MS. For any outlet with
- * a link, returns the number of bytes that wait to be sent. */
-static size_t close_if_idle_install(struct net_outlet *outlet, uint64_t now_ms)
+/* Returns the bytes that wait to be sent, in the outlet's queue and in its link's buffer. Returns 0 without a link. */
+static size_t outlet_waiting_bytes(const struct net_outlet *outlet)
 {
     if (outlet->link == NULL)
         return 0;
+    return net_sendq_bytes(&outlet->sendq, NET_URGENT) + net_sendq_bytes(&outlet->sendq, NET_BULK) +
+           net_link_waiting_bytes(outlet->link);
+}
 
-    size_t waiting = net_sendq_bytes(&outlet->sendq, NET_URGENT) + net_sendq_bytes(&outlet->sendq, NET_BULK) +
-                     net_link_waiting_bytes(outlet->link);
-
-    bool is_idle = waiting == 0 && now_ms >= outlet->used_ms + NET_INSTALL_IDLE_MS;
-    if (outlet->lane == HELLO_LANE_INSTALL && outlet->state == NET_OUTLET_OPEN && is_idle) {
+/* Closes the peer's INSTALL link if it has been idle for NET_INSTALL_IDLE_MS. The next frame for it reconnects. */
+static void close_idle_install_link(struct net_peer *peer, uint64_t now_ms)
+{
+    struct net_outlet *outlet = net_peer_outlet(peer, HELLO_LANE_INSTALL);
+    bool is_idle = outlet_waiting_bytes(outlet) == 0 && now_ms >= outlet->used_ms + NET_INSTALL_IDLE_MS;
+    if (outlet->state == NET_OUTLET_OPEN && is_idle) {
         net_link_free(outlet->link);
         outlet->link = NULL;
         outlet->state = NET_OUTLET_OFF;
     }
-    return waiting;
 }
 
 static void drop_peer(struct net *net, uint32_t at);
 
-/* Looks after the newer peers. For one that is still connected, repeats on_called, which tells the user of this
- * module that the peer regards this node as a member. Drops one that is not connected, but only after the lookup of
- * its host name has ended: the thread of a lookup cannot be stopped, and this limits how many threads unknown nodes
- * can cause. */
+/* Drops the newer peers that have disconnected. For each of the others, reminds the user of this module (on_called)
+ * that a node which its member table lacks regards it as a member. */
 static void check_newer_peers(struct net *net)
 {
+    /* Go backwards, because dropping a peer moves those after it. */
     for (uint32_t at = net->peers_count; at-- > 0;) {
         struct net_peer *peer = net->peers[at];
         if (!peer->is_newer)
@@ -101,7 +102,11 @@ static void check_newer_peers(struct net *net)
         bool is_connected = peer->in[index_of_lane(HELLO_LANE_MAIN)] != NULL;
         if (is_connected && net->events.on_called != NULL)
             net->events.on_called(peer->id, peer->name, &net->identity, net->events.arg);
-        if (!is_connected && net_peer_outlet(peer, HELLO_LANE_MAIN)->lookup == NULL)
+
+        /* The lookup of a host name runs in a thread that cannot be stopped. The peer stays until that ends, so that
+         * the limit on newer peers also limits these threads. */
+        bool is_resolving = net_peer_outlet(peer, HELLO_LANE_MAIN)->lookup != NULL;
+        if (!is_connected && !is_resolving)
             drop_peer(net, at);
     }
 }
@@ -115,10 +120,13 @@ static void on_check_timer(void *arg)
     check_newer_peers(net);
 
     for (uint32_t i = 0; i < net->peers_count; i++) {
-        size_t waiting = 0;
+        struct net_peer *peer = net->peers[i];
+        close_idle_install_link(peer, net->checked_ms);
+
+        size_t waiting_bytes = 0;
         for (unsigned k = 0; k < NET_OUTLETS; k++)
-            waiting += close_if_idle_install(&net->peers[i]->outlets[k], net->checked_ms);
-        COUNT_SET(net->peers[i]->waiting_bytes, waiting);
+            waiting_bytes += outlet_waiting_bytes(&peer->outlets[k]);
+        COUNT_SET(peer->waiting_bytes, waiting_bytes);
     }
 
     net_timer_set(&net->check_timer, NET_CHECK_MS);
@@ -397,8 +405,8 @@ void net_set_members(struct net *net, const struct net_member *members, uint32_t
         const struct net_member *member = find_member(members, count, peer->id);
         bool is_member = member != NULL && !member->is_removed && strcmp(member->name, peer->name) == 0;
 
-        /* A peer that was not in the member table (is_newer) must repeat its handshake, which was neither stored nor
-         * compared with the table. */
+        /* A newer peer is dropped even if it is a member now, because its handshake could not be checked against the
+         * table. The loop below then adds it again, and it repeats the handshake. */
         if (peer->is_newer || !is_member)
             drop_peer(net, at - 1);
         else
@@ -428,9 +436,8 @@ void net_set_identity(struct net *net, const struct cluster_identity *identity, 
 
 /* ---- sending -------------------------------------------------------------------------------------- */
 
-/* Returns the outlet that can queue data for the peer now, or NULL. If the peer exists, NULL counts as dropped data.
- * The MAIN outlet must be open. The INSTALL outlet is connected on demand by this call, and queues frames meanwhile,
- * unless it is waiting to retry after a failure. */
+/* Returns the outlet in which to queue data for the peer. Returns NULL if the peer is unknown, or if the outlet takes
+ * no data now; in that case the data is counted as dropped. */
 static struct net_outlet *outlet_for_sending(struct net *net, node_id to, enum hello_lane lane)
 {
     assert(net_loop_is_here(net->loop));
@@ -439,12 +446,16 @@ static struct net_outlet *outlet_for_sending(struct net *net, node_id to, enum h
         return NULL;
 
     struct net_outlet *outlet = net_peer_outlet(peer, lane);
-    if (lane == HELLO_LANE_INSTALL && outlet->state == NET_OUTLET_OFF)
-        net_outlet_hurry(outlet);
-
-    bool may_queue = lane == HELLO_LANE_INSTALL && outlet->state != NET_OUTLET_BACKOFF;
-    if (outlet->state == NET_OUTLET_OPEN || may_queue)
+    if (outlet->state == NET_OUTLET_OPEN)
         return outlet;
+
+    /* The INSTALL outlet connects on demand, and takes data while it connects, but not while it waits to retry. */
+    if (lane == HELLO_LANE_INSTALL) {
+        if (outlet->state == NET_OUTLET_OFF)
+            net_outlet_hurry(outlet);
+        if (outlet->state != NET_OUTLET_BACKOFF)
+            return outlet;
+    }
 
     COUNT(peer->dropped, 1);
     return NULL;
@@ -514,7 +525,7 @@ static void flush_outlet(struct net_outlet *outlet)
     if (!net_sendq_has_sealed(&outlet->sendq))
         return;
 
-    outlet->used_ms = outlet->peer->net->checked_ms; /* the time of the last check is exact enough */
+    outlet->used_ms = outlet->peer->net->checked_ms; /* the present, to within NET_CHECK_MS */
     net_link_pump(outlet->link, &outlet->sendq);
 }
 

@@ -110,10 +110,11 @@ void net_outlet_hurry(struct net_outlet *outlet)
 
 /* ---- outlets: connecting -------------------------------------------------------------------------- */
 
-/* Adds the source IP of the peer's incoming connection to the addresses to try, and returns whether it did. After a
- * container restarts, DNS may return its old address for a while. The peer can still reach the other nodes, so without
- * this fallback it could become a leader that this node cannot reach. A blank peer is excluded: it is trusted only if
- * it answers at its configured address. */
+/* Adds the source IP of the peer's incoming connection to the addresses to try, and returns whether it did.
+ *
+ * After the peer's container restarts, DNS may return its old address for a while. The peer can still connect to this
+ * node, and so shows its new address. A blank peer gets no such fallback: it is trusted only if it answers at its
+ * configured address. */
 static bool outlet_add_source_address(struct net_outlet *outlet)
 {
     const struct net_peer *peer = outlet->peer;
@@ -147,17 +148,18 @@ static void on_addresses(const struct net_addresses *found, const struct why *wh
     struct net_outlet *outlet = arg;
     outlet->lookup = NULL;
 
-    if (found != NULL) {
-        outlet->peer->known = *found;
-    } else if (outlet->peer->known.count == 0) {
-        /* The lookup has failed, and no earlier one has succeeded. Only the address that the peer connects from is
-         * left. */
+    /* If no lookup has ever succeeded, only the address that the peer connects from is left. */
+    if (found == NULL && outlet->peer->known.count == 0) {
         outlet->addresses.count = 0;
         if (outlet_add_source_address(outlet))
             outlet_try_addresses(outlet);
         else
             outlet_back_off(outlet, why->text);
         return;
+    }
+
+    if (found != NULL) {
+        outlet->peer->known = *found;
     } else {
         log_every(NET_WARN_MS, LOG_LEVEL_WARN, "net", "cannot resolve the name of a peer, trying its last addresses",
                   "peer=%" PRIu64 " detail=%s", peer_id_of(outlet), LOG_QUOTED(why->text));
@@ -223,6 +225,16 @@ static void outlet_send_refusal(struct net_outlet *outlet, enum err err, const s
     buf_done(&buf);
 }
 
+/* Returns whether the sender of the HELLO belongs to this node's cluster. A cluster has a configured name and a random
+ * identity. A blank node knows only the name, so it takes any cluster of that name for its own. */
+static bool is_from_own_cluster(const struct net *net, const struct hello *hello)
+{
+    const struct cluster_identity *own = &net->identity, *theirs = &hello->identity;
+    bool has_same_name = bytes_is_equal(hello->cluster_id, bytes_of_string(net->cluster_id));
+    bool is_only_self_blank = cluster_identity_is_none(own) && !cluster_identity_is_none(theirs);
+    return has_same_name && (cluster_identity_is_same(own, theirs) || is_only_self_blank);
+}
+
 /* Handles the other side's refusal of this node's HELLO, and closes the link. */
 static void outlet_handle_refusal(struct net_outlet *outlet, const struct hello_reply *reply)
 {
@@ -234,24 +246,22 @@ static void outlet_handle_refusal(struct net_outlet *outlet, const struct hello_
               "peer=%" PRIu64 " address=%s error=%s detail=%s", peer_id_of(outlet), link->remote, err_slug(reply->err),
               LOG_QUOTED(why.text));
 
-    /* Give up if the peer itself has refused, or if no address is left. A node with another name may just have
-     * inherited the peer's old address. */
-    outlet->is_refused = strcmp(reply->hello.name, outlet->peer->name) == 0 || !outlet_find_next_address(outlet);
+    /* A node with another name may have inherited the peer's old address, so the next address is worth a try.
+     * Otherwise is_refused makes the outlet wait for its back-off once the link is closed. */
+    bool is_from_peer = strcmp(reply->hello.name, outlet->peer->name) == 0;
+    outlet->is_refused = is_from_peer || !outlet_find_next_address(outlet);
     outlet->backoff_ms = NET_BACKOFF_MAX_MS;
 
-    /* Only a refusal from this node's own cluster is reported as the peer's, because only that cluster may declare
-     * this node removed. A blank node has no cluster identity, so it compares only the name of the cluster. */
-    const struct cluster_identity *own = &link->net->identity, *theirs = &reply->hello.identity;
-    bool has_same_name = bytes_is_equal(reply->hello.cluster_id, bytes_of_string(link->net->cluster_id));
-    bool is_only_self_blank = cluster_identity_is_none(own) && !cluster_identity_is_none(theirs);
-    bool is_from_own_cluster = has_same_name && (cluster_identity_is_same(own, theirs) || is_only_self_blank);
-    net_report_refused(link->net, outlet->peer->id, /* is_by_peer */ is_from_own_cluster, reply->err, why.text);
+    /* The owner acts on a peer's refusal, which may say that this node was removed. A node of another cluster must not
+     * have that power, so it does not count as the peer. */
+    bool is_by_peer = is_from_own_cluster(link->net, &reply->hello);
+    net_report_refused(link->net, outlet->peer->id, is_by_peer, reply->err, why.text);
 
-    /* A relative is a cluster that shares its origin with this one through a restore. One of the two clusters must
-     * stop, so the owner must know. */
+    /* A relative is a cluster that shares its origin with this one through a restore. The two must not both serve, so
+     * the owner must know. */
     const struct net_events *events = &link->net->events;
     if (events->on_relative != NULL && net_greet_is_relative(link, &reply->hello))
-        events->on_relative(outlet->peer->id, theirs, reply->hello.standing, events->arg);
+        events->on_relative(outlet->peer->id, &reply->hello.identity, reply->hello.standing, events->arg);
     net_link_close(link, NET_CLOSE_REFUSED, &why);
 }
 
@@ -456,8 +466,8 @@ void net_peer_update(struct net_peer *peer, const struct net_member *member)
 
     /* Take over what the member table knows about the peer's data directory. */
     if (member->incarnation != 0 && member->incarnation != known_incarnation) {
-        if (known_incarnation !=
-            0) /* the stored start counter and the open connections belong to the old data directory */
+        /* If another directory was known, the start counter and the open connections belong to that one. */
+        if (known_incarnation != 0)
             net_peer_reset(peer);
         COUNT_SET(peer->incarnation, member->incarnation);
     }
@@ -594,7 +604,8 @@ void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, cons
     }
     net_outlet_hurry(net_peer_outlet(peer, HELLO_LANE_MAIN));
 
-    /* in[] is still NULL for this lane. So if the peer was up, the owner sees it go down, and then come up again. */
+    /* If a MAIN link was replaced, data may have been lost with it, so the owner must see the peer go down and come up
+     * again. The first call reports it as down, because the new link is not yet in peer->in. */
     if (lane == HELLO_LANE_MAIN)
         update_up_state(peer, /* is_gone */ is_restarted);
     peer->in[index_of_lane(lane)] = link;
@@ -624,6 +635,17 @@ void net_peer_detach_incoming(struct net_peer *peer, struct net_link *link, enum
     update_up_state(peer, cause == NET_CLOSE_GONE);
 }
 
+/* Checks that all packets name the peer as their sender, and this node as their receiver. */
+static enum err check_packet_ids(const struct net_peer *peer, const struct packet_in *in, struct why *why)
+{
+    for (uint32_t i = 0; i < in->packets_count; i++) {
+        const struct raft_packet *packet = &in->packets[i];
+        if (packet->from != peer->id || packet->to != peer->net->self)
+            return why_set(why, ERR_BAD_FORMAT, "a packet from node %" PRIu64 " to %" PRIu64, packet->from, packet->to);
+    }
+    return OK;
+}
+
 /* Decodes a frame of Raft packets, and passes them to the owner. */
 static enum err receive_packets(struct net_peer *peer, struct net_link *link, const struct frame *frame,
                                 struct why *why)
@@ -634,21 +656,15 @@ static enum err receive_packets(struct net_peer *peer, struct net_link *link, co
     if (err != OK)
         return err;
 
-    /* A peer may send only its own packets, and only to this node. Check all before the first one is delivered. */
-    for (uint32_t i = 0; i < in.packets_count && err == OK; i++) {
-        if (in.packets[i].from != peer->id || in.packets[i].to != net->self) {
-            err = why_set(why, ERR_BAD_FORMAT, "a packet from node %" PRIu64 " to %" PRIu64, in.packets[i].from,
-                          in.packets[i].to);
-        }
-    }
-
-    if (err != OK && cluster_identity_is_none(&net->identity)) {
-        err = OK; /* a blank node has only provisional ids, and no use for packets: ignore them */
-    } else if (err == OK) {
+    err = check_packet_ids(peer, &in, why);
+    if (err == OK) {
         COUNT(peer->received_packets, in.packets_count);
         /* A callback may remove the peer: then the link is closed, and peer is invalid. */
         for (uint32_t i = 0; i < in.packets_count && !link->is_closed; i++)
             net->events.on_packet(&in.packets[i], net->events.arg);
+    } else if (cluster_identity_is_none(&net->identity)) {
+        /* A blank node does not know the real ids yet, so the peer is not at fault. Only drop the packets. */
+        err = OK;
     }
 
     packet_in_done(&in);
@@ -657,7 +673,8 @@ static enum err receive_packets(struct net_peer *peer, struct net_link *link, co
 
 enum err net_peer_receive(struct net_peer *peer, struct net_link *link, const struct frame *frame, struct why *why)
 {
-    if (peer->is_newer && frame->kind != FRAME_REQUEST) /* only a request can bring the member table */
+    /* A newer peer is admitted only to bring its member table, which comes in a request. Ignore its other frames. */
+    if (peer->is_newer && frame->kind != FRAME_REQUEST)
         return OK;
 
     switch (frame->kind) {

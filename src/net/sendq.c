@@ -171,16 +171,15 @@ static size_t lane_move_first(struct net_sendq_lane *lane, struct evbuffer *out)
 
 size_t net_sendq_move(struct net_sendq *sendq, struct evbuffer *out, size_t ahead_bytes)
 {
-    size_t ret = 0;
-    size_t held = evbuffer_get_length(out);
-    /* Urgent frames go first. `held` bytes were in `out` before, and `ret` bytes have been added. */
-    while (held + ret < ahead_bytes) {
+    size_t moved_bytes = 0;
+    size_t initial_bytes = evbuffer_get_length(out);
+    while (initial_bytes + moved_bytes < ahead_bytes) {
         struct net_sendq_lane *lane = &sendq->lanes[NET_URGENT];
         if (lane->first == NULL)
             lane = &sendq->lanes[NET_BULK];
         if (lane->first == NULL)
             break;
-        ret += lane_move_first(lane, out);
+        moved_bytes += lane_move_first(lane, out);
     }
-    return ret;
+    return moved_bytes;
 }

@@ -62,13 +62,13 @@ static bool has_node_uri(X509 *certificate, const char *cluster_id, const char *
 {
     char prefix[URI_MAX_BYTES];
     size_t prefix_len = (size_t)snprintf(prefix, sizeof(prefix), "lethe://%s/", cluster_id);
-    bool ret = false;
+    bool is_found = false;
     assert(prefix_len < sizeof(prefix));
     ret_seen[0] = '\0';
 
     GENERAL_NAMES *alt_names =
         certificate == NULL ? NULL : X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
-    for (int i = 0; i < sk_GENERAL_NAME_num(alt_names) && !ret; i++) {
+    for (int i = 0; i < sk_GENERAL_NAME_num(alt_names) && !is_found; i++) {
         const GENERAL_NAME *alt_name = sk_GENERAL_NAME_value(alt_names, i);
         if (alt_name->type != GEN_URI)
             continue;
@@ -80,10 +80,10 @@ static bool has_node_uri(X509 *certificate, const char *cluster_id, const char *
             continue;
 
         (void)snprintf(ret_seen, NAME_SIZE, "%.*s", (int)(uri_len - prefix_len), (const char *)uri + prefix_len);
-        ret = name == NULL || strcmp(name, ret_seen) == 0;
+        is_found = name == NULL || strcmp(name, ret_seen) == 0;
     }
     GENERAL_NAMES_free(alt_names);
-    return ret;
+    return is_found;
 }
 
 /* ---- reading the files -------------------------------------------------------------------------- */
@@ -132,7 +132,8 @@ static enum err check_own_certificate(const struct net_tls *tls, SSL_CTX *contex
 
     /* tls->expiry_s is still that of the certificate in use, or 0 at the first load. */
     int fault = verify_own_certificate(context);
-    if (fault == X509_V_ERR_CERT_HAS_EXPIRED && tls->expiry_s <= clock_wall_ms() / 1000) {
+    bool replaces_valid_one = tls->expiry_s > clock_wall_ms() / 1000;
+    if (fault == X509_V_ERR_CERT_HAS_EXPIRED && !replaces_valid_one) {
         log_error("net", "the certificate for peers has expired, other nodes refuse connections", "file=%s",
                   LOG_QUOTED(tls->certificate));
         return OK;
@@ -177,12 +178,13 @@ static bool names_key_of(const X509_CRL *list, X509 *authority)
  * end. */
 static int check_against_list(X509_CRL *list, X509 *certificate, X509 *authority)
 {
-    /* A list without a valid signature of the authority is damaged if it names the authority's key. Otherwise it
-     * belongs to another authority with the same name, and does not apply. The mark removes the errors of this check
-     * from OpenSSL's error queue. */
+    /* A bad signature leaves errors in OpenSSL's error queue. ERR_pop_to_mark removes them. */
     (void)ERR_set_mark();
     bool is_signed = X509_CRL_verify(list, X509_get0_pubkey(authority)) == 1;
     (void)ERR_pop_to_mark();
+
+    /* Two authorities may have the same name. So a list that this one has not signed belongs to the other, and does not
+     * apply, unless it claims to be signed with this one's key: then it is damaged. */
     if (!is_signed)
         return names_key_of(list, authority) ? X509_V_ERR_CRL_SIGNATURE_FAILURE : X509_V_OK;
 
@@ -374,7 +376,7 @@ enum err net_tls_check(struct net_tls *tls, struct ssl_st *session, const char *
     if (has_node_uri(SSL_get0_peer_certificate(session), tls->cluster_id, name, seen))
         return OK;
 
-    /* The certificate is for another node of this cluster, or else for none. */
+    /* has_node_uri has left in `seen` the name of another node of this cluster, or "" if the certificate names none. */
     if (seen[0] != '\0')
         return why_set(why, ERR_WRONG_IDENTITY,
                        "node %s has the certificate of node %s: each node needs its own name in it", name, seen);
@@ -386,7 +388,8 @@ enum err net_tls_check(struct net_tls *tls, struct ssl_st *session, const char *
 
 bool net_tls_is_revoked(struct net_tls *tls, struct ssl_st *session, struct why *why)
 {
-    /* Use the chain of the handshake: by now the certificate may have expired, or its authority may be gone. */
+    /* Take the chain of certificates that the handshake verified. A new verification could fail for other reasons than
+     * a revocation: by now the certificate may have expired, or its authority may be gone. */
     STACK_OF(X509) *chain = SSL_get0_verified_chain(session);
     if (tls->revoked == NULL || sk_X509_num(chain) < 1)
         return false;
