@@ -86,20 +86,20 @@ static enum err find_term_end(struct node *node, slot_id slot, raft_index first,
 /* Builds loaded->trail, which has the first index of each term in the log. */
 static enum err find_term_starts(struct node *node, slot_id slot, struct loaded_slot *loaded, struct why *why)
 {
-    raft_index first = loaded->boot.base.index + 1;
-    while (first <= loaded->boot.last) {
+    raft_index term_start = loaded->boot.base.index + 1;
+    while (term_start <= loaded->boot.last) {
         raft_term term = 0;
-        raft_index end = first;
-        enum err err = read_term(node, slot, first, loaded, &term, why);
+        raft_index term_end = term_start;
+        enum err err = read_term(node, slot, term_start, loaded, &term, why);
         if (err == OK)
-            err = find_term_end(node, slot, first, term, loaded->boot.last, loaded, &end, why);
+            err = find_term_end(node, slot, term_start, term, loaded->boot.last, loaded, &term_end, why);
         if (err != OK)
             return err;
 
         loaded->trail =
             alloc_grow(loaded->trail, loaded->trail_count, &loaded->trail_capacity, sizeof(struct raft_trail_run));
-        loaded->trail[loaded->trail_count++] = (struct raft_trail_run){term, first};
-        first = end + 1;
+        loaded->trail[loaded->trail_count++] = (struct raft_trail_run){term, term_start};
+        term_start = term_end + 1;
     }
     return OK;
 }
@@ -129,34 +129,36 @@ static enum err note_unapplied_config(struct loaded_slot *loaded, const struct r
  * is missing or damaged, the log is treated as ending before that entry. */
 static enum err read_unapplied_entries(struct node *node, slot_id slot, struct loaded_slot *loaded, struct why *why)
 {
-    raft_index next = settled_index(loaded) + 1;
-    raft_index last = loaded->boot.last;
-    struct store_iter *iter = store_iter_entries(node->store, slot, next, last);
+    raft_index next_index = settled_index(loaded) + 1;
+    raft_index last_index = loaded->boot.last;
+    struct store_iter *iter = store_iter_entries(node->store, slot, next_index, last_index);
     enum err decode_err = OK;
     while (decode_err == OK && store_iter_next(iter)) {
         const struct raftlog_entry *row = store_iter_entry(iter);
         decode_err = note_unapplied_config(loaded, row, why);
         loaded->sizes = alloc_grow(loaded->sizes, loaded->sizes_count, &loaded->sizes_capacity, sizeof(uint32_t));
         loaded->sizes[loaded->sizes_count++] = (uint32_t)row->payload.len;
-        next++;
+        next_index++;
     }
     enum err err = store_iter_done(iter);
 
     if (decode_err != OK)
         return why_wrap(why, "slot %u: a configuration in its log", slot);
-    if (err == OK && next == last + 1)
+    bool has_read_all = err == OK && next_index == last_index + 1;
+    if (has_read_all)
         return OK;
 
-    /* The log has ended early. Damage can be repaired, but only from another node. */
+    /* The entry at next_index cannot be read. If it is damaged or missing, the leader can send it again, so the node
+     * starts with a shorter log. That does not help against a failing disk, or in a cluster of one node. */
     if (err != OK && err != ERR_CORRUPT)
-        return slot_error(slot, err, "cannot read the log", next, why);
+        return slot_error(slot, err, "cannot read the log", next_index, why);
     if (members_is_single(node))
-        return slot_error(slot, ERR_CORRUPT, "a log entry is missing or damaged", next, why);
+        return slot_error(slot, ERR_CORRUPT, "a log entry is missing or damaged", next_index, why);
 
     log_error("node", "a log entry is missing or damaged, this replica does not vote until it is up to date",
-              "slot=%u index=%" PRIu64, slot, next);
+              "slot=%u index=%" PRIu64, slot, next_index);
     loaded->boot.suspect_log = true;
-    loaded->boot.last = next - 1;
+    loaded->boot.last = next_index - 1;
     return OK;
 }
 
@@ -167,8 +169,9 @@ static void add_config(struct loaded_slot *loaded, const struct raft_config_at *
     loaded->configs[loaded->configs_count++] = *at;
 }
 
-/* Reads the stored Raft configurations up to the applied index, and adds the removal of the later ones to batch.
- * After a crash the later rows may not match the log, so load_configs writes them again from the log entries. */
+/* Loads the slot's Raft configurations up to the applied index. Each configuration is a log entry, and also has a row
+ * that outlives the entry. After a crash the rows of unapplied entries may not match the log. So their removal is added
+ * to batch, and load_configs writes them again from the log. */
 static enum err read_config_rows(struct group *group, struct loaded_slot *loaded, struct store_batch *batch,
                                  struct why *why)
 {
@@ -203,8 +206,28 @@ static void put_config_row(struct group *group, const struct raft_config_at *at,
     group_add_config_row(group, at->pos.index);
 }
 
-/* Collects the slot's Raft configurations from the store and the log. A slot that has none yet gets the first
- * configuration of the cluster, with index 0. */
+/* Gives a slot without a Raft configuration the first one of the cluster, with index 0. Only a new slot has none, so
+ * its log must be empty. */
+static enum err add_first_config(struct node *node, struct group *group, struct loaded_slot *loaded,
+                                 struct store_batch *batch, struct why *why)
+{
+    if (loaded->boot.last != 0) {
+        return slot_error(group->slot, ERR_CORRUPT, "there is no configuration, but a log that ends", loaded->boot.last,
+                          why);
+    }
+
+    loaded->configs = alloc_zero(sizeof(struct raft_config_at));
+    loaded->configs_count = 1;
+    members_first_config(node, group->slot, &loaded->configs[0].config);
+
+    /* A blank node belongs to no cluster yet, so its configuration is provisional and is not stored. */
+    if (!members_is_blank(node))
+        put_config_row(group, &loaded->configs[0], batch);
+    return OK;
+}
+
+/* Collects the slot's Raft configurations in loaded->configs, oldest first: the applied ones from their rows, and the
+ * others from the log. Adds the rows that must be written to batch. */
 static enum err load_configs(struct node *node, struct group *group, struct loaded_slot *loaded,
                              struct store_batch *batch, struct why *why)
 {
@@ -217,25 +240,15 @@ static enum err load_configs(struct node *node, struct group *group, struct load
         put_config_row(group, &loaded->unapplied_configs[i], batch);
     }
 
-    /* If the oldest configuration lies after the base of the log, a crash has interrupted a log compaction that had
-     * already removed the older ones. The core needs the configuration that is in effect at the base, so move the
-     * base there. */
-    struct raft_pos first = loaded->configs_count == 0 ? (struct raft_pos){0} : loaded->configs[0].pos;
-    if (first.index > loaded->boot.base.index && first.index <= loaded->boot.applied)
-        loaded->boot.base = first;
-    if (loaded->configs_count > 0)
-        return OK;
+    if (loaded->configs_count == 0)
+        return add_first_config(node, group, loaded, batch, why);
 
-    /* The slot is new. A blank node, which belongs to no cluster yet, does not store its first configuration. */
-    if (loaded->boot.last != 0) {
-        return slot_error(group->slot, ERR_CORRUPT, "there is no configuration, but a log that ends", loaded->boot.last,
-                          why);
-    }
-    loaded->configs = alloc_zero(sizeof(struct raft_config_at));
-    loaded->configs_count = 1;
-    members_first_config(node, group->slot, &loaded->configs[0].config);
-    if (!members_is_blank(node))
-        put_config_row(group, &loaded->configs[0], batch);
+    /* The core needs the configuration that is in effect at the base of the log. If the oldest one lies after
+     * the base, a crash has interrupted a log compaction that had already removed the older ones. The entries up to it
+     * are not needed if they are applied, so move the base there. */
+    struct raft_pos oldest = loaded->configs[0].pos;
+    if (oldest.index > loaded->boot.base.index && oldest.index <= loaded->boot.applied)
+        loaded->boot.base = oldest;
     return OK;
 }
 
@@ -249,11 +262,11 @@ static enum err read_install_marker(struct node *node, slot_id slot, struct load
     if (err == ERR_NOT_FOUND || (err == OK && bytes.len == 0))
         return OK;
 
+    if (err != OK)
+        return slot_error(slot, err, "cannot read the marker of an unfinished install", 0, why);
+
     struct marker marker;
-    if (err == OK)
-        err = marker_decode(bytes, &marker, why);
-    else
-        err = slot_error(slot, err, "cannot read the marker of an unfinished install", 0, why);
+    err = marker_decode(bytes, &marker, why);
     if (err != OK)
         return err;
 
@@ -295,10 +308,8 @@ static enum err read_restore_mark(struct node *node, struct group *group, struct
     return OK;
 }
 
-/* Reads the stored flag `suspect`, which says that the log may have lost entries. Normally only a full install
- * clears the flag. The only voter of a slot cannot get an install, so it clears the flag here and relies on the
- * promise file to detect lost entries. It keeps the flag if the promise file was lost too: then nothing shows how
- * long the log was. */
+/* Reads the stored flag `suspect`, which says that the log may have lost entries. A replica with this flag normally
+ * starts in amnesia (suspect_log), and keeps the flag until a full install. */
 static enum err read_suspect_flag(struct node *node, slot_id slot, struct loaded_slot *loaded,
                                   struct store_batch *batch, struct why *why)
 {
@@ -311,6 +322,8 @@ static enum err read_suspect_flag(struct node *node, slot_id slot, struct loaded
     if (err != OK)
         return slot_error(slot, err, "cannot read whether the log is complete", 0, why);
 
+    /* The only voter has no other leader to get an install from, so it would wait forever. It clears the flag, because
+     * the promise file still reveals lost entries. If that file was lost too, the flag must stay. */
     const struct raft_config *config = &loaded->configs[loaded->configs_count - 1].config;
     bool is_only_voter = config->voters_count == 1 && config->voters[0] == node->options.id;
     if (is_suspect && !are_promises_lost && is_only_voter)
@@ -386,7 +399,6 @@ static void create_core(struct node *node, struct group *group, const struct nod
     struct raft_options options;
     const struct store_identity *identity = store_identity(node->store);
     raft_options_init(&options, group->slot, node->options.id, identity->boot);
-    /* Rounded up, so that the leader also considers a node low on space when the node itself does. */
     options.disk_low_mb = space_low_mb(&node->options);
     options.unapplied_max_bytes = node->options.buffer_bytes;
 
@@ -399,7 +411,7 @@ static void create_core(struct node *node, struct group *group, const struct nod
         options.boot = of_core.boot;
         options.seed = of_core.seed;
     }
-    options.lazy_commit = true; /* ready_report_commits sends the commit index */
+    options.lazy_commit = true; /* the node decides when followers learn the commit index (ready_report_commits) */
     options.seed ^= node->world.random_u64(node->world.arg);
 
     loaded->boot.trail = loaded->trail;
@@ -434,7 +446,10 @@ static void create_core(struct node *node, struct group *group, const struct nod
     }
 }
 
-/* Reads one slot from the store, and starts its Raft core. Adds the rows that must be written to batch. */
+/* Reads one slot from the store, and starts its Raft core. Adds the rows that must be written to batch.
+ *
+ * This runs at startup, and again as the last step of removing a replica. The state is then REPLICA_REMOVING, and the
+ * store must have the marker that the removal has written. */
 static enum err boot_group(struct node *node, struct group *group, const struct node_boot *boot,
                            struct store_batch *batch, struct why *why)
 {
@@ -457,7 +472,6 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
     if (err == OK)
         err = find_term_starts(node, group->slot, &loaded, why);
 
-    /* The state is REMOVING only if boot_again was called to complete the removal of the replica. */
     if (err == OK) {
         create_core(node, group, boot, &loaded);
         if (group->state == REPLICA_REMOVING)

@@ -55,9 +55,10 @@ static void group_applied(struct group *group, raft_index index)
     assert(!replica_is_halted(group));
     assert(index > group->applied && index <= group->applying);
 
-    /* A node is ready only when it has applied the log that it had at its start. Until then, publish each advance at
-     * once. */
-    group->node->view_due |= group->applied < group->last_at_start; /* the node may be ready now */
+    /* A node is ready only when it has applied the log that it had at its start. Until then, other threads get a new
+     * copy of the state after each advance (view_due), so that they see at once when it is ready. */
+    if (group->applied < group->last_at_start)
+        group->node->view_due = true;
     group->applied = index;
     raft_applied(group->raft, index);
     group_dirty(group);
@@ -67,12 +68,14 @@ static void group_applied(struct group *group, raft_index index)
     read_applied(group);
 }
 
-/* Ends a call whose log index is at or before `entry`, which has been applied. Unless `entry` has the index and the
- * term of the call, a new leader has overwritten the command, so it was certainly not applied. */
+/* Ends a call whose command was put into the log at the index of `entry` or before. `entry` has just been applied. */
 static void finish_applied_call(struct node *node, struct node_call *call, struct disk_entry *entry)
 {
     assert(call->priv.stage == WAITER_PROPOSED && call->priv.index <= entry->index);
     struct msg_result *result = entry->result;
+
+    /* Index and term identify an entry. If they differ, a new leader has overwritten the call's command, which was thus
+     * certainly not applied. */
     if (call->priv.index != entry->index || call->priv.term != entry->term) {
         waiter_finish(node, call, ERR_PROVEN_LOST, /* text */ NULL);
         return;
@@ -86,7 +89,7 @@ static void finish_applied_call(struct node *node, struct node_call *call, struc
         stats_appends(node, result);
     }
 
-    /* Hand the result to the caller. A COMMAND call becomes its owner. */
+    /* member_change_applied ends a change of the cluster's members itself. A COMMAND call takes over the result. */
     if (call->kind == NODE_CALL_MEMBER) {
         member_change_applied(node, call, result);
         return;
@@ -96,6 +99,26 @@ static void finish_applied_call(struct node *node, struct node_call *call, struc
         entry->result = NULL;
     }
     waiter_finish(node, call, OK, NULL);
+}
+
+/* Passes the result of an applied entry to the parts of the node that see a deletion through. Every replica does this,
+ * whether or not a call waits for the result. */
+static void track_deletion(struct group *group, const struct disk_entry *entry)
+{
+    const struct msg_result *result = entry->result;
+    stats_deletes(group->node, result);
+
+    /* `logged` means that the command has left a record in the delete log. */
+    if (result->deleted.logged) {
+        group_log_save_commit(group); /* so that after a restart the delete is applied even without a leader */
+        purge_deleted(group, &result->deleted); /* schedules the removal of the deleted bytes from the files */
+    }
+
+    /* A delete job deletes many messages in steps. A proof records how far all nodes have applied and purged. */
+    if (result->kind == COMMAND_DELETE_JOB)
+        delete_job_changed(group, entry->index, entry->payload);
+    if (result->kind == COMMAND_PROOF)
+        proof_applied(group, result->proven);
 }
 
 /* Processes a run of entries that the disk thread has applied: acts on their results, and ends their calls. */
@@ -108,19 +131,8 @@ static void process_applied_run(struct node *node, const struct disk_run *run, s
     for (uint32_t i = 0; i < run->count; i++) {
         struct disk_entry *entry = &entries[i];
 
-        /* Every replica keeps track of deletes, of delete jobs, and of the proofs that deleted bytes have left all
-         * disks, even if no call waits for the result. */
-        if (entry->result != NULL) {
-            stats_deletes(node, entry->result);
-            if (entry->result->deleted.logged) {
-                group_log_save_commit(group); /* so that after a restart the delete is applied even without a leader */
-                purge_deleted(group, &entry->result->deleted); /* the bytes are purged from the files later */
-            }
-            if (entry->result->kind == COMMAND_DELETE_JOB)
-                delete_job_changed(group, entry->index, entry->payload);
-            if (entry->result->kind == COMMAND_PROOF)
-                proof_applied(group, entry->result->proven);
-        }
+        if (entry->result != NULL)
+            track_deletion(group, entry);
 
         /* End the calls that were proposed at this index or before. After a change of leader, there can be several. */
         struct node_call *call = waiter_first_command(group);
@@ -203,7 +215,8 @@ static void process_write_part(struct node *node, struct node_disk_job *job)
         receiver_is_durable(node_group(node, job->installed[i].slot), job->installed[i].target);
     return_tasks(&job->write_tasks);
 
-    /* Replacing the files of the Raft log takes several jobs. A node that is stopping leaves it unfinished. */
+    /* A *renewal* rewrites the files of the Raft log, so that no removed entry stays on disk. It takes several jobs, so
+     * request the next one, unless the node is stopping (was_drained). */
     if (write->continues_renewal && !node->was_drained)
         disk_continue_renewal(node);
 
@@ -215,7 +228,7 @@ bool node_disk_done(struct node *node, struct node_disk_job *job)
 {
     ASSERT_THREAD(&node->loop);
     assert(job == node->disk->in_flight);
-    unsigned part = job->delivered;
+    unsigned part = job->delivered; /* the first part whose result is not processed yet */
     assert(part < NODE_DISK_PARTS);
 
     node->now_ms = node_now_us(node) / 1000;

@@ -60,6 +60,14 @@ static enum err load_entry(struct node *node, slot_id slot, struct disk_entry *e
     return OK;
 }
 
+/* Returns whether commands of this kind delete data, or record the progress of a deletion. An edit deletes the old
+ * content, and a forget an empty channel. Every replica needs their results (track_deletion in delivered.c). */
+static bool is_about_deletion(uint8_t kind)
+{
+    return kind == COMMAND_DELETE || kind == COMMAND_EDIT || kind == COMMAND_FORGET || kind == COMMAND_DELETE_JOB ||
+           kind == COMMAND_PROOF;
+}
+
 /* Applies one entry to the state machine. After ERR_CORRUPT or ERR_WOULD_WAIT, the entry has changed nothing. */
 static enum err apply_entry(struct node *node, slot_id slot, struct disk_entry *entry, struct why *why)
 {
@@ -67,12 +75,8 @@ static enum err apply_entry(struct node *node, slot_id slot, struct disk_entry *
     if (entry->kind != RAFT_ENTRY_DATA)
         return msg_apply_nothing(node->msg, slot, entry->index, entry->term, why);
 
-    /* Every node needs the result of these kinds of commands, even if no call waits for it. From the result,
-     * process_applied_run (delivered.c) schedules the purge of deleted bytes, and keeps track of delete jobs and
-     * proofs. An edit and a forget (the removal of an empty channel) delete data too. */
     uint8_t kind = command_kind_of(payload);
-    bool needs_result = entry->is_wanted || kind == COMMAND_DELETE || kind == COMMAND_EDIT || kind == COMMAND_FORGET ||
-                        kind == COMMAND_DELETE_JOB || kind == COMMAND_PROOF;
+    bool needs_result = entry->is_wanted || is_about_deletion(kind); /* is_wanted: a request waits for the result */
     enum err err =
         msg_apply(node->msg, slot, entry->index, entry->term, payload, needs_result ? &entry->result : NULL, why);
 
@@ -174,9 +178,11 @@ static enum err apply_run(struct node *node, struct disk_apply *apply, struct di
     return OK;
 }
 
-/* Lowers the log position in the promise file before entries are overwritten by entries of an older term. Otherwise
- * a crash between the write of the log and the write of the promise file would leave a log that ends before the
- * position in the promise file, and the next start would take that for lost data. */
+/* Lowers the log position in the promise file for each slot whose log this job rewrites to end in an older term.
+ *
+ * The promise file is normally written after the log. Suppose that it has term 5, and the log is rewritten to end in
+ * term 4. After a crash between the two writes, the log would end before the promised position, and the next start
+ * would take that for lost data. So in this case the promise file is written first. */
 static enum err lower_promises(const struct node_disk_job *job, struct why *why)
 {
     struct promise *promise = store_promise(job->node->store);
@@ -220,6 +226,7 @@ static enum err run_tasks(struct list *tasks, struct store_batch *batch, struct 
  * Nothing is synced before the part WRITE. */
 static enum err run_install_part(struct node_disk_job *job, struct why *why)
 {
+    /* A finished install also replaces the slot's log, which may then end before the position in the promise file. */
     enum err err = job->installed_count > 0 ? lower_promises(job, why) : OK;
     for (uint32_t i = 0; i < job->installed_count && err == OK; i++) {
         FAILPOINT("install.last");
@@ -229,8 +236,21 @@ static enum err run_install_part(struct node_disk_job *job, struct why *why)
     return err == OK ? run_tasks(&job->install_tasks, /* batch */ NULL, why) : err;
 }
 
-/* Runs the part APPLY: applies all runs, and writes their rows to the store without a sync. */
-static enum err run_apply_part(struct node_disk_job *job, struct why *why)
+/* Leaves all entries of a run unapplied, because an earlier run of its slot has stopped. They share the fate of the
+ * rest of that run: they are dropped after a damaged row, and parked otherwise. */
+static void skip_run(struct disk_run *run, const struct disk_run *stopped_run)
+{
+    if (stopped_run->damage != NULL) {
+        run->unapplied_count = 0;
+        run->wants_digest = false;
+    } else {
+        run->unapplied_count = run->count;
+    }
+    run->count = 0;
+}
+
+/* Applies the runs of the job in order. Their last changes stay in the open batch. */
+static enum err apply_runs(struct node_disk_job *job, struct why *why)
 {
     struct node *node = job->node;
     struct log_reads reads = {0};
@@ -241,20 +261,18 @@ static enum err run_apply_part(struct node_disk_job *job, struct why *why)
     for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++) {
         struct disk_run *run = &job->apply.runs[r];
 
-        /* The entries of a slot are applied in order. So after one of its runs has stopped, the later ones are
-         * skipped: they are parked too or, after a damaged row, dropped. */
+        /* The entries of a slot must be applied in order, so no run may follow one of its slot that has stopped. */
         const struct disk_run *stopped_run = has_stopped_run ? find_stopped_run(&job->apply, run) : NULL;
         if (stopped_run != NULL) {
-            run->unapplied_count = stopped_run->damage == NULL ? run->count : 0;
-            run->count = 0;
-            run->wants_digest &= stopped_run->damage == NULL;
+            skip_run(run, stopped_run);
             continue;
         }
 
         err = apply_run(node, &job->apply, run, &reads, why);
         bool is_stopped = run->damage != NULL || run->unapplied_count > 0;
         has_stopped_run |= is_stopped;
-        run->wants_digest &= run->damage == NULL;
+        if (run->damage != NULL)
+            run->wants_digest = false;
 
         /* If the next run is of the same slot, the loop has split the two at an index where replicas compare their
          * digests. Record the digest before the next run changes it. */
@@ -263,7 +281,14 @@ static enum err run_apply_part(struct node_disk_job *job, struct why *why)
             err = record_digest(node, run, why);
     }
     store_value_done(&reads.value);
+    return err;
+}
 
+/* Runs the part APPLY: applies all runs, and writes their rows to the store without a sync. */
+static enum err run_apply_part(struct node_disk_job *job, struct why *why)
+{
+    struct node *node = job->node;
+    enum err err = apply_runs(job, why);
     if (err == OK) {
         FAILPOINT("apply.flush");
         err = msg_apply_flush(node->msg, why);
@@ -272,7 +297,8 @@ static enum err run_apply_part(struct node_disk_job *job, struct why *why)
     if (err == OK && FAILPOINT_FAILS("apply.failed"))
         err = why_set(why, ERR_DISK_FAILED, "failed by a failpoint");
 
-    /* Record the digests that the loop wants and that were not recorded above. */
+    /* Record the digest for each complete run that wants one. apply_runs has done so where another run of the slot
+     * followed. */
     for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++) {
         struct disk_run *run = &job->apply.runs[r];
         bool is_recorded = run->applied.index != 0;
@@ -310,9 +336,12 @@ static enum err write_batch(struct node *node, struct disk_write *write, bool ha
     enum err err = syncs_rows ? store_write(node->store, write->batch, /* sync */ true, why)
                               : store_write_log(node->store, write->batch, why);
 
-    /* See disk_move_log and disk_renew_log in disk/disk.h. store_renew_log sets continues_renewal if work remains. */
+    /* A *move* copies one slot's entries to the end of the log, so that old log files can be deleted. The slot is
+     * stored plus 1, so that 0 can mean none. */
     if (err == OK && write->moved_slot_plus_1 != 0)
         err = store_move_log(node->store, write->moved_slot_plus_1 - 1, why);
+
+    /* A *renewal* rewrites the log files without the removed entries. It sets continues_renewal if work remains. */
     if (err == OK && (write->renews_log || write->continues_renewal))
         err = store_renew_log(node->store, write->renews_log, &write->continues_renewal, why);
     return err;

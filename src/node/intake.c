@@ -42,8 +42,8 @@ void node_receive(struct node *node, const struct raft_packet *packet)
     if (!members_accept(group, packet))
         return; /* as if the packet were lost */
 
-    /* Drop entries while too many payloads wait for a slow disk. Each leader limits only the entries in flight for
-     * its own slot, so this node must limit the sum. */
+    /* Payloads stay in memory (kept_bytes) until the disk can take them. A leader limits them only for its own slot,
+     * so this node limits the sum by dropping packets. The leader sends the entries again. */
     if (packet->entries_count > 0 && node->kept_bytes > node->options.buffer_bytes)
         return;
 
@@ -53,7 +53,8 @@ void node_receive(struct node *node, const struct raft_packet *packet)
     if (accepted == NULL)
         return;
 
-    /* The core only borrows the payloads, so the group keeps them until the core's next update. */
+    /* The core only borrows the payloads, and hands them back in its next output (an *update*) to be written. So the
+     * group keeps them until then, or releases them at once if the core has no output. */
     for (uint32_t i = 0; i < accepted->entries_count; i++)
         if (accepted->entries[i].payload != NULL)
             group_keep_payload(group, accepted->entries[i].payload);
@@ -78,7 +79,10 @@ static enum err receive_install(struct node *node, node_id from, struct bytes bo
 {
     struct chunk chunk;
     enum err err = chunk_decode(body, &chunk, why);
-    if (err == ERR_CORRUPT) { /* the link is intact: the receiver fetches the chunk again */
+
+    /* Returning an error would close the connection. A chunk with a wrong checksum is only dropped, because the install
+     * fetches a missing chunk again. */
+    if (err == ERR_CORRUPT) {
         STAT_ADD(node, refused_chunks_total, 1);
         return OK;
     }

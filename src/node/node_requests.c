@@ -46,17 +46,21 @@ static void answer_request(struct group *group, struct node_call *call)
     uint8_t kind = reader_u8(&reader);
     struct bytes text = reader_block(&reader);
 
+    bool is_well_formed = reader_is_done(&reader) && text.len <= JOBS_REQUEST_TEXT_MAX;
+    if (is_well_formed && kind == NODE_JOB_ASK_ATTEST && !attest_has_rows(group, call, text))
+        return; /* attest_has_rows has started the disk read */
+
     struct buf out = BUF_INIT;
     struct why why = {.err = OK};
-    enum err err = ERR_NOT_SUPPORTED; /* stays if this build does not know the kind */
-    if (!reader_is_done(&reader) || text.len > JOBS_REQUEST_TEXT_MAX)
+    enum err err;
+    if (!is_well_formed)
         err = ERR_BAD_FORMAT;
-    else if (kind == NODE_JOB_ASK_ATTEST && !attest_has_rows(group, call, text))
-        return; /* the call waits for a disk read */
     else if (kind == NODE_JOB_ASK_ATTEST)
         err = attest(node, text, &out, &why);
     else if (kind < NODE_JOB_ASKS)
         err = dispatch_request(node, kind, text, &out, &why);
+    else
+        err = ERR_NOT_SUPPORTED;
 
     if (err == OK)
         call->answer = blob_copy(buf_bytes(&out));

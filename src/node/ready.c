@@ -50,7 +50,7 @@ static void truncate_log(struct group *group, raft_index from)
     store_truncate_suffix(batch, group->slot, from);
 
     if (from <= group->last.index) {
-        purge_discarded(group, from); /* the payloads stay in the log's files until a purge */
+        purge_discarded(group, from); /* their bytes stay in the log's files, and must be erased later */
         group->last = (struct raft_pos){raft_term_at(group->raft, from - 1), from - 1};
     }
     tail_truncate(&group->tail, from);
@@ -85,11 +85,31 @@ static void append_entry(struct group *group, const struct raft_entry *entry)
     tail_append(&group->tail, entry->pos.index, entry->pos.term, entry->kind, payload);
     group_log_appended(group, row.payload.len);
 
-    /* If the disk is in demand, start now to read the rows that applying the command will need. */
+    /* Announce the command, so that the rows it needs can be read from the disk before it is applied. */
     if (entry->kind == RAFT_ENTRY_DATA)
         reads_expect(group, entry->pos.index, payload);
     group->last = entry->pos;
     blob_unref(encoded_config);
+}
+
+/* Called when an install has replaced the rows and the log of this replica. Discards what was known of the old ones. */
+static void finish_incoming_install(struct group *group, const struct raft_update *update)
+{
+    assert(!group_log_is_compacting(group));
+    receiver_installed(group, update);
+    lower_last_at_start(group, group->last.index);
+    group_log_reset(group);
+    checks_forget(group);
+}
+
+/* Called when the core has accepted a leader's offer of an install. Prepares to receive the rows. */
+static void begin_incoming_install(struct group *group, const struct raft_update *update)
+{
+    /* The new rows may bring back messages whose bytes this node has already erased (purged). */
+    purge_replaced(group, update->install_in.target.index, update->install_in.kind == RAFT_FULL);
+    receiver_begin(group, &update->install_in, update->leader, update->term);
+    replica_returns(group);    /* cancels a pending removal of this replica */
+    group_log_continue(group); /* resumes the requests that wait to compact the log */
 }
 
 /* Adds everything that the update wants written to the next disk job. */
@@ -97,23 +117,10 @@ static void add_writes(struct group *group, const struct raft_update *update)
 {
     struct node *node = group->node;
 
-    /* An install has finished. It has replaced the rows and the log, so discard what was known about the old ones. */
-    if (update->flags & RAFT_UPDATE_INSTALLED) {
-        assert(!group_log_is_compacting(group));
-        receiver_installed(group, update);
-        lower_last_at_start(group, group->last.index);
-        group_log_reset(group);
-        checks_forget(group);
-    }
-
-    /* The core has accepted a leader's offer of an install. That also cancels a pending removal of this replica, and
-     * lets calls continue that wait to compact the log. */
-    if (update->flags & RAFT_UPDATE_INSTALL_IN) {
-        purge_replaced(group, update->install_in.target.index, update->install_in.kind == RAFT_FULL);
-        receiver_begin(group, &update->install_in, update->leader, update->term);
-        replica_returns(group);
-        group_log_continue(group);
-    }
+    if (update->flags & RAFT_UPDATE_INSTALLED)
+        finish_incoming_install(group, update);
+    if (update->flags & RAFT_UPDATE_INSTALL_IN)
+        begin_incoming_install(group, update);
 
     if (update->truncate_from != 0)
         truncate_log(group, update->truncate_from);
@@ -128,7 +135,8 @@ static void add_writes(struct group *group, const struct raft_update *update)
                              &(struct raftlog_state){update->term, update->vote, update->commit});
     }
 
-    /* When the batch is durable, the ticket is reported to the core, and its promise goes into the promise file. */
+    /* A core that must learn when this write is durable gives it a number (seq). The ticket carries that number, and
+     * the values that then go into the promise file. */
     if (update->seq != 0) {
         struct disk_ticket *ticket = disk_add_ticket(node);
         ticket->slot = group->slot;
@@ -169,8 +177,8 @@ static uint32_t fill_from_disk(struct group *group, raft_index from, raft_index 
         *bytes += row->payload.len;
     }
 
-    /* A damaged entry that is applied here is not fatal: the log is compacted past it, and the peer gets an install.
-     * Any other error stops the node. */
+    /* An error is about the next entry, at from + count. If that entry is damaged but applied, the rows have its
+     * effect, so the peer can get an install instead. Any other error stops the node. */
     enum err err = store_iter_done(iter);
     if (err == ERR_CORRUPT && from + count <= group->applied)
         group_log_damaged(group, from + count);
@@ -218,20 +226,21 @@ static void send_entries(struct group *group, const struct raft_packet *packet)
     assert(packet->first > 0 && packet->first <= packet->last);
 
     struct node *node = group->node;
-    raft_index wanted = packet->last - packet->first + 1;
-    if (wanted > NODE_FILL_ENTRIES_MAX)
-        wanted = NODE_FILL_ENTRIES_MAX;
-    struct raft_entry *entries = arena_alloc(&node->scratch, wanted * sizeof(*entries));
+    raft_index wanted_count = packet->last - packet->first + 1;
+    if (wanted_count > NODE_FILL_ENTRIES_MAX)
+        wanted_count = NODE_FILL_ENTRIES_MAX;
+    struct raft_entry *entries = arena_alloc(&node->scratch, wanted_count * sizeof(*entries));
     uint64_t bytes = 0;
 
     /* Take the entries from memory if the first one is there, and otherwise from the disk. */
     bool is_from_disk = tail_find(&group->tail, packet->first) == NULL;
-    raft_index last = packet->first + wanted - 1;
-    uint32_t count = is_from_disk ? fill_from_disk(group, packet->first, last, packet->bytes_max, entries, &bytes)
-                                  : fill_from_tail(group, packet->first, last, packet->bytes_max, entries, &bytes);
+    raft_index last_index = packet->first + wanted_count - 1;
+    uint32_t count = is_from_disk
+                         ? fill_from_disk(group, packet->first, last_index, packet->bytes_max, entries, &bytes)
+                         : fill_from_tail(group, packet->first, last_index, packet->bytes_max, entries, &bytes);
 
-    /* Tell the core how much the packet really carries: it does not know the sizes of old entries, and may wait for
-     * them. */
+    /* The core does not know the sizes of old entries. After asking for such entries, it sends the peer no more until
+     * raft_filled reports how much the packet carries. */
     struct raft_packet filled = *packet;
     filled.entries = entries;
     filled.entries_count = count;
@@ -241,7 +250,8 @@ static void send_entries(struct group *group, const struct raft_packet *packet)
         transmit(group, &filled, NODE_LANE_BULK);
     } else {
         STAT_ADD(node, packets_dropped_total, 1);
-        if (group_log_has_damaged(group)) /* do not retry before the next heartbeat */
+        /* A damaged entry would fail again at once. For an unreachable peer, the core waits for the next heartbeat. */
+        if (group_log_has_damaged(group))
             raft_unreachable(group->raft, packet->to);
     }
 
@@ -253,7 +263,8 @@ static void send_entries(struct group *group, const struct raft_packet *packet)
 void ready_send(struct group *group, const struct raft_packet *packet)
 {
     /* The core names the entries of an APPEND only by their indexes. They must be loaded first. */
-    if (packet->kind == RAFT_APPEND && packet->first != 0 && packet->first <= packet->last) {
+    bool has_entries = packet->kind == RAFT_APPEND && packet->first != 0 && packet->first <= packet->last;
+    if (has_entries) {
         send_entries(group, packet);
         return;
     }
@@ -293,14 +304,14 @@ static void add_entries_to_apply(struct group *group, raft_index from, raft_inde
 
     /* Replicas compare hashes (digests) of their rows at certain log indexes. Split the range at such an index,
      * because the disk thread records the digest only at the end of a run of entries. */
-    raft_index stop = digest_pause(group, from, to);
-    if (stop < to) {
-        add_entries_to_apply(group, from, stop);
-        from = stop + 1;
+    raft_index digest_index = digest_pause(group, from, to);
+    if (digest_index < to) {
+        add_entries_to_apply(group, from, digest_index);
+        from = digest_index + 1;
     }
 
     struct disk_run *run = disk_add_run(node, group->slot);
-    run->wants_digest = !group_is_alone(group);
+    run->wants_digest = !group_is_alone(group); /* a single replica has none to compare with */
     const struct node_call *call = waiter_first_command(group);
     uint64_t now_us = node_now_us(node);
     for (raft_index i = from; i <= to; i++) {
@@ -398,8 +409,8 @@ void ready_report_commits(struct node *node)
  * the CPU cache. */
 static void evict_replicated_entries(struct group *group)
 {
-    raft_index shared = raft_shared(group->raft);
-    tail_evict(&group->tail, MIN(shared, group->applying));
+    raft_index replicated_index = raft_shared(group->raft);
+    tail_evict(&group->tail, MIN(replicated_index, group->applying));
 }
 
 /* Takes one update from the group's core, and carries it out in the order that the top of this file gives. */
@@ -415,13 +426,16 @@ static void carry_out_update(struct group *group)
     bool is_leader_changed = update.leader != group->leader || update.role != group->role;
     group_note_leader(group, update.leader, update.term);
 
+    /* 1: the log. The tail takes its own references to the payloads of new entries, so the group can drop its own. */
     add_writes(group, &update);
-    group_release_payloads(group); /* the tail has the payloads now */
+    group_release_payloads(group);
     if (update.flags & RAFT_UPDATE_CONFIG)
         follow_new_config(group);
 
+    /* 2: packets */
     send_or_hold_packets(group, &update);
 
+    /* 3: committed entries (apply_from is 0 if there are none), and reads */
     if (update.apply_from != 0 && update.apply_from <= update.apply_to)
         add_entries_to_apply(group, update.apply_from, update.apply_to);
     for (uint32_t i = 0; i < update.reads_count; i++)
@@ -430,7 +444,7 @@ static void carry_out_update(struct group *group)
     copy_leader_and_role(group, &update);
     update_outgoing_installs(group, &update);
     if (is_leader_changed && group->leader != 0)
-        route_leader_changed(group);
+        route_leader_changed(group); /* waiting requests go to the new leader */
 
     evict_replicated_entries(group);
     node->tail_bytes += group->tail.bytes - tail_bytes_before; /* also right if the tail has shrunk */
@@ -453,17 +467,17 @@ static void limit_tail_bytes(struct node *node)
         /* The first group varies with the time, so that no group always loses its entries first. */
         struct group *group = &node->groups[(node->now_ms + i) % node->groups_count];
         struct group_log_tail *tail = &group->tail;
-        uint64_t before = tail->bytes;
+        uint64_t bytes_before = tail->bytes;
         if (tail->first < tail->next && tail->first <= group->applied)
             tail_evict(tail, tail->first + (group->applied - tail->first) / 4);
-        node->tail_bytes -= before - tail->bytes;
+        node->tail_bytes -= bytes_before - tail->bytes;
     }
 }
 
 void ready_run(struct node *node)
 {
-    /* A group that still has an update after NODE_TAKES_MAX of them, or when the time is up, waits in `later` for
-     * the next turn. Otherwise the loop below might never end. */
+    /* Carrying out an update can cause the next one. So that no group keeps the loop busy, each gets at most
+     * NODE_TAKES_MAX updates in a turn. A group that has more waits in `later`, and is put back for the next turn. */
     struct list later;
     list_init(&later);
     uint64_t end_us = node_now_us(node) + READY_US;

@@ -22,8 +22,8 @@ void node_check_ready(const struct node_cluster *cluster, struct node_ready_resu
         snprintf(ret[NODE_READY_STOPPING].text, sizeof(ret->text), "the server is stopping");
     }
 
-    /* Does the cluster accept this node? A rejection says that it does not. The notice is a text that says why the
-     * node is not ready, and is more specific than the standard text for a new data directory. */
+    /* Does the cluster accept this node? If not, `rejection` is the error. `notice` is a text, possibly empty, that
+     * says why the node is not ready. For a new data directory, it says more than the standard text of the error. */
     if (cluster->rejection != OK) {
         bool prefers_notice = cluster->rejection == ERR_NEW_DIRECTORY && cluster->notice[0] != '\0';
         ret[NODE_READY_CLUSTER].err = cluster->rejection;
@@ -41,7 +41,7 @@ void node_check_ready(const struct node_cluster *cluster, struct node_ready_resu
     } else if (cluster->is_stalled) {
         ret[NODE_READY_STORE].err = ERR_UNREADY;
         snprintf(ret[NODE_READY_STORE].text, sizeof(ret->text), "the disk does not respond");
-    } else if (cluster->slots_halted == cluster->slots_total) { /* while other slots work, it is only a warning */
+    } else if (cluster->slots_halted == cluster->slots_total) { /* if any slot works, the node can serve */
         ret[NODE_READY_STORE].err = ERR_UNREADY;
         snprintf(ret[NODE_READY_STORE].text, sizeof(ret->text), "damaged rows have halted all slots: see /v1/alarms");
     } else if (cluster->slots_replaying > 0) {

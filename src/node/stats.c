@@ -142,7 +142,7 @@ static void list_replicas(const struct group *group, const struct raft_status *s
 
         /* match is the last entry that the peer is known to share with the leader. A replica that needs an install
          * has no such entry, so its applied index counts too. */
-        raft_index reached = MAX(peer->match, peer->applied);
+        raft_index reached_index = MAX(peer->match, peer->applied);
         struct node_replica *replica = &view->replicas[view->replicas_count++];
         *replica = (struct node_replica){.node = peer->peer,
                                          .learner = peer->learner,
@@ -150,7 +150,7 @@ static void list_replicas(const struct group *group, const struct raft_status *s
                                          .state = progress_of(peer),
                                          .match_index = peer->match,
                                          .applied_index = peer->applied,
-                                         .lag = peer->unheard ? 0 : status->last.index - reached};
+                                         .lag = peer->unheard ? 0 : status->last.index - reached_index};
         replica->checked = (uint8_t)digest_checked(group, peer->peer, &replica->checked_index);
         sender_get_progress(group, replica);
     }
@@ -175,8 +175,7 @@ static void copy_voters_and_learners(const struct group *group, const struct raf
 }
 
 /* Returns whether the replica is still applying the log that it had at startup, or expiring messages after a
- * restore. The last entries are applied only when a leader confirms them. If a new leader has not done so within a
- * second, the replica probably needs an install, which can take long and does not count as replaying. */
+ * restore. */
 static bool is_replaying(const struct group *group)
 {
     if (group->is_restored)
@@ -184,6 +183,8 @@ static bool is_replaying(const struct group *group)
     if (group->applied >= group->last_at_start || replica_is_halted(group))
         return false;
 
+    /* The last entries can be applied only when a leader confirms them, so allow a new leader a second for that. After
+     * that, the replica probably needs an install, which can take long and does not count as replaying. */
     bool has_new_leader = group->leader != 0 && group->node->now_ms - group->leader_since_ms < NODE_SECOND_MS;
     return group->applied < group->applying || has_new_leader;
 }
@@ -193,7 +194,9 @@ static void update_view(struct group *group, struct node_slot *view)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
-    /* The core may have a new leader that ready.c has not seen yet */
+
+    /* The view gets the core's leader, which may be newer than group->leader. So record now whether that change is a
+     * handover, or it would look like a failure. */
     group_note_leader(group, status.leader, status.term);
 
     view->slot = group->slot;
@@ -299,9 +302,13 @@ static void prefetch_counts(struct node *node, slot_id slot, uint64_t arg)
 
 void stats_slot_call(struct group *group, struct node_call *call)
 {
-    /* In both cases, the call is handled elsewhere or later: it goes to the leader, or is started again when the
-     * rows are in memory. */
-    if (route_to_leader(group, call) || !checked_has_rows(group, call, prefetch_counts, /* arg */ 0))
+    /* Only the leader answers. Any other node passes the call on. */
+    if (route_to_leader(group, call))
+        return;
+
+    /* The status includes counts from stored rows, and the loop must not wait for the disk. If the rows are not in
+     * memory, another thread reads them, and the call is then started again. */
+    if (!checked_has_rows(group, call, prefetch_counts, /* arg */ 0))
         return;
 
     /* Publish the group first, because node_get_slot reads its view. */
@@ -326,9 +333,10 @@ static void answer_for_replica(struct group *group, struct node_call *call)
     for (enum purge_scope scope = 0; scope < PURGE_SCOPES; scope++)
         item->purged[scope] = purge_get(group, scope);
 
-    /* A node that does not hold the slot says whether its files may still have rows of it. During an install, it is
-     * about to hold the slot. */
+    /* A replica says what keeps it from purging further, if anything does. */
     const char *reason = status.installing ? "installing" : purge_blocked_by(group);
+
+    /* A node that neither has nor is receiving a replica says instead whether its files may still have old rows. */
     if (!atomic_load(&group->holds) && group->state != REPLICA_INSTALLING)
         reason = purge_find_leftover(group) == NULL ? NODE_NO_REPLICA : NODE_FORMER_REPLICA;
     (void)snprintf(item->skipped_reason, sizeof(item->skipped_reason), "%s", reason == NULL ? "" : reason);
@@ -362,7 +370,8 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
         struct node_admin_item *item = &admin->items[i];
         const struct raft_progress_status *peer = group_find_progress(&status, item->node);
 
-        /* Here `unheard` still means that the member did not answer this call. The caller gets that as is_silent. */
+        /* On entry, item->unheard means that the member did not answer this call. In the result that is is_silent, and
+         * `unheard` stays set only if the member has never replied to this leader in Raft either. */
         item->is_silent = item->unheard;
         if (item->unheard && peer != NULL && !peer->unheard) {
             item->unheard = false;
@@ -372,7 +381,7 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
 
     add_returning_nodes(group, admin);
     call->admin = admin;
-    proof_finish_call(group, call);
+    proof_finish_call(group, call); /* ends the call, once the slot has recorded any progress that the answers show */
 }
 
 /* The leader asks all replicas with fan_out, which sends each of them a copy of the call with is_part set. These
@@ -382,21 +391,21 @@ void stats_replicas_call(struct group *group, struct node_call *call)
     if (call->priv.is_part) {
         answer_for_replica(group, call);
     } else if (!route_to_leader(group, call)) {
-        call->priv.term = raft_current_term(group->raft);
+        call->priv.term = raft_current_term(group->raft); /* to notice a change of leader while the replicas answer */
         fan_out(group, call, replicas_answered);
     }
 }
 
 /* ---- reading: any thread --------------------------------------------------------------------- */
 
-/* Returns the leader of the slot, or 0. A node without a replica knows the leader only from the announcements of slot
- * 0's leader (members/announce.c), which stop when slot 0 has no leader. So it ignores an announced leader that is
- * down. Call it under view_lock. */
+/* Returns the leader of the slot, or 0. Call it under view_lock. */
 static node_id leader_of(const struct node *node, const struct node_slot *view, uint64_t now_ms)
 {
     if (view->holds)
         return view->leader;
 
+    /* A node without a replica learns the leader only from announcements (members/announce.c). These can stop during an
+     * outage, so an announced leader counts only while it is up. */
     const struct peer *peer = node_find_peer(node, view->leader);
     bool is_up = peer != NULL && peer_is_up(node, peer, now_ms);
     return is_up ? view->leader : 0;
@@ -493,7 +502,7 @@ bool node_get_slot_without_counts(struct node *node, uint32_t slot, struct node_
     ret->leader = leader_of(node, ret, now_ms);
     mutex_unlock(&node->view_lock);
 
-    /* The digest itself is among the counts, but the index at which it holds is known without reading a row. */
+    /* Give digest_index a value even without the digest: the store has its last applied index in memory. */
     store_last_applied(node->store, slot, &applied);
     ret->has_counts = false;
     ret->digest_index = applied.index;
@@ -545,8 +554,8 @@ enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied
     struct msg_slot_state state;
     enum err err = msg_get_slot_state(node->msg, slot, &state, why);
 
-    /* A new leader knows no applied index of a replica that is down. But the slot has recorded an index that all
-     * nodes have applied (proven.applied), so count from there at least. */
+    /* `applied` can be too low: a new leader has 0 for a replica that is down. The slot has recorded an index that all
+     * nodes have applied (proven.applied), so no replica has missed a delete before that one. */
     if (err == OK)
         err = msg_sum_deletes(node->msg, slot, MAX(applied, state.proven.applied), /* through_index */ UINT64_MAX, max,
                               &sum, why);
@@ -614,6 +623,30 @@ static void list_peers(struct node *node, uint64_t now_ms, struct node_cluster *
     }
 }
 
+/* Counts in *ret the slots in each condition, and the slots that each of ret->peers leads. Call it under view_lock. */
+static void count_slots(const struct node *node, uint64_t now_ms, struct node_cluster *ret)
+{
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        const struct node_slot *view = &node->driver->views->slots[i];
+        node_id leader = leader_of(node, view, now_ms);
+        ret->slots_with_leader += is_led(node, view, now_ms);
+        ret->slots_replaying += view->replaying;
+        ret->slots_degraded += slot_is_degraded(view, node, now_ms);
+
+        if (view->read_only && ret->slots_read_only == 0)
+            ret->first_read_only = i;
+        ret->slots_read_only += view->read_only;
+        ret->slots_halted += view->read_only && (view->state == REPLICA_HALTED || view->state == REPLICA_DAMAGED);
+
+        if (view->uncopyable && ret->slots_uncopyable == 0)
+            ret->first_uncopyable = i;
+        ret->slots_uncopyable += view->uncopyable;
+
+        for (uint32_t p = 0; p < ret->peers_count; p++)
+            ret->peers[p].leaders += leader == ret->peers[p].id;
+    }
+}
+
 void node_get_cluster(struct node *node, struct node_cluster *ret)
 {
     *ret = (struct node_cluster){.slots_total = node->groups_count};
@@ -648,26 +681,7 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
         (void)snprintf(ret->notice, sizeof(ret->notice),
                        "the time is unknown until the clocks of a majority agree (nodes that are down: %s)", ret->down);
 
-    /* Count the slots in each condition, and the slots that each peer leads. */
-    for (uint32_t i = 0; i < node->groups_count; i++) {
-        const struct node_slot *view = &node->driver->views->slots[i];
-        node_id leader = leader_of(node, view, now_ms);
-        ret->slots_with_leader += is_led(node, view, now_ms);
-        ret->slots_replaying += view->replaying;
-        ret->slots_degraded += slot_is_degraded(view, node, now_ms);
-
-        if (view->read_only && ret->slots_read_only == 0)
-            ret->first_read_only = i;
-        ret->slots_read_only += view->read_only;
-        ret->slots_halted += view->read_only && (view->state == REPLICA_HALTED || view->state == REPLICA_DAMAGED);
-
-        if (view->uncopyable && ret->slots_uncopyable == 0)
-            ret->first_uncopyable = i;
-        ret->slots_uncopyable += view->uncopyable;
-
-        for (uint32_t p = 0; p < ret->peers_count; p++)
-            ret->peers[p].leaders += leader == ret->peers[p].id;
-    }
+    count_slots(node, now_ms, ret);
     mutex_unlock(&node->view_lock);
 
     bool are_all_led = ret->slots_with_leader == ret->slots_total;
@@ -698,7 +712,7 @@ void node_plan_leaders(struct node *node, struct arena *arena, struct node_leade
         (void)node_try_get_slot(node, i, view);
         balance_add_slot(&slots[i], view, ret);
     }
-    balance_plan(slots, slots_count, capacity, /* most */ slots_count, ret);
+    balance_plan(slots, slots_count, capacity, /* moves_max */ slots_count, ret);
 }
 
 static void histogram_copy(struct stat_histogram *from, struct node_histogram *ret)

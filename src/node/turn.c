@@ -63,7 +63,9 @@ static void count_suspension(struct node *node, uint64_t boot_ms)
 
 void node_update_clock(struct node *node)
 {
-    uint64_t boot_ms = node->world.boot_ms(node->world.arg); /* first, so that a delay is not taken for a suspension */
+    /* The boot clock gains on the monotonic one while the machine is suspended. Read it first, so that a delay between
+     * the two readings does not look like such a gain. */
+    uint64_t boot_ms = node->world.boot_ms(node->world.arg);
     node->now_ms = node_now_us(node) / 1000;
     count_suspension(node, boot_ms);
 
@@ -99,6 +101,24 @@ static void run_due_ticks(struct node *node)
         run_work_of_each_second(node);
 }
 
+/* Starts the work that has arrived since the last turn, above all new calls and those that waited for a disk read. */
+static void start_new_work(struct node *node)
+{
+    last_backup_turn(node);
+    reads_turn(node);
+    checked_turn(node);
+    bool has_new_command = calls_take(node);
+    if (has_new_command)
+        members_note_write(node);
+    compaction_turn(node);
+    damage_run(node);
+    check_job_turn(node);
+
+    /* A linearizable read must ask the leader up to which index it has to wait. That is done last, so that all new
+     * reads of a group share one request. */
+    read_request_indexes(node);
+}
+
 void node_turn(struct node *node)
 {
     ASSERT_THREAD(&node->loop);
@@ -121,22 +141,13 @@ void node_turn(struct node *node)
     /* Update the options and the cluster time (the wall-clock time on which a majority agrees) before any call
      * starts. If that time has just become known, restart the calls that have waited for it. */
     tune_apply(node);
-    if (time_turn(node))
+    bool has_time_become_known = time_turn(node);
+    if (has_time_become_known)
         route_retry_all(node);
     if (node->is_failed)
         return;
 
-    /* Start the new calls, and those whose rows have been read from the disk. read_request_indexes comes last, so
-     * that all new reads of a group share one confirmation by the leader. */
-    last_backup_turn(node);
-    reads_turn(node);
-    checked_turn(node);
-    if (calls_take(node))
-        members_note_write(node);
-    compaction_turn(node);
-    damage_run(node);
-    check_job_turn(node);
-    read_request_indexes(node);
+    start_new_work(node);
 
     uint64_t ticked_before_ms = node->driver->ticked_ms;
     run_due_ticks(node);
@@ -200,10 +211,10 @@ bool node_is_drained(const struct node *node)
 {
     if (node->is_failed)
         return true;
-    if (!node->was_drained)
+    if (!node->was_drained) /* the loop has not begun to drain yet */
         return false;
 
-    bool has_open_calls = calls_next_deadline_ms(node) != UINT64_MAX;
+    bool has_open_calls = calls_next_deadline_ms(node) != UINT64_MAX; /* every call has a deadline */
     if (has_open_calls || !list_is_empty(&node->dirty) || !node_is_idle(node))
         return false;
 

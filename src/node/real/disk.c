@@ -31,11 +31,12 @@ static void stand_in(struct real_disk *disk)
 {
     struct real *real = disk->arg;
     uint64_t since_ms = atomic_load(&disk->loop_part_since_ms);
-    if (since_ms == 0 || clock_mono_ms() - since_ms < STALLED_US / 1000)
+    bool is_loop_hanging = since_ms != 0 && clock_mono_ms() - since_ms >= STALLED_US / 1000;
+    if (!is_loop_hanging)
         return;
 
-    /* The loop's thread may finish its part at this moment. The thread that resets loop_part_since_ms continues the
-     * loop. */
+    /* The loop's thread may finish its part at this very moment. Both threads then try to reset loop_part_since_ms, and
+     * only the one that succeeds runs the loop. */
     if (!atomic_compare_exchange_strong(&disk->loop_part_since_ms, &since_ms, 0))
         return;
 
@@ -183,8 +184,9 @@ bool real_disk_run_on_loop(struct real_disk *disk, struct node *node)
         uint64_t began_us = clock_mono_us();
         atomic_store(&disk->loop_part_since_ms, began_us / 1000);
         has_more = node_disk_run(job);
-        if (atomic_exchange(&disk->loop_part_since_ms, 0) == 0) {
-            /* The disk thread has taken over the loop (stand_in). */
+        bool is_taken_over = atomic_exchange(&disk->loop_part_since_ms, 0) == 0;
+        if (is_taken_over) {
+            /* The threads have swapped roles (stand_in). Finish the job as the disk thread would, then swap back. */
             finish_job(disk, job, has_more);
             take_loop_back(disk);
             return true;

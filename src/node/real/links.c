@@ -28,15 +28,16 @@ _Static_assert((int)PEER_NONCE_BYTES == (int)NET_NONCE_BYTES && (int)STORE_NONCE
                "the nonce of a start");
 
 /* Called during the handshake of a peer that is new or has restarted. Stores and syncs its incarnation and start
- * counter before the connection is accepted, so that no vote or acknowledgement from the peer arrives before the row
- * is durable. This happens once per start of the peer, not for each connection.
+ * counter before any vote or acknowledgement from it is accepted. So even after a crash, this node recognizes an older
+ * copy of the peer's directory, which would have forgotten these votes.
  *
- * The loop blocks on the disk here. If the disk hangs, this node is silent, but it could not vote or acknowledge
- * entries during that time anyway. */
+ * The loop blocks on the disk here, once per start of the peer. If the disk hangs, this node is silent, but it could
+ * not vote or acknowledge entries during that time anyway. */
 static enum err on_peer_learn(const struct net_identity *peer, struct why *why, void *arg)
 {
     struct real *real = arg;
-    /* Check again, because src/net may have an older member table than the node. */
+
+    /* src/net has checked the peer against its copy of the member table, but the node may have a newer table. */
     enum err err =
         node_admits(real->node, peer->id, peer->incarnation, peer->feature_level, /* has_identity */ true, why);
     if (err != OK)

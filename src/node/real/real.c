@@ -187,7 +187,7 @@ enum {
 static bool real_advance_stop(struct real *real)
 {
     uint64_t stop_at_ms = atomic_load(&real->stop_at_ms);
-    if (stop_at_ms == 0)
+    if (stop_at_ms == 0) /* the node is not stopping */
         return false;
 
     /* Open calls may finish until the deadline of node_stop. Those that are still open then end with an error. */
@@ -210,6 +210,44 @@ static bool real_advance_stop(struct real *real)
     return real->net == NULL || now_ms >= real->calls_ended_ms + REAL_LINGER_MS;
 }
 
+/* Tells the node what the disk thread and the lanes have finished since the last turn. */
+static void report_finished_jobs(struct real *real)
+{
+    /* A disk job consists of parts, which are reported one by one. */
+    struct node_disk_job *job = real->job;
+    for (unsigned parts = real_disk_take_done(&real->disk); parts > 0; parts--) {
+        bool was_last_part = node_disk_done(real->node, job);
+        if (was_last_part)
+            real->job = NULL;
+    }
+
+    for (unsigned i = 0; i < real->lanes_count; i++) {
+        if (real_background_take_done(&real->background[i])) {
+            struct node_background_job *done = real->background_jobs[i];
+            real->background_jobs[i] = NULL; /* first, because the node may submit the lane's next job below */
+            real_watch_step(&real->watch);
+            node_background_done(real->node, done);
+        }
+    }
+}
+
+/* Returns until when the loop may sleep. */
+static uint64_t next_turn_ms(struct real *real)
+{
+    /* Even an idle loop must wake up, to show the watchdog (watch.c) that it does not hang. */
+    uint64_t deadline_ms = node_next_deadline_ms(real->node);
+    uint64_t watch_ms = clock_mono_ms() + REAL_WATCH_MS;
+    uint64_t next_ms = MIN(watch_ms, deadline_ms);
+
+    uint64_t stop_at_ms = atomic_load(&real->stop_at_ms);
+    if (stop_at_ms == 0) /* the node is not stopping */
+        return next_ms;
+
+    /* A stop has two steps: the open calls are ended by stop_at_ms, and the loop ends REAL_LINGER_MS after them. */
+    uint64_t next_step_ms = real->calls_ended_ms == 0 ? stop_at_ms : real->calls_ended_ms + REAL_LINGER_MS;
+    return MIN(next_step_ms, next_ms);
+}
+
 /* Runs one turn; src/net calls it after it has delivered what has arrived. Returns the time by which it must run
  * again, or 0 to end the loop. */
 static uint64_t real_turn(void *arg)
@@ -225,46 +263,24 @@ static uint64_t real_turn(void *arg)
     /* Each real_watch_step tells the watchdog (watch.c) that the loop makes progress. */
     real_watch_step(&real->watch);
 
-    /* Report the work that the other threads have finished. */
-    struct node_disk_job *job = real->job;
-    for (unsigned parts = real_disk_take_done(&real->disk); parts > 0; parts--)
-        if (node_disk_done(real->node, job))
-            real->job = NULL;
-    for (unsigned i = 0; i < real->lanes_count; i++) {
-        if (real_background_take_done(&real->background[i])) {
-            struct node_background_job *done = real->background_jobs[i];
-            real->background_jobs[i] = NULL;
-            real_watch_step(&real->watch);
-            node_background_done(real->node, done);
-        }
-    }
-
+    report_finished_jobs(real);
     real_watch_step(&real->watch);
     node_turn(real->node);
     real_watch_step(&real->watch);
 
-    /* Run a short disk job on this thread. The next turn follows at once, but the connections are read first, so
-     * that one sync covers everything that has arrived during this job. */
+    /* If the turn has submitted a short disk job, run it on this thread, which saves waking the disk thread. Its
+     * results need another turn at once. */
     bool did_job = real_disk_run_on_loop(&real->disk, real->node);
 
-    bool is_over = real_advance_stop(real);
+    bool has_stopped = real_advance_stop(real);
     node_notify_listener(real->node);
-    if (is_over) {
+    if (has_stopped) {
         node_release_loop(real->node);
         return 0;
     }
 
-    /* Sleep until the node's next deadline, but wake up in time for the watchdog and for the next step of a stop. */
-    uint64_t next_ms = did_job ? 0 : node_next_deadline_ms(real->node);
-    uint64_t watch_ms = clock_mono_ms() + REAL_WATCH_MS;
-    next_ms = MIN(watch_ms, next_ms);
-    uint64_t stop_at_ms = atomic_load(&real->stop_at_ms);
-    if (stop_at_ms != 0) {
-        uint64_t wanted_ms = real->calls_ended_ms == 0 ? stop_at_ms : real->calls_ended_ms + REAL_LINGER_MS;
-        next_ms = MIN(wanted_ms, next_ms);
-    }
-
-    /* 0 would end the loop. 1 is a time in the past, so the next turn follows at once. */
+    /* 0 would end the loop. 1 is also a time in the past, so the next turn follows at once. */
+    uint64_t next_ms = did_job ? 0 : next_turn_ms(real);
     return next_ms == 0 ? 1 : next_ms;
 }
 
@@ -287,10 +303,12 @@ static enum err real_find_ballast(struct real *real, const struct node_options *
     enum err err = file_size(real->ballast_path, &bytes, why);
     if (err == ERR_NOT_FOUND)
         return OK;
-
-    boot->has_ballast = err == OK && bytes != 0 && bytes == options->disk_ballast_bytes;
-    if (err != OK || boot->has_ballast)
+    if (err != OK)
         return err;
+
+    boot->has_ballast = bytes != 0 && bytes == options->disk_ballast_bytes;
+    if (boot->has_ballast)
+        return OK;
     return ballast_set(real->ballast_path, 0, why);
 }
 
@@ -379,8 +397,9 @@ static enum err real_open_store(struct real *real, const struct node_options *op
     store.create = true;
     store.test_purge = true; /* test at once that this RocksDB can purge deleted bytes from its files */
 
-    /* Accept a damaged log only if other nodes can repair it. The stored member table decides that (has_peers);
-     * 'cluster.members' is only the fallback, because it may name more or fewer nodes than the cluster has. */
+    /* Accept a damaged log only if there are other nodes to repair it. The store asks has_peers, which reads the stored
+     * list of members. Only without that list does it use accept_short_log, because the configuration may name more or
+     * fewer nodes than the cluster has. */
     store.accept_short_log = options->members_count > 1;
     store.has_peers = node_has_peers;
 
@@ -509,7 +528,6 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
         err = real_start_background(real, &step_why);
     if (err == OK)
         err = real_watch_start(&real->watch, &step_why);
-    struct node *node = real->node;
     if (err == OK)
         err = links_start(real, options, &step_why);
     if (err == OK)
@@ -519,7 +537,7 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
         real_free(real);
         return why_set(why, err, "%s", step_why.text);
     }
-    *ret_node = node;
+    *ret_node = real->node;
     return OK;
 }
 

@@ -37,7 +37,7 @@ void stats_deletes(struct node *node, const struct msg_result *result)
     if (!deleted->logged || result->kind == COMMAND_EDIT)
         return;
 
-    /* A delete of more than one message counts as a range, even if some of them were deleted before. */
+    /* A delete counts as a range if it covers more than one message, including those that were already deleted. */
     bool is_range = deleted->deleted_count + deleted->already_deleted > 1;
     STAT_ADD(node, deletes_total, 1);
     STAT_ADD(node, range_deletes_total, is_range);

@@ -31,14 +31,17 @@ void group_dirty(struct group *group)
         list_append(&group->node->dirty, &group->dirty);
 }
 
-/* When the leader changes, sets handover_ms to now if the change is orderly, and to 0 if the leader has failed.
- * After a failure, a follower first has no leader in the same term, because a pre-vote comes before the new term. If
- * instead the term rises while the group still has a leader, the cause is a transfer, or an election that a majority
- * has already agreed to. */
 void group_note_leader(struct group *group, node_id leader, raft_term term)
 {
-    if (group->leader != 0 && leader != group->leader)
-        group->handover_ms = term > group->term ? group->node->now_ms : 0;
+    bool has_leader_left = group->leader != 0 && leader != group->leader;
+    if (!has_leader_left)
+        return;
+
+    /* When a leader fails, its followers first give it up within the same term: they ask for a pre-vote before they
+     * begin a new one. So if the term rises as the leader leaves, the cause is a transfer, or an election that a
+     * majority has already agreed to. */
+    bool is_orderly = term > group->term;
+    group->handover_ms = is_orderly ? group->node->now_ms : 0;
 }
 
 bool group_is_quarantined(const struct group *group)
@@ -134,11 +137,14 @@ void group_set_voters(struct group *group, const struct raft_config *config)
         config->voters_count == 1 && config->voters_old_count == 0 && config->voters[0] == group->node->options.id;
     bool has_learners = config->learners_count > 0 || config->learners_next_count > 0;
 
+    /* A new learner has no data yet. So a node that had the only copy still has it, until members/reconfigure.c sees a
+     * learner catch up. */
+    bool had_only_copy = group_has_only_copy(group);
     if (!is_only_voter)
         group->reliance = RELIANCE_SHARED;
     else if (!has_learners)
         group->reliance = RELIANCE_ALONE;
-    else if (group_has_only_copy(group)) /* that stays so until reconfigure.c sees a learner catch up */
+    else if (had_only_copy)
         group->reliance = RELIANCE_ONLY_COPY;
     else
         group->reliance = RELIANCE_ONLY_VOTER;

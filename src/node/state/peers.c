@@ -59,7 +59,7 @@ void peers_heard(struct node *node, node_id id)
     if (peer == NULL)
         return;
 
-    /* Many packets can arrive in one turn. Only the first needs to take the lock. */
+    /* now_ms is the same for all packets of one iteration of the loop, so only the first needs to take the lock. */
     if (!peer->lost && peer->contact_ms == node->now_ms)
         return;
 
@@ -89,8 +89,8 @@ void peers_second(struct node *node)
         struct peer *peer = &node->peers[i];
         uint64_t heard_ms = node->world.heard_ms(node->world.arg, peer->member.id);
 
-        /* Take only a later time, and none after the start of this turn (now_ms): the age of the contact would be
-         * negative. */
+        /* now_ms was read earlier in this iteration of the loop, so heard_ms can be later. Ignore such a time, because
+         * the age of the contact would be negative. */
         if (!peer->lost && heard_ms > peer->contact_ms && heard_ms <= node->now_ms) {
             mutex_lock(&node->view_lock);
             peer->contact_ms = heard_ms;
@@ -137,8 +137,8 @@ node_id group_route(const struct group *group)
     if (is_other_and_up(node, group->reported_leader))
         return group->reported_leader;
 
-    /* This node may still be a voter. After a transfer, its Raft core then knows the new leader before the
-     * announcement of the leaders (members/announce.c) arrives. */
+    /* While the slot moves away from this node, the node may still be a voter. Raft then tells it of a new leader
+     * before the announcement arrives. */
     if (is_other_and_up(node, group->leader))
         return group->leader;
 

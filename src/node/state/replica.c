@@ -44,10 +44,11 @@ void replica_enter(struct group *group, enum replica_state next)
 
 bool replica_may(const struct group *group, enum replica_right right)
 {
-    /* A node that neither holds nor leads the slot has no current rows. A replica in *amnesia* has lost log entries
-     * that it had acknowledged, and has no right in any state. */
+    /* A node that neither holds nor leads the slot has no current rows to read. */
     if (right == REPLICA_READ && replica_is_absent(group))
         return false;
+
+    /* A replica in *amnesia* has lost log entries that it had acknowledged. It has no right in any state. */
     return (states[group->state].rights & right) != 0 && !group->has_amnesia;
 }
 
