@@ -75,8 +75,7 @@ static void fetch_fields(struct codec *codec, struct chunk_fetch *fetch)
     codec_block(codec, &fetch->cursor, WIRE_CURSOR_MAX_BYTES);
 }
 
-/* Encodes or decodes a ROWS chunk. The rows fill the rest of the frame. Decoding validates each row, but leaves it
- * encoded. */
+/* Writes or reads a ROWS chunk. The encoded rows fill the rest of the frame. */
 static void rows_fields(struct codec *codec, struct chunk_rows *rows)
 {
     CODEC_NUMBERS(codec, &rows->number);
@@ -89,6 +88,7 @@ static void rows_fields(struct codec *codec, struct chunk_rows *rows)
         return;
     }
 
+    /* Keep the rows encoded, for chunk_row_next. Each is decoded here only to find out whether it is valid. */
     rows->rows = bytes_of(codec->in.at, reader_left(&codec->in));
     struct chunk_row row;
     for (uint32_t i = 0; i < rows->count && !codec->in.failed; i++)
@@ -102,6 +102,7 @@ static void config_field(struct codec *codec, struct raft_config *config)
     if (!codec_is_reading(codec))
         wire_config_encode(&encoded, config);
 
+    /* A writer writes `bytes`. A reader makes it point to the block in its input. */
     struct bytes bytes = buf_bytes(&encoded);
     codec_block(codec, &bytes, WIRE_CONFIG_MAX_BYTES);
     if (codec_is_reading(codec))

@@ -53,8 +53,8 @@ static uint32_t checksum_of(struct bytes encoded)
     return crc32c_more(crc, bytes_of(header.bytes, sizeof(header.bytes)));
 }
 
-/* Returns the value to XOR into a checksum when the header is XORed with `difference`. This is the CRC of the
- * difference, with the effect of the CRC's initial and final values cancelled out. */
+/* Returns the value to XOR into a checksum when the header is XORed with `difference`. For inputs of equal length,
+ * crc(a ^ d) == crc(a) ^ crc(d) ^ crc(zeros). */
 static uint32_t crc_change(struct header difference)
 {
     static const struct header zeros;
@@ -135,17 +135,17 @@ static enum err check_append(const struct command *command, struct why *why)
     if ((command->flags & COMMAND_ATOMIC) && append->parts_count != 1)
         return why_set(why, ERR_BAD_PARAMETER, "an atomic append has %u parts: must be 1", append->parts_count);
 
-    uint64_t messages = 0;
+    uint64_t messages_total = 0;
     for (uint32_t i = 0; i < append->parts_count; i++) {
         const struct command_part *part = &append->parts[i];
         enum err err = channel_check(part->channel, why);
         if (err != OK)
             return err;
 
-        messages += part->messages_count;
-        if (part->messages_count == 0 || messages > ENTRY_MESSAGES_MAX)
-            return why_set(why, ERR_BAD_PARAMETER, "an append has %" PRIu64 " messages: must be 1 to %d", messages,
-                           ENTRY_MESSAGES_MAX);
+        messages_total += part->messages_count;
+        if (part->messages_count == 0 || messages_total > ENTRY_MESSAGES_MAX)
+            return why_set(why, ERR_BAD_PARAMETER, "an append has %" PRIu64 " messages: must be 1 to %d",
+                           messages_total, ENTRY_MESSAGES_MAX);
 
         for (uint32_t k = 0; k < part->messages_count && err == OK; k++)
             err = fields_check(message_fields(&part->messages[k]), why);
@@ -166,7 +166,9 @@ static enum err check_ranges(const struct range *ranges, uint32_t count, struct 
         if (ranges[i].start == 0 || ranges[i].end < ranges[i].start)
             return why_set(why, ERR_BAD_PARAMETER, "invalid range %" PRIu64 "-%" PRIu64, ranges[i].start,
                            ranges[i].end);
-        if (i > 0 && (ranges[i].start <= ranges[i - 1].end || ranges[i].start - ranges[i - 1].end < 2))
+
+        /* 1-3 may be followed by 5-6, but not by 4-6: these two must be merged into 1-6. */
+        if (i > 0 && ranges[i].start - 1 <= ranges[i - 1].end)
             return why_set(why, ERR_BAD_PARAMETER,
                            "range %" PRIu64 "-%" PRIu64 " is not in order, or not merged with the one before",
                            ranges[i].start, ranges[i].end);
@@ -201,8 +203,8 @@ static enum err check_delete(const struct command_delete *delete_, struct why *w
 {
     enum err err = channel_check(delete_->channel, why);
 
-    /* A delete may have no ranges if it only records a demand: a client has asked to delete messages up to some seq,
-     * and they are gone already. */
+    /* A delete normally has ranges. But if a client asks to delete messages that are gone already, the command only
+     * records that request (a *demand*), and has none. */
     bool is_only_demand = delete_->ranges_count == 0 && delete_->origin.demand.last_seq != 0;
     if (err == OK && !is_only_demand)
         err = check_ranges(delete_->ranges, delete_->ranges_count, why);
@@ -230,7 +232,8 @@ static enum err check_delete_job(const struct command_delete_job *job, struct wh
         return why_set(why, ERR_BAD_PARAMETER, "unknown step %u of a delete job", job->step);
 
     /* Every step names its job, except UNBLOCK, which lifts all blocks on a user. */
-    if ((job->job.len == 0) != is_unblock || job->job.len > DELETE_TEXT_MAX_BYTES)
+    bool needs_id = !is_unblock, has_id = job->job.len > 0;
+    if (has_id != needs_id || job->job.len > DELETE_TEXT_MAX_BYTES)
         return why_set(why, ERR_BAD_PARAMETER, "the id of a job has %zu bytes", job->job.len);
 
     bool changes_block = is_unblock || (job->step == DELETE_JOB_BEGIN && job->blocks);
@@ -474,8 +477,7 @@ static void ttl_fields(struct codec *codec, struct command_ttl *row)
 }
 
 /* Writes or reads a command that creates a consumer (a registered reader of changes), confirms its cursor, or
- * removes it. The format has no field for the action. A flag marks REMOVE, and of the other two only CONFIRM has a
- * since_index. */
+ * removes it. */
 static void consumer_command_fields(struct codec *codec, struct command_consumer *command)
 {
     bool removes = command->action == CONSUMER_REMOVE;
@@ -485,6 +487,8 @@ static void consumer_command_fields(struct codec *codec, struct command_consumer
 
     if (!codec_is_reading(codec))
         return;
+
+    /* The action is not encoded. The flag marks REMOVE, and of the other two actions only CONFIRM has a since_index. */
     if (removes)
         command->action = CONSUMER_REMOVE;
     else
@@ -615,12 +619,13 @@ void command_set_time(struct blob *encoded, uint64_t time_ms)
 {
     assert(command_kind_of(blob_bytes(encoded)) != 0);
 
-    /* Store the new time, and compute the XOR of the old and the new header. */
-    struct header difference = header_of(encoded->data);
+    struct header old_header = header_of(encoded->data);
     store_le(encoded->data + OFFSET_TIME, time_ms, 8);
-    struct header new = header_of(encoded->data);
-    for (size_t i = 0; i < sizeof(new.bytes); i++)
-        difference.bytes[i] ^= new.bytes[i];
+    struct header new_header = header_of(encoded->data);
+
+    struct header difference;
+    for (size_t i = 0; i < sizeof(difference.bytes); i++)
+        difference.bytes[i] = old_header.bytes[i] ^ new_header.bytes[i];
 
     /* Update the checksum from the bits that have changed, so that the body need not be read. */
     uint32_t crc = (uint32_t)load_le(encoded->data + OFFSET_CRC, 4);

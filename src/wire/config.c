@@ -23,11 +23,11 @@ static bool is_list_valid(const node_id *ids, uint8_t count)
     if (count > RAFT_MEMBERS_MAX)
         return false;
 
-    node_id before = 0;
+    node_id previous_id = 0;
     for (uint8_t i = 0; i < count; i++) {
-        if (ids[i] <= before || ids[i] > WIRE_NODE_ID_MAX)
+        if (ids[i] <= previous_id || ids[i] > WIRE_NODE_ID_MAX)
             return false;
-        before = ids[i];
+        previous_id = ids[i];
     }
     return true;
 }
@@ -66,8 +66,8 @@ void wire_config_encode(struct buf *buf, const struct raft_config *config)
     config_fields(&codec, (struct raft_config *)config);
 
     /* Fill in the checksum of the lists. */
-    size_t body = begin + OFFSET_BODY;
-    buf_set_le32(buf, begin + OFFSET_CRC, crc32c(bytes_of(buf->data + body, buf->len - body)));
+    size_t body_offset = begin + OFFSET_BODY;
+    buf_set_le32(buf, begin + OFFSET_CRC, crc32c(bytes_of(buf->data + body_offset, buf->len - body_offset)));
 }
 
 struct blob *wire_config_blob(const struct raft_config *config)

@@ -154,12 +154,12 @@ void frame_reader_feed(struct frame_reader *reader, struct bytes bytes)
         return;
 
     /* Remove the bytes that have been parsed. */
-    size_t left = reader->buf.len - reader->at;
-    if (left == 0 && reader->buf.capacity > KEEP_BYTES) {
+    size_t unparsed_bytes = reader->buf.len - reader->at;
+    if (unparsed_bytes == 0 && reader->buf.capacity > KEEP_BYTES) {
         buf_done(&reader->buf); /* release the memory of a large frame */
     } else if (reader->at > 0) {
-        memmove(reader->buf.data, reader->buf.data + reader->at, left);
-        reader->buf.len = left;
+        memmove(reader->buf.data, reader->buf.data + reader->at, unparsed_bytes);
+        reader->buf.len = unparsed_bytes;
     }
     reader->at = 0;
 
@@ -194,43 +194,44 @@ static enum err check_header(const struct frame_reader *reader, const struct fra
  * discard. */
 static enum err read_frame(struct frame_reader *reader, struct frame *ret, bool *ret_has, struct why *why)
 {
-    size_t len_left = reader->buf.len - reader->at;
-    if (len_left < FRAME_HEADER_BYTES) {
+    size_t unparsed_len = reader->buf.len - reader->at;
+    if (unparsed_len < FRAME_HEADER_BYTES) {
         *ret_has = false;
         return OK;
     }
 
-    struct bytes left = bytes_of(reader->buf.data + reader->at, len_left);
-    struct reader header = reader_of(left);
+    struct bytes unparsed = bytes_of(reader->buf.data + reader->at, unparsed_len);
+    struct reader header = reader_of(unparsed);
     uint32_t magic = reader_le32(&header);
     struct frame frame = {0};
     frame.version = reader_u8(&header);
     frame.kind = reader_u8(&header);
     frame.flags = reader_le16(&header);
-    uint32_t len = reader_le32(&header);
+    uint32_t body_len = reader_le32(&header);
     uint32_t crc = reader_le32(&header);
 
-    enum err err = check_header(reader, &frame, magic, len, why);
+    enum err err = check_header(reader, &frame, magic, body_len, why);
     if (err != OK) {
         reader->failed = true;
         return err;
     }
 
-    /* Wait for the rest of the body, unless the frame is to be skipped. */
-    if (reader->skip_above != 0 && len > reader->skip_above)
-        reader->skip_left = FRAME_HEADER_BYTES + (size_t)len;
-    if (reader->skip_left > 0 || left.len - FRAME_HEADER_BYTES < len) {
+    if (reader->skip_above != 0 && body_len > reader->skip_above)
+        reader->skip_left = FRAME_HEADER_BYTES + (size_t)body_len;
+    bool is_skipped = reader->skip_left > 0;
+    bool is_complete = unparsed.len - FRAME_HEADER_BYTES >= body_len;
+    if (is_skipped || !is_complete) {
         *ret_has = false;
         return OK;
     }
 
-    if (checksum_of(left.data, len) != crc) {
+    if (checksum_of(unparsed.data, body_len) != crc) {
         reader->failed = true;
         return why_set(why, ERR_BAD_FORMAT, "a frame of kind %u fails its checksum", frame.kind);
     }
 
-    frame.body = reader_bytes(&header, len);
-    reader->at += FRAME_HEADER_BYTES + len;
+    frame.body = reader_bytes(&header, body_len);
+    reader->at += FRAME_HEADER_BYTES + body_len;
     *ret = frame;
     *ret_has = true;
     return OK;
@@ -241,7 +242,8 @@ enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool 
     if (reader->failed)
         return why_set(why, ERR_BAD_FORMAT, "invalid data was received before");
 
-    /* Discard what has arrived of a skipped frame, and then try the frame after it. */
+    /* Normally this loop runs once, and only calls read_frame. If that finds a frame above skip_above, it sets
+     * skip_left. The next round discards what has arrived of that frame, and tries the frame after it. */
     enum err err;
     do {
         size_t skipped = MIN(reader->skip_left, reader->buf.len - reader->at);

@@ -59,12 +59,13 @@ struct date {
  * day of its year. */
 static struct date date_of(uint64_t days)
 {
+    /* An era is 400 years, after which the calendar repeats. */
     enum { DAYS_BEFORE_1970 = 719468, ERA_DAYS = 146097 };
     uint64_t since_year_0 = days + DAYS_BEFORE_1970;
     uint64_t era = since_year_0 / ERA_DAYS, day_of_era = since_year_0 % ERA_DAYS;
 
-    /* An era is 400 years, after which the calendar repeats. Subtract the leap days so far, so that every year has
-     * 365 days. Every 4th year has one (1460 days), except every 100th (36524 days); the era's last day is one too. */
+    /* Subtract the leap days so far, so that every year has 365 days. Every 4th year has one (1460 days), except every
+     * 100th (36524 days); the era's last day is one too. */
     uint64_t year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36524 - day_of_era / 146096) / 365;
 
     /* From March on, every five months have 153 days. Months 10 and 11 are January and February of the next year. */
@@ -81,15 +82,15 @@ struct cluster_identity_text cluster_identity_text(const struct cluster_identity
     enum { DAY_MS = 86400000, DAYS_MAX = 2932896 /* 9999-12-31 */ };
     struct cluster_identity_text ret;
 
-    size_t shown = sizeof(identity->id) / 2;
-    for (size_t i = 0; i < shown; i++)
+    size_t shown_bytes = sizeof(identity->id) / 2;
+    for (size_t i = 0; i < shown_bytes; i++)
         (void)snprintf(ret.text + 2 * i, 3, "%02x", identity->id[i]);
 
     /* The % operations change no value. They show the compiler that the text fits. */
     uint64_t days = identity->began_ms / DAY_MS;
     struct date date = date_of(MIN(days, DAYS_MAX));
-    (void)snprintf(ret.text + 2 * shown, sizeof(ret.text) - 2 * shown, ", since %04u-%02u-%02u", date.year % 10000,
-                   date.month % 100, date.day % 100);
+    (void)snprintf(ret.text + 2 * shown_bytes, sizeof(ret.text) - 2 * shown_bytes, ", since %04u-%02u-%02u",
+                   date.year % 10000, date.month % 100, date.day % 100);
     return ret;
 }
 

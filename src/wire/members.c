@@ -39,12 +39,12 @@ void members_operation_clear(struct members_operation *operation)
     *operation = (struct members_operation){0};
 }
 
-/* Makes a deep copy, which the caller frees with members_done. The earlier operations own no arrays, so the
- * assignment of the struct copies them. */
+/* Makes a deep copy, which the caller frees with members_done. */
 void members_copy(const struct members *from, struct members *ret)
 {
-    *ret = *from;
+    *ret = *from; /* this is enough for from->earlier, whose operations own no arrays */
 
+    /* Each array gets one spare element, so that no allocation has the size 0. */
     ret->rows = alloc_array(from->rows_count + 1, sizeof(*ret->rows));
     ret->places = alloc_array(from->places_count + 1, sizeof(*ret->places));
     for (uint32_t i = 0; i < from->rows_count; i++)
@@ -79,7 +79,7 @@ struct members_row *members_find_named(const struct members *members, const char
         if (incarnation != 0 && row->incarnation == incarnation)
             return row;
 
-        /* A node that has been replaced keeps its row, with the same name, while it is leaving. */
+        /* While a node is being replaced, it and its successor may have the same name. Prefer the successor. */
         if (ret == NULL || row->state != MEMBERS_LEAVING)
             ret = row;
     }
@@ -206,16 +206,16 @@ static void members_fields(struct codec *codec, struct members *members)
 /* Whether the rows have valid states and ascending ids, and the number of live members is within its limits. */
 static bool are_rows_valid(const struct members *members)
 {
-    uint32_t live = 0;
-    node_id previous = 0;
+    uint32_t live_count = 0;
+    node_id previous_id = 0;
     for (uint32_t i = 0; i < members->rows_count; i++) {
         const struct members_row *row = &members->rows[i];
-        if (row->state < MEMBERS_ACTIVE || row->id <= previous)
+        if (row->state < MEMBERS_ACTIVE || row->id <= previous_id)
             return false;
-        previous = row->id;
-        live += members_is_live(row);
+        previous_id = row->id;
+        live_count += members_is_live(row);
     }
-    return live > 0 && live <= MEMBERS_LIVE_MAX;
+    return live_count > 0 && live_count <= MEMBERS_LIVE_MAX;
 }
 
 /* Whether a slot is placed on at least one node, and only on known nodes, in ascending order. */
@@ -296,16 +296,19 @@ enum err members_decode(struct bytes bytes, struct members *ret, struct why *why
     struct members members = {0};
     members_fields(&codec, &members);
 
-    bool is_good = codec_is_done(&codec) && is_table_valid(&members);
+    bool is_valid = codec_is_done(&codec) && is_table_valid(&members);
+
+    /* The arrays of the earlier operations are empty, but point into the arena. members_copy would keep these
+     * pointers. */
     for (uint32_t i = 0; i < members.earlier_count; i++) {
-        members.earlier[i].rows = NULL; /* these empty arrays point into the arena, which is freed below */
+        members.earlier[i].rows = NULL;
         members.earlier[i].moves = NULL;
     }
 
-    if (is_good)
+    if (is_valid)
         members_copy(&members, ret);
     arena_done(&arena);
-    if (!is_good)
+    if (!is_valid)
         return why_set(why, ERR_BAD_FORMAT, "an invalid member table of %zu bytes", bytes.len);
     return OK;
 }

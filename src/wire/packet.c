@@ -194,18 +194,18 @@ static void read_entry(struct packet_codec *packets, struct raft_pos before, str
 static void entries_fields(struct packet_codec *packets, struct raft_packet *packet)
 {
     struct codec *codec = &packets->codec;
-    uint32_t count = packet->entries_count, left = packets->entries_left;
-    codec_count(codec, &count, MIN(left, WIRE_PACKET_ENTRIES_MAX));
+    uint32_t count = packet->entries_count;
+    codec_count(codec, &count, MIN(packets->entries_left, WIRE_PACKET_ENTRIES_MAX));
 
     /* A packet with this field has at least one entry, and the index of its last one must be below INDEX_LIMIT. */
     codec_check(codec, count > 0 && packet->pos.index <= INDEX_LIMIT - 1 - count);
 
-    struct raft_pos before = packet->pos;
+    struct raft_pos previous_pos = packet->pos;
     if (!codec_is_reading(codec)) {
         for (uint32_t i = 0; i < count; i++) {
-            assert(packet->entries[i].pos.index == before.index + 1);
-            write_entry(codec, &packet->entries[i], before.term);
-            before = packet->entries[i].pos;
+            assert(packet->entries[i].pos.index == previous_pos.index + 1);
+            write_entry(codec, &packet->entries[i], previous_pos.term);
+            previous_pos = packet->entries[i].pos;
         }
         return;
     }
@@ -220,49 +220,49 @@ static void entries_fields(struct packet_codec *packets, struct raft_packet *pac
     packets->entries_left -= count;
 
     for (uint32_t i = 0; i < count && !codec->in.failed; i++) {
-        read_entry(packets, before, &entries[i]);
-        before = entries[i].pos;
+        read_entry(packets, previous_pos, &entries[i]);
+        previous_pos = entries[i].pos;
     }
 }
 
-/* Writes or reads one packet. `fields` is the mask: a writer computes it, and a reader gets it from the input. */
+/* Writes or reads one packet. A writer computes the mask of optional fields, and a reader gets it from the input. */
 static void packet_fields(struct packet_codec *packets, struct raft_packet *packet)
 {
     struct codec *codec = &packets->codec;
-    uint16_t fields = codec_is_reading(codec) ? 0 : field_mask_of(packet);
+    uint16_t mask = codec_is_reading(codec) ? 0 : field_mask_of(packet);
 
     /* All packets have these fields. */
     codec_u32(codec, &packet->slot, SLOTS_MAX - 1);
     codec_u8(codec, &packet->kind, RAFT_PACKET_KINDS - 1);
-    codec_u16(codec, &fields, FIELD_ALL);
+    codec_u16(codec, &mask, FIELD_ALL);
     codec_u64(codec, &packet->from, WIRE_NODE_ID_MAX);
     codec_u64(codec, &packet->to, WIRE_NODE_ID_MAX);
     codec_check(codec, packet->kind != 0 && packet->from != 0 && packet->to != 0);
     CODEC_NUMBERS(codec, &packet->from_boot, &packet->term);
 
-    if (fields & FIELD_FLAGS)
+    if (mask & FIELD_FLAGS)
         codec_u16(codec, &packet->flags, RAFT_FLAGS_ALL);
-    if (fields & FIELD_TO_BOOT)
+    if (mask & FIELD_TO_BOOT)
         CODEC_NUMBERS(codec, &packet->to_boot);
-    if (fields & FIELD_POS)
+    if (mask & FIELD_POS)
         pos_fields(codec, &packet->pos);
-    if (fields & FIELD_HINT)
+    if (mask & FIELD_HINT)
         pos_fields(codec, &packet->hint);
-    if (fields & FIELD_COMMIT)
+    if (mask & FIELD_COMMIT)
         CODEC_NUMBERS(codec, &packet->commit);
-    if (fields & FIELD_APPLIED)
+    if (mask & FIELD_APPLIED)
         CODEC_NUMBERS(codec, &packet->applied);
-    if (fields & FIELD_NUMBER)
+    if (mask & FIELD_NUMBER)
         CODEC_NUMBERS(codec, &packet->number);
-    if (fields & FIELD_DISK_FREE)
+    if (mask & FIELD_DISK_FREE)
         codec_u32(codec, &packet->disk_free_mb, UINT32_MAX);
-    if (fields & FIELD_SESSION)
+    if (mask & FIELD_SESSION)
         CODEC_NUMBERS(codec, &packet->install.session);
-    if (fields & FIELD_INSTALL)
+    if (mask & FIELD_INSTALL)
         install_fields(packets, &packet->install);
-    if (fields & FIELD_ENTRIES)
+    if (mask & FIELD_ENTRIES)
         entries_fields(packets, packet);
-    if (fields & FIELD_TICK)
+    if (mask & FIELD_TICK)
         CODEC_NUMBERS(codec, &packet->tick, &packet->echo);
 }
 
@@ -303,10 +303,10 @@ bool packet_out_add(struct packet_out *out, const struct raft_packet *packet)
     assert(packet->entries_count == 0 || packet->entries != NULL);
 
     /* The frame is full when it reaches its limit of packets, of entries or of bytes. */
-    size_t used = out->buf->len - out->begin - FRAME_HEADER_BYTES;
+    size_t body_bytes = out->buf->len - out->begin - FRAME_HEADER_BYTES;
     if (out->count == WIRE_PACKETS_MAX || out->entries_count + packet->entries_count > WIRE_FRAME_ENTRIES_MAX)
         return false;
-    if (used + packet_max_bytes(packet) > out->max_bytes)
+    if (body_bytes + packet_max_bytes(packet) > out->max_bytes)
         return false;
 
     struct packet_codec packets = {.codec = codec_writer(out->buf), .entries_left = WIRE_FRAME_ENTRIES_MAX};
@@ -344,21 +344,23 @@ enum err packet_in_decode(struct bytes body, struct packet_in *ret, struct why *
     struct codec *codec = &packets.codec;
 
     /* Compare the count with the bytes that are left before any memory is allocated for it. */
-    uint32_t count = reader_le16(&codec->in), at = 0;
+    uint32_t count = reader_le16(&codec->in);
     codec_check(codec, count <= WIRE_PACKETS_MAX && count <= reader_left(&codec->in) / PACKET_BYTES_MIN);
     if (!codec->in.failed) {
         in.packets = arena_zero(&in.arena, count * sizeof(*in.packets));
         in.packets_count = count;
     }
 
-    while (at < in.packets_count && !codec->in.failed) {
-        struct raft_packet *packet = &in.packets[at++];
+    uint32_t read_count = 0; /* includes a packet that has failed, which the error then names */
+    while (read_count < in.packets_count && !codec->in.failed) {
+        struct raft_packet *packet = &in.packets[read_count++];
         packet_fields(&packets, packet);
 
-        /* first and last are not encoded. Without entries they are the empty range from 1 to 0. */
-        raft_index before = packet->entries_count > 0 ? packet->pos.index : 0;
-        packet->first = before + 1;
-        packet->last = before + packet->entries_count;
+        /* The indexes of the first and the last entry are not encoded, because the entries follow packet->pos. A packet
+         * without entries gets the empty range from 1 to 0. */
+        raft_index index_before = packet->entries_count > 0 ? packet->pos.index : 0;
+        packet->first = index_before + 1;
+        packet->last = index_before + packet->entries_count;
     }
 
     if (codec_is_done(codec)) {
@@ -368,6 +370,7 @@ enum err packet_in_decode(struct bytes body, struct packet_in *ret, struct why *
 
     packet_in_done(&in);
     if (packets.config_err == ERR_WRONG_FORMAT)
-        return why_set(why, ERR_WRONG_FORMAT, "packet %u of %u has a configuration of an unknown version", at, count);
-    return why_set(why, ERR_BAD_FORMAT, "packet %u of %u is invalid", at, count);
+        return why_set(why, ERR_WRONG_FORMAT, "packet %u of %u has a configuration of an unknown version", read_count,
+                       count);
+    return why_set(why, ERR_BAD_FORMAT, "packet %u of %u is invalid", read_count, count);
 }
