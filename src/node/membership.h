@@ -17,11 +17,10 @@ enum {
 };
 
 enum node_member_what {
-    /* Adds the node with name, address and zone. id 0: the cluster chooses the id. learner: the node does not vote
-     * until it is promoted. replaces: the id of a node to remove in the same change. If both nodes have the same
-     * name, the new node inherits the old one's slots, zone and state */
+    /* Adds the node with name, address and zone. id 0: the cluster chooses the id. replaces: the id of a node to
+     * remove in the same change. If both nodes have the same name, the new node inherits the old one's slots, zone
+     * and state */
     NODE_MEMBER_ADD,
-    NODE_MEMBER_PROMOTE, /* makes a learner a voter in the slots that it holds */
     NODE_MEMBER_DRAIN,   /* moves a node's leaderships, and if possible its replicas, to other nodes */
     NODE_MEMBER_UNDRAIN, /* allows a drained node to hold leaders and replicas again */
     NODE_MEMBER_REMOVE,  /* removes a node permanently, after its replicas have moved to other nodes */
@@ -37,7 +36,7 @@ struct node_member_change {
     node_id id, replaces;
     uint64_t revision;     /* CANCEL: the operation to cancel */
     uint8_t replica_count; /* PLAN: the new number of replicas; 0: unchanged */
-    bool learner, dry_run; /* dry_run: only check and plan */
+    bool dry_run;          /* only check and plan */
     char name[NAME_SIZE];
     char address[NODE_ADDRESS_MAX_BYTES];
     char zone[NODE_ZONE_MAX_BYTES + 1];
@@ -51,7 +50,6 @@ struct node_placed {
     node_id id;
     char name[NAME_SIZE];
     uint8_t state; /* enum node_placed_state */
-    bool learner;
     char zone[NODE_ZONE_MAX_BYTES + 1];
     uint32_t slots_before, slots_after; /* number of slots in which the node votes, before and after the change */
 };

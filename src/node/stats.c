@@ -157,7 +157,7 @@ static void list_replicas(const struct group *group, const struct raft_status *s
 }
 
 /* Copies the voters and learners to the view. A node without a replica has no current Raft configuration, so it
- * takes them from the member table. */
+ * takes the voters from the member table. */
 static void copy_voters_and_learners(const struct group *group, const struct raft_status *status,
                                      struct node_slot *view)
 {
@@ -169,7 +169,7 @@ static void copy_voters_and_learners(const struct group *group, const struct raf
         memcpy(view->learners, config->learners, sizeof(view->learners));
     } else {
         view->voters_count = group->place.count;
-        view->learners_count = table_learners(group->node, view->learners);
+        view->learners_count = 0;
         memcpy(view->voters, group->place.ids, group->place.count * sizeof(*view->voters));
     }
 }
@@ -608,7 +608,6 @@ static void list_peers(struct node *node, uint64_t now_ms, struct node_cluster *
         (void)snprintf(out->zone, sizeof(out->zone), "%s", peer->zone);
         (void)snprintf(out->refusal, sizeof(out->refusal), "%s", peer->refusal);
 
-        out->learner = peer->learner;
         out->leaving = peer->state == MEMBERS_LEAVING;
 
         /* This node has had no handshake with itself, so its own values come from elsewhere. */

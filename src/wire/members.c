@@ -135,7 +135,6 @@ static void row_fields(struct codec *codec, struct members_row *row)
 {
     codec_u64(codec, &row->id, WIRE_NODE_ID_MAX);
     codec_u8(codec, &row->state, MEMBERS_REMOVED);
-    codec_bool(codec, &row->learner);
     CODEC_NUMBERS(codec, &row->incarnation);
     codec_u32(codec, &row->feature_level, UINT32_MAX);
 
@@ -159,7 +158,6 @@ static void previous_row_fields(struct codec *codec, struct members_was *was)
 {
     codec_u64(codec, &was->id, WIRE_NODE_ID_MAX);
     codec_u8(codec, &was->state, MEMBERS_LEAVING);
-    codec_bool(codec, &was->learner);
 }
 
 /* Writes or reads the placement that a slot had before an operation. */

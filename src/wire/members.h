@@ -32,10 +32,9 @@ struct members_row {
     node_id id;
     /* Empty for a single node without a name. A node can have the same name as the nodes that it replaced. */
     char name[NAME_SIZE];
-    uint8_t state;          /* enum members_state */
-    bool learner;           /* holds every slot as a learner (a replica without a vote), until it is promoted */
-    uint64_t incarnation;   /* id of the node's data directory; 0: it never connected */
-    uint32_t feature_level; /* of the node's build, when it last connected */
+    uint8_t state;                                    /* enum members_state */
+    uint64_t incarnation;                             /* id of the node's data directory; 0: it never connected */
+    uint32_t feature_level;                           /* of the node's build, when it last connected */
     char address[MEMBERS_ADDRESS_MAX_BYTES + 1];      /* host:port of its peer listener */
     char http_address[MEMBERS_ADDRESS_MAX_BYTES + 1]; /* "": unknown */
     char zone[MEMBERS_ZONE_MAX_BYTES + 1];            /* "": none */
@@ -66,8 +65,7 @@ struct members_operation {
     struct members_was {
         node_id id;
         uint8_t state; /* 0: the operation added this node */
-        bool learner;
-    } *rows; /* owned, ascending by id: previous state of the changed rows */
+    } *rows;           /* owned, ascending by id: previous state of the changed rows */
     uint32_t rows_count;
     struct members_moved {
         uint32_t slot;

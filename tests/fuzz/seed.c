@@ -396,7 +396,6 @@ static void make_answer(struct rng *rng, struct arena *arena, uint32_t number, s
     struct node_member_change change = {.what = (enum node_member_what)(number / 4),
                                         .id = 4,
                                         .replaces = number,
-                                        .learner = number % 2 == 0,
                                         .name = "host4",
                                         .address = "host4:11110",
                                         .zone = "rack-1"};

@@ -71,7 +71,7 @@ bool world_awaits_member(struct world *world, slot_id slot)
     node_group_status(world->machines[leader].node, slot, &status);
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
-        bool is_wanted = members_has(&table->places[slot], row->id) || (row->learner && row->state == MEMBERS_ACTIVE);
+        bool is_wanted = members_has(&table->places[slot], row->id);
         if (is_wanted && !has_id(status.config.voters, status.config.voters_count, row->id) &&
             world_has_lost_disk(world, row->id))
             return true;
@@ -85,7 +85,7 @@ void check_replica_count(struct world *world, const struct members *table)
     uint32_t holders = 0, before = world->sim->replicas;
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
-        holders += (row->state == MEMBERS_ACTIVE || row->state == MEMBERS_DRAINING) && !row->learner;
+        holders += row->state == MEMBERS_ACTIVE || row->state == MEMBERS_DRAINING;
     }
     for (slot_id slot = 0; slot < table->places_count; slot++)
         if (table->places[slot].count != MIN(holders, table->replica_count))
@@ -141,12 +141,12 @@ static bool knows_nobody_left(struct world *world, node_id id)
 }
 
 /* ---- commands ------------------------------------------------------------------------------------------- */
-/* member N add|remove|promote|drain|undrain id=4 [replaces=3] [learner=1] [zone=a] [as=] and
+/* member N add|remove|drain|undrain id=4 [replaces=3] [zone=a] [as=] and
  * member N plan [replicas=5] | cancel | finalize: places slots again, cancels the change in progress, or
  * finalizes an upgrade. */
 enum step verb_member(struct world *world, const struct words *words)
 {
-    static const char *const names[] = {"add", "promote", "drain", "undrain", "remove", "plan", "cancel", "finalize"};
+    static const char *const names[] = {"add", "drain", "undrain", "remove", "plan", "cancel", "finalize"};
     uint64_t at;
     if (words->words_count < 3 || !word_to_number(words->word[1], &at) || world_machine(world, at) == NULL ||
         !world->options.has_handshakes)
@@ -157,8 +157,7 @@ enum step verb_member(struct world *world, const struct words *words)
     struct node_member_change change = {.what = NODE_MEMBER_WHATS,
                                         .id = words_number(words, "id", 1),
                                         .replaces = words_number(words, "replaces", 0),
-                                        .replica_count = (uint8_t)words_number(words, "replicas", 0),
-                                        .learner = words_number(words, "learner", 0) != 0};
+                                        .replica_count = (uint8_t)words_number(words, "replicas", 0)};
     for (size_t i = 0; i < ARRAY_LEN(names); i++)
         if (strcmp(names[i], words->word[2]) == 0)
             change.what = (enum node_member_what)i;
@@ -351,7 +350,7 @@ static const char *state_name(const struct members *table, node_id id)
 {
     static const char *const names[] = {"none", "active", "draining", "leaving", "removed"};
     const struct members_row *row = members_find(table, id);
-    return row == NULL ? names[0] : row->learner ? "learner" : names[row->state];
+    return row == NULL ? names[0] : names[row->state];
 }
 
 static enum step expect_voters(struct world *world, const struct words *words)
@@ -376,7 +375,7 @@ static enum step expect_voters(struct world *world, const struct words *words)
                             status.config.learners_count);
 }
 
-/* expect member N active|draining|leaving|removed|none|learner, expect voters SLOT 1,2,3
+/* expect member N active|draining|leaving|removed|none, expect voters SLOT 1,2,3
  * [learners=], expect holds N SLOT [no], expect left N SLOT [no], expect fenced N [no], expect settled, expect woken */
 enum step expect_member(struct world *world, const struct words *words, bool *ret_known)
 {

@@ -461,8 +461,7 @@ static void draw_role(struct rng *rng, struct buf *line, void *state)
 /* Nodes refuse changes that are impossible. */
 static void draw_member(struct rng *rng, struct buf *line, void *state)
 {
-    static const char *const others[] = {"remove",  "remove",  "drain", "undrain",
-                                         "undrain", "promote", "plan",  "cancel"};
+    static const char *const others[] = {"remove", "remove", "drain", "undrain", "undrain", "plan", "cancel"};
     const struct drawn *d = state;
     unsigned at = any_node(rng, d), id = any_node(rng, d);
     if (one_in(rng, 8)) { /* loses its disk, but not during a change, and returns under its old id */
@@ -483,8 +482,6 @@ static void draw_member(struct rng *rng, struct buf *line, void *state)
     buf_printf(line, "member %u add id=%u", at, id);
     if (one_in(rng, 3))
         buf_printf(line, " replaces=%u", any_node(rng, d));
-    if (one_in(rng, 5))
-        buf_append_string(line, " learner=1");
     if (one_in(rng, 3))
         buf_printf(line, " zone=%c", one_in(rng, 2) ? 'a' : 'b');
     buf_put_u8(line, '\n');

@@ -35,7 +35,6 @@ static const char *kind_of(const struct node_operation *operation)
     case NODE_MEMBER_REMOVE:
         return "remove_node";
     case NODE_MEMBER_PLAN:
-    case NODE_MEMBER_PROMOTE: /* no route asks for it */
     case NODE_MEMBER_CANCEL:
     case NODE_MEMBER_FINALIZE:
     case NODE_MEMBER_WHATS:

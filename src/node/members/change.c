@@ -11,8 +11,7 @@
  *   - slot: a shard of the data, with its own Raft group (struct group). Its *place* is the set of nodes that the
  *     table assigns it to. It is *settled* when its Raft configuration matches the table.
  *   - row: one member's item in the table. A member is *active*, *draining* (it gives up its slots, but stays),
- *     *leaving* or *removed*. It is *live* until it is removed. A *learner* has a replica of every slot, but no
- *     vote.
+ *     *leaving* or *removed*. It is *live* until it is removed.
  *   - revision: the version of the table; 0 is the initial one. `next` is the table that is being built.
  *   - operation: a requested change, which runs until all slots are settled (operation.c). The API calls it a job.
  *   - incarnation: the random id of a node's data directory; 0: the node has never connected.
@@ -48,10 +47,10 @@ static bool is_staying(const struct members_row *row)
     return row->state == MEMBERS_ACTIVE || row->state == MEMBERS_DRAINING;
 }
 
-static bool has_active_voter(const struct members *table)
+static bool has_active_member(const struct members *table)
 {
     for (uint32_t i = 0; i < table->rows_count; i++)
-        if (table->rows[i].state == MEMBERS_ACTIVE && !table->rows[i].learner)
+        if (table->rows[i].state == MEMBERS_ACTIVE)
             return true;
     return false;
 }
@@ -146,24 +145,6 @@ static enum err check_new_member(const struct members *table, const struct node_
     return OK;
 }
 
-/* Returns an error if the table has too many permanent learners. While a slot moves, up to replica_count new nodes
- * are learners too, and a Raft configuration has room for RAFT_MEMBERS_MAX learners. One permanent learner is always
- * allowed. */
-static enum err check_learners(const struct members *table, struct why *why)
-{
-    uint32_t capacity = MAX(RAFT_MEMBERS_MAX - table->replica_count, 1);
-    uint32_t learners = 0;
-    for (uint32_t i = 0; i < table->rows_count; i++)
-        learners += members_is_live(&table->rows[i]) && table->rows[i].learner;
-
-    if (learners <= capacity)
-        return OK;
-    return why_set(
-        why, ERR_CONFLICT,
-        "the cluster would have %u learners, and with %u replicas %u is the maximum: promote or remove one first",
-        learners, table->replica_count, capacity);
-}
-
 /* Validates the new node and adds its row to the table. Chooses change->id if it is 0. */
 static enum err add_row(struct members *table, struct node_member_change *change, struct why *why)
 {
@@ -176,11 +157,10 @@ static enum err add_row(struct members *table, struct node_member_change *change
 
     struct members_row *row = members_insert(table, change->id);
     row->state = MEMBERS_ACTIVE;
-    row->learner = change->learner;
     memcpy(row->name, change->name, sizeof(row->name));
     (void)snprintf(row->address, sizeof(row->address), "%s", change->address);
     (void)snprintf(row->zone, sizeof(row->zone), "%s", change->zone);
-    return change->learner ? check_learners(table, why) : OK;
+    return OK;
 }
 
 /* Starts the removal of member `id`: marks it as leaving. */
@@ -213,18 +193,7 @@ static enum err add_member(const struct node *node, struct node_member_change *c
     return OK;
 }
 
-/* Turns a learner into a member that can be a voter. edit_row calls this function and the next two. */
-static enum err promote(struct members_row *row, struct why *why)
-{
-    if (!row->learner) {
-        return why_set(why, ERR_CONFLICT, "node %u is not a learner: it has its share of the slots already",
-                       (unsigned)row->id);
-    }
-    row->learner = false;
-    return OK;
-}
-
-/* Marks the member as draining, so that its slots move to other nodes. */
+/* Marks the member as draining, so that its slots move to other nodes. edit_row calls this function and the next. */
 static enum err drain(struct members_row *row, struct why *why)
 {
     if (row->state == MEMBERS_DRAINING) {
@@ -272,7 +241,6 @@ static void inherit_slots(const struct node *node, const struct members_row *old
     assert(strcmp(row->name, old->name) == 0);
 
     row->state = old->state;
-    row->learner = old->learner;
     if (row->zone[0] == 0)
         memcpy(row->zone, old->zone, sizeof(row->zone));
     placement_substitute(next, old->id, id);
@@ -525,7 +493,7 @@ struct clock_count {
 };
 
 /* Counts the members whose clocks count for the cluster time once the leaving members have left. A member that is
- * down counts only if it is no learner, and has connected before. */
+ * down counts only if it has connected before. */
 static struct clock_count count_clocks(const struct node *node, const struct members *table)
 {
     struct clock_count ret = {0};
@@ -535,7 +503,7 @@ static struct clock_count count_clocks(const struct node *node, const struct mem
             continue;
         if (node_peer_is_up(node, row->id))
             ret.up++;
-        else if (!row->learner && row->incarnation != 0)
+        else if (row->incarnation != 0)
             ret.down++;
     }
     return ret;
@@ -608,15 +576,6 @@ static void copy_as_next_revision(const struct node *node, struct members *next)
     next->revision++;
 }
 
-/* Sets the number of replicas of each slot in `next`. A count of 0 leaves it unchanged. */
-static enum err set_replica_count(struct members *next, uint8_t count, struct why *why)
-{
-    if (count == 0)
-        return OK;
-    next->replica_count = count;
-    return check_learners(next, why);
-}
-
 /* Applies the requested change to `next`, but does not plan new places for the slots. */
 static enum err apply_to_members(const struct node *node, struct node_member_change *change, struct members *next,
                                  struct why *why)
@@ -626,8 +585,6 @@ static enum err apply_to_members(const struct node *node, struct node_member_cha
         return add_member(node, change, next, why);
     case NODE_MEMBER_REMOVE:
         return set_leaving(next, change->id, why);
-    case NODE_MEMBER_PROMOTE:
-        return edit_row(next, change->id, promote, why);
     case NODE_MEMBER_DRAIN:
         return edit_row(next, change->id, drain, why);
     case NODE_MEMBER_UNDRAIN:
@@ -637,7 +594,9 @@ static enum err apply_to_members(const struct node *node, struct node_member_cha
     case NODE_MEMBER_FINALIZE:
         return finalize_upgrade(next, why);
     case NODE_MEMBER_PLAN:
-        return set_replica_count(next, change->replica_count, why);
+        if (change->replica_count != 0)
+            next->replica_count = change->replica_count;
+        break;
     case NODE_MEMBER_WHATS:
         break;
     }
@@ -653,9 +612,9 @@ static struct placement_down list_down_nodes(const struct node *node)
     return ret;
 }
 
-/* Plans the places of all slots in `next`, which must have an active member that is no learner. If the number of
- * replicas changes, the plan prefers nodes that are up. Other plans ignore which nodes are down, so that they do not
- * depend on which node happens to be restarting. */
+/* Plans the places of all slots in `next`, which must have an active member. If the number of replicas changes, the
+ * plan prefers nodes that are up. Other plans ignore which nodes are down, so that they do not depend on which node
+ * happens to be restarting. */
 static void place_slots(const struct node *node, struct members *next)
 {
     struct placement_down down = {0};
@@ -683,7 +642,7 @@ static enum err apply_change(const struct node *node, struct node_member_change 
         inherit_slots(node, namesake, next, change->id);
 
     /* Some node must take over from those that are draining or leaving. */
-    if (!has_active_voter(next))
+    if (!has_active_member(next))
         return why_set(why, ERR_CONFLICT, "no node would be left that can hold slots: add one first");
 
     bool starts_operation = change->what != NODE_MEMBER_CANCEL && change->what != NODE_MEMBER_FINALIZE;

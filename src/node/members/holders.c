@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Compares the nodes that should hold a slot with those that do. The member table gives the slot's *place*, which are
- * its voters, and the learners of all slots. The slot's Raft configuration says which nodes hold it now.
+ * its voters. The slot's Raft configuration says which nodes hold it now.
  *
  * Terms:
  *   - slot: a shard of the data, with its own Raft group (struct group). A node *holds* it if the node has a
  *     replica.
- *   - learner: a replica without a vote.
+ *   - learner: a replica that has no vote yet.
  *   - row: one member's item in the member table. It is *live* until the member is removed.
  *   - operation: a change of the members, such as adding a node. The table keeps the last one, also after it has
  *     ended.
@@ -24,20 +24,8 @@ static struct members_place place_of(const struct node *node, slot_id slot)
     return slot < table->places_count ? table->places[slot] : (struct members_place){0};
 }
 
-uint8_t table_learners(const struct node *node, node_id *ids)
-{
-    const struct members *table = &node->membership->table;
-    uint8_t count = 0;
-    for (uint32_t i = 0; i < table->rows_count && count < RAFT_MEMBERS_MAX; i++) {
-        const struct members_row *row = &table->rows[i];
-        if (table_is_learner(row))
-            ids[count++] = row->id;
-    }
-    return count;
-}
-
 /* Whether the member `row` takes part in a replacement under one name that concerns a slot: several live members
- * have its name, and one of them is in the slot's `place` or is a learner of all slots. */
+ * have its name, and one of them is in the slot's `place`. */
 static bool has_replacement_in_place(const struct members *table, const struct members_row *row,
                                      const struct members_place *place)
 {
@@ -47,7 +35,7 @@ static bool has_replacement_in_place(const struct members *table, const struct m
         const struct members_row *other = &table->rows[i];
         if (members_is_live(other) && strcmp(other->name, row->name) == 0) {
             count++;
-            is_placed |= other->learner || members_has(place, other->id);
+            is_placed |= members_has(place, other->id);
         }
     }
     return count > 1 && is_placed;
@@ -97,7 +85,7 @@ static bool is_assigned_here(const struct group *group)
     node_id self = group->node->options.id;
     if (table->revision == 0)
         return true;
-    return members_has(&group->place, self) || table_is_learner(members_find(table, self));
+    return members_has(&group->place, self);
 }
 
 void members_config_changed(struct group *group)
@@ -126,23 +114,6 @@ void members_config_changed(struct group *group)
         read_leave(group);
 }
 
-/* Returns false while the running operation adds a learner that has not caught up in this slot, and true in all
- * other cases. So after the operation, a learner that is down does not keep table_is_settled from returning true. */
-static bool new_learner_is_ready(const struct group *group, const struct raft_status *status)
-{
-    const struct node *node = group->node;
-    const struct members *table = &node->membership->table;
-    const struct members_operation *operation = &table->operation;
-    const struct members_row *row = members_find(table, operation->node);
-    bool is_adding = operation->state == MEMBERS_OPERATION_RUNNING && operation->what == NODE_MEMBER_ADD;
-    bool is_learner = row != NULL && row->learner;
-    if (!is_adding || !is_learner)
-        return true;
-
-    const struct raft_progress_status *peer = group_find_progress(status, row->id);
-    return peer != NULL && peer_is_complete(group, status, peer);
-}
-
 static bool are_same_ids(const node_id *a, uint8_t a_count, const node_id *b, uint8_t b_count)
 {
     return a_count == b_count && memcmp(a, b, a_count * sizeof(node_id)) == 0;
@@ -156,12 +127,9 @@ bool table_is_settled(const struct group *group)
     const struct raft_config *config = &status.config;
     bool is_joint = config->voters_old_count > 0; /* between the old voters and the new ones */
     bool is_changing = status.config_pending || is_joint;
-    if (is_changing || !new_learner_is_ready(group, &status))
+    if (is_changing || config->learners_count > 0)
         return false;
 
     struct members_place place = place_of(node, group->slot);
-    node_id learners[RAFT_MEMBERS_MAX];
-    uint8_t learners_count = table_learners(node, learners);
-    return are_same_ids(config->voters, config->voters_count, place.ids, place.count) &&
-           are_same_ids(config->learners, config->learners_count, learners, learners_count);
+    return are_same_ids(config->voters, config->voters_count, place.ids, place.count);
 }

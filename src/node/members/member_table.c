@@ -14,7 +14,6 @@
  *   - peer: what this node knows about a live member while it runs (node->peers). This node is among the peers.
  *   - blank: a node whose data directory belongs to no cluster yet.
  *   - incarnation: the random id of a data directory; 0: not known yet.
- *   - learner: a member with a replica of every slot, but without a vote.
  *   - feature level: the version of the commands and formats that a build can read. */
 #include <stdio.h>
 #include <stdlib.h>
@@ -149,12 +148,7 @@ bool table_may_lead(const struct node *node, node_id id)
     const struct members_row *row = members_find(&node->membership->table, id);
     if (row == NULL) /* the node was added in a later revision of the table */
         return true;
-    return row->state == MEMBERS_ACTIVE && !row->learner;
-}
-
-bool table_is_learner(const struct members_row *row)
-{
-    return row != NULL && row->learner && row->state == MEMBERS_ACTIVE;
+    return row->state == MEMBERS_ACTIVE;
 }
 
 bool table_knows_name(const struct members *table, const char *name)
@@ -199,11 +193,9 @@ bool members_is_single(const struct node *node)
 
 /* ---- a new table ----------------------------------------------------------------------------- */
 
-/* Returns the number of slots in which the member should be a voter or a learner. */
+/* Returns the number of slots in which the member should be a voter. */
 static uint32_t count_slots(const struct members *table, const struct members_row *row)
 {
-    if (table_is_learner(row))
-        return table->places_count;
     uint32_t ret = 0;
     for (uint32_t i = 0; i < table->places_count; i++)
         ret += members_has(&table->places[i], row->id);
@@ -228,7 +220,6 @@ static void copy_row_to_peer(const struct node *node, const struct members_row *
 
     copy_text(peer->zone, sizeof(peer->zone), row->zone);
     peer->state = row->state;
-    peer->learner = row->learner;
     peer->is_awaited = table->revision != 0 && row->incarnation == 0; /* added, but not yet connected */
     peer->slots = count_slots(table, row);
 }

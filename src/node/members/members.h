@@ -51,9 +51,6 @@ bool members_may_be_former_replica(const struct group *group, node_id id);
 bool members_may_return(const struct group *group, node_id id);
 /* Returns whether this node's replicas are up to date. Call it at each tick: the result depends on earlier results. */
 struct node_readiness members_readiness(struct node *node);
-/* Writes the ids of the nodes that are learners of all slots to ids, in ascending order. Returns their number, at
- * most RAFT_MEMBERS_MAX. */
-uint8_t table_learners(const struct node *node, node_id *ids);
 
 /* ---- events ---------------------------------------------------------------------------------- */
 /* Called when the connections to and from peer are both open. */

@@ -30,8 +30,8 @@ static void record_rows(const struct members *from, struct members *next)
         struct members_was *was = &operation->rows[operation->rows_count];
         if (old == NULL)
             *was = (struct members_was){.id = row->id};
-        else if (old->state != row->state || old->learner != row->learner)
-            *was = (struct members_was){.id = row->id, .state = old->state, .learner = old->learner};
+        else if (old->state != row->state)
+            *was = (struct members_was){.id = row->id, .state = old->state};
         else
             continue;
         operation->rows_count++;
@@ -189,12 +189,7 @@ static void restore_rows(struct members *next)
         if (!members_is_live(row))
             continue;
         bool was_added = was->state == 0;
-        if (was_added) {
-            row->state = MEMBERS_LEAVING;
-        } else {
-            row->state = was->state;
-            row->learner = was->learner;
-        }
+        row->state = was_added ? MEMBERS_LEAVING : was->state;
     }
 }
 

@@ -17,8 +17,7 @@
  *   - zone: a group of nodes that can fail together, such as a rack.
  *   - draining: a node that should give up its slots. A holder that is draining or down has a *handicap*.
  *   - burden: what speaks against a holder for one slot: first its handicap, then other replicas in its zone, then
- *     its load.
- *   - learner: a node with a non-voting replica of every slot. It is no holder. */
+ *     its load. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -57,12 +56,12 @@ static unsigned handicap_of(const struct holder *holder)
     return 2u * holder->is_down + holder->is_draining;
 }
 
-/* Adds the members in this state to the holders, except for learners. */
+/* Adds the members in this state to the holders. */
 static void add_holders(struct planner *planner, enum members_state state)
 {
     for (uint32_t i = 0; i < planner->table->rows_count; i++) {
         const struct members_row *row = &planner->table->rows[i];
-        if (row->state == state && !row->learner && planner->holders_count < MEMBERS_LIVE_MAX)
+        if (row->state == state && planner->holders_count < MEMBERS_LIVE_MAX)
             planner->holders[planner->holders_count++] =
                 (struct holder){.id = row->id,
                                 .zone = row->zone,

@@ -36,7 +36,6 @@ static void change_fields(struct codec *codec, struct node_member_change *change
     codec_u8(codec, &what, NODE_MEMBER_WHATS - 1);
     if (codec_is_reading(codec))
         change->what = (enum node_member_what)what;
-    codec_bool(codec, &change->learner);
     codec_bool(codec, &change->dry_run);
     codec_u64(codec, &change->id, WIRE_NODE_ID_MAX);
 
@@ -98,7 +97,6 @@ static void add_nodes(struct node_placement *ret, const struct members *from, co
         struct node_placed *node = &ret->nodes[ret->nodes_count++];
         *node = (struct node_placed){.id = row->id,
                                      .state = row->state,
-                                     .learner = row->learner,
                                      .slots_before = count_slots(from, row->id),
                                      .slots_after = count_slots(to, row->id)};
         static_assert(sizeof(node->zone) == sizeof(row->zone), "a zone is copied as a whole");
@@ -168,13 +166,9 @@ static struct node_placement *placement_of(const struct members *from, const str
     bool is_plan = from != to || to->revision == 0;
     ret->settled = is_plan ? progress->slots - ret->moves_count : progress->settled;
 
-    /* Adding a learner moves no slot, but copies every slot. So its progress is counted over all slots. */
-    if (to->operation.moves_count == 0 && to->operation.what == NODE_MEMBER_ADD)
-        ret->operation = operation_of(&to->operation, progress->slots, progress->settled);
-    else
-        ret->operation = operation_of(&to->operation, to->operation.moves_count, progress->moves_settled);
+    ret->operation = operation_of(&to->operation, to->operation.moves_count, progress->moves_settled);
 
-    /* Earlier operations keep no list of their moves, so their progress is counted over all slots too. */
+    /* Earlier operations keep no list of their moves, so their progress is counted over all slots. */
     ret->earlier_count = to->earlier_count;
     for (uint32_t i = 0; i < to->earlier_count; i++)
         ret->earlier[i] = operation_of(&to->earlier[i], progress->slots, progress->settled);
@@ -188,7 +182,6 @@ static void node_fields(struct codec *codec, struct node_placed *node)
     codec_u64(codec, &node->id, WIRE_NODE_ID_MAX);
     codec_string(codec, node->name, sizeof(node->name));
     codec_u8(codec, &node->state, UINT8_MAX);
-    codec_bool(codec, &node->learner);
     codec_string(codec, node->zone, sizeof(node->zone));
     codec_u32(codec, &node->slots_before, SLOTS_MAX);
     codec_u32(codec, &node->slots_after, SLOTS_MAX);

@@ -19,8 +19,7 @@
  * Terms:
  *   - slot: a shard of the data, with its own Raft group (struct group). Its Raft *configuration* lists its voters,
  *     and its *learners*: replicas without a vote.
- *   - member table: says which nodes should be the slot's voters (its *place*), and which nodes are *permanent*
- *     learners of all slots.
+ *   - member table: says which nodes should be the slot's voters (its *place*).
  *   - complete: a replica that is up, and has stored and applied nearly the whole log.
  *   - install: the leader replaces the stored data (*rows*) of a replica by a copy of its own.
  *   - incarnation: the random id of a node's data directory. */
@@ -54,13 +53,18 @@ static bool has_recorded_incarnation(const struct node *node, node_id id)
     return row != NULL && row->incarnation != 0;
 }
 
-/* A peer's applied index is only as recent as its last packet, so it is compared with the leader's applied index of
+/* Whether the replica on node `id` is complete. The leader's own always is.
+ *
+ * A peer's applied index is only as recent as its last packet, so it is compared with the leader's applied index of
  * two seconds ago (applied[2]). Until that is known, the commit index is used. */
-bool peer_is_complete(const struct group *group, const struct raft_status *status,
-                      const struct raft_progress_status *peer)
+static bool is_complete(const struct group *group, const struct raft_status *status, node_id id)
 {
+    if (id == status->self)
+        return true;
+
     /* The peer must answer, must not have lost log entries (amnesia), and must be receiving new entries normally. */
-    if (!peer->active || peer->amnesia || peer->state != RAFT_REPLICATE)
+    const struct raft_progress_status *peer = group_find_progress(status, id);
+    if (peer == NULL || !peer->active || peer->amnesia || peer->state != RAFT_REPLICATE)
         return false;
 
     raft_index applied_before = membership_of(group)->applied[2];
@@ -68,13 +72,6 @@ bool peer_is_complete(const struct group *group, const struct raft_status *statu
     bool has_stored = peer->match + MOVE_LAG_MAX >= status->last.index;
     bool has_applied = peer->applied + MOVE_LAG_MAX >= expected;
     return has_stored && has_applied;
-}
-
-/* As peer_is_complete, for any node. The leader itself is always complete. */
-static bool is_complete(const struct group *group, const struct raft_status *status, node_id id)
-{
-    const struct raft_progress_status *peer = group_find_progress(status, id);
-    return id == status->self || (peer != NULL && peer_is_complete(group, status, peer));
 }
 
 /* Whether node `id` has told this leader that its rows are damaged. */
@@ -103,17 +100,12 @@ static bool is_reachable(const struct group *group, const struct raft_config *co
            wire_ids_have(config->learners, config->learners_count, id) || node_peer_is_up(group->node, id);
 }
 
-/* Whether the slot counts against MOVES_MAX: a learner in the configuration `target` is up, and still has to catch
- * up or to become a voter. `learners` lists the `count` permanent learners, which only have to catch up. */
-static bool is_moving(const struct group *group, const struct raft_status *status, const struct raft_config *target,
-                      const node_id *learners, uint8_t count)
+/* Whether the slot counts against MOVES_MAX: a learner in the configuration `target` is up. */
+static bool is_moving(const struct group *group, const struct raft_config *target)
 {
-    for (uint8_t i = 0; i < target->learners_count; i++) {
-        node_id id = target->learners[i];
-        bool is_done = wire_ids_have(learners, count, id) && is_complete(group, status, id);
-        if (!is_done && node_peer_is_up(group->node, id))
+    for (uint8_t i = 0; i < target->learners_count; i++)
+        if (node_peer_is_up(group->node, target->learners[i]))
             return true;
-    }
     return false;
 }
 
@@ -136,11 +128,10 @@ static bool must_give_up_vote(const struct raft_status *status, node_id id)
     return wire_ids_have(config->voters, 2, id) && wire_ids_have(config->voters, 2, status->self);
 }
 
-/* Sets *ret to the configuration that the member table asks for: the nodes of `place` as voters, and the permanent
- * `learners`. Keeps this node as a voter if the rows of all those voters are damaged, because none of them could
- * lead. */
+/* Sets *ret to the configuration that the member table asks for: the nodes of `place` as voters, and no learners.
+ * Keeps this node as a voter if the rows of all those voters are damaged, because none of them could lead. */
 static void make_final_config(const struct raft_status *status, const struct members_place *place,
-                              const node_id *learners, uint8_t learners_count, struct raft_config *ret)
+                              struct raft_config *ret)
 {
     bool can_lead = false;
     *ret = (struct raft_config){0};
@@ -151,10 +142,6 @@ static void make_final_config(const struct raft_status *status, const struct mem
 
     if (!can_lead)
         add_id(ret->voters, &ret->voters_count, status->self);
-
-    for (uint8_t i = 0; i < learners_count; i++)
-        if (!wire_ids_have(ret->voters, ret->voters_count, learners[i]))
-            add_id(ret->learners, &ret->learners_count, learners[i]);
 }
 
 struct config_step {
@@ -173,21 +160,8 @@ static bool next_step(const struct group *group, const struct raft_status *statu
     const struct members_place *place = &group->place;
     struct raft_config target = {0};
 
-    /* Build `target`, the configuration of step 1. It has the permanent learners, except those that are down and not
-     * in the configuration yet. One that is a voter now stays so until step 2. */
-    node_id permanent[RAFT_MEMBERS_MAX], learners[RAFT_MEMBERS_MAX];
-    uint8_t permanent_count = table_learners(group->node, permanent);
-    uint8_t learners_count = 0;
-    for (uint8_t i = 0; i < permanent_count; i++) {
-        if (!is_reachable(group, config, permanent[i]))
-            continue;
-        learners[learners_count++] = permanent[i];
-        if (!wire_ids_have(config->voters, config->voters_count, permanent[i]))
-            add_id(target.learners, &target.learners_count, permanent[i]);
-    }
-
-    /* The voters stay as they are for now, unless the other one of two is damaged. The nodes of the place that do
-     * not vote in `target` become learners. */
+    /* Build `target`, the configuration of step 1. The voters stay as they are for now, unless the other one of two is
+     * damaged. The nodes of the place that do not vote in `target` become learners. */
     memcpy(target.voters, config->voters, sizeof(target.voters));
     target.voters_count = config->voters_count;
     uint32_t unready_count = 0, complete_count = 0;
@@ -206,16 +180,15 @@ static bool next_step(const struct group *group, const struct raft_status *statu
         }
     }
 
-    *ret = (struct config_step){.config = target,
-                                .is_move = is_moving(group, status, &target, learners, learners_count),
-                                .begins_move = has_new_learner(config, &target)};
+    *ret = (struct config_step){
+        .config = target, .is_move = is_moving(group, &target), .begins_move = has_new_learner(config, &target)};
     if (!is_same_config(config, &target))
         return true; /* step 1 */
 
     /* The voters change only when all new ones are ready, and a majority of the place is complete. */
     if (unready_count > 0 || complete_count <= place->count / 2u)
         return false;
-    make_final_config(status, place, learners, learners_count, &ret->config);
+    make_final_config(status, place, &ret->config);
     return !is_same_config(config, &ret->config); /* step 2 */
 }
 
@@ -313,8 +286,7 @@ static void update_reliance(struct group *group, const struct raft_status *statu
     group->is_uncopyable &= has_only_copy;
 }
 
-/* Shifts the slot's record of its applied index now, 1 s ago and 2 s ago, for peer_is_complete. Called once a
- * second. */
+/* Shifts the slot's record of its applied index now, 1 s ago and 2 s ago, for is_complete. Called once a second. */
 static void note_applied(struct group *group)
 {
     struct slot_membership *slot = membership_of(group);

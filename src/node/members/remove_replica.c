@@ -21,8 +21,7 @@
  * Terms:
  *   - slot: a shard of the data, with its own Raft group (struct group). The *core* (group->raft) is its Raft
  *     algorithm.
- *   - member table: says which nodes should hold each slot (its *place*). A *learner* holds all slots, without a
- *     vote.
+ *   - member table: says which nodes should hold each slot (its *place*).
  *   - settled: a slot whose Raft configuration matches the member table.
  *   - install: the leader replaces the data of a replica by a copy of its own. The *install marker* is a stored
  *     value that says that the slot's data on this node is incomplete.
@@ -60,7 +59,7 @@ static bool is_placed_elsewhere(const struct group *group)
     bool is_placed = table->revision > 0 && group->place.count > 0;
     if (!is_placed || !members_is_live(self))
         return false;
-    return !table_is_learner(self) && !members_has(&group->place, node->options.id);
+    return !members_has(&group->place, node->options.id);
 }
 
 /* Whether the replica has data, and the member table does not want it here. */

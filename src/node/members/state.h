@@ -191,10 +191,8 @@ bool options_have_name(const struct node *node, const char *name);
 const struct members_row *table_find_successor(const struct members *table, const struct members_row *row);
 /* Counts the members that are not removed. */
 uint32_t table_count_live(const struct members *table);
-/* Whether the member may lead slots: it is active and no learner. Also true for a node that the table lacks. */
+/* Whether the member may lead slots: it is active. Also true for a node that the table lacks. */
 bool table_may_lead(const struct node *node, node_id id);
-/* Whether the member should be a learner of all slots. row may be NULL. */
-bool table_is_learner(const struct members_row *row);
 
 /* ---- holders.c ------------------------------------------------------------------------------- */
 /* Whether the slot's Raft configuration matches the member table. This node must lead the slot. */
@@ -314,9 +312,6 @@ void replace_raise_alarm(struct node *node);
 /* Brings the Raft configuration of each slot that this node leads one step closer to the table. Called once a
  * second. */
 void reconfigure_each_second(struct node *node);
-/* Whether the peer is up, and has stored and applied nearly the whole log. This node must lead the group. */
-bool peer_is_complete(const struct group *group, const struct raft_status *status,
-                      const struct raft_progress_status *peer);
 
 /* ---- remove_replica.c and balance.c ---------------------------------------------------------- */
 /* Advances the removal of each replica whose slot has moved to other nodes. Called once a second. */

@@ -46,10 +46,10 @@ void peers_list_down(const struct node *node, uint64_t now_ms, char *ret_text, s
 uint32_t peers_count_wanted_copies(const struct node *node)
 {
     /* published_missing counts the nodes that are configured, but that the cluster has not added yet. They count
-     * too. Learners and leaving nodes do not. */
+     * too. Leaving nodes do not. */
     uint32_t holders = node->published_missing;
     for (uint32_t i = 0; i < node->peers_count; i++)
-        holders += !node->peers[i].learner && node->peers[i].state != MEMBERS_LEAVING;
+        holders += node->peers[i].state != MEMBERS_LEAVING;
     return MIN(holders, node->published_replica_count);
 }
 

@@ -148,11 +148,11 @@ static int compare_offsets(const void *a, const void *b)
     return (left > right) - (left < right);
 }
 
-/* Returns whether the peer counts towards the majority even while it does not reply. Learners, nodes that have never
+/* Returns whether the peer counts towards the majority even while it does not reply. Nodes that have never
  * connected and leaving nodes do not, so that their absence cannot stop the time. */
 static bool is_full_member(const struct peer *peer)
 {
-    return !peer->learner && !peer->is_awaited && peer->state != MEMBERS_LEAVING;
+    return !peer->is_awaited && peer->state != MEMBERS_LEAVING;
 }
 
 /* Collects the recent clocks of the members as offsets, including this node's, and finds whether a majority of them

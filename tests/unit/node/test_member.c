@@ -105,11 +105,11 @@ static struct node_member_change adding(node_id id, node_id replaces)
     return ret;
 }
 
-static void add_learner(struct world *world, node_id id)
+/* Raises the number of replicas above the number of nodes, so that a new node gets every slot. */
+static void give_every_node_all_slots(struct world *world)
 {
-    struct node_member_change learner = adding(id, 0);
-    learner.learner = true;
-    (void)change(world, 1, learner, NULL);
+    (void)change(world, 1, (struct node_member_change){.what = NODE_MEMBER_PLAN, .id = 1, .replica_count = 5}, NULL);
+    wait_through(world);
 }
 
 static struct node_member_change doing(enum node_member_what what, node_id id)
@@ -574,7 +574,6 @@ START_TEST(impossible_changes_are_refused)
     ck_assert_int_eq(change(world, 1, bad, "host:port"), ERR_BAD_PARAMETER);
     ck_assert_int_eq(change(world, 1, adding(2, 0), "a member already"), ERR_CONFLICT);
     ck_assert_int_eq(change(world, 1, doing(NODE_MEMBER_REMOVE, 9), "no node 9"), ERR_NOT_FOUND);
-    ck_assert_int_eq(change(world, 1, doing(NODE_MEMBER_PROMOTE, 2), "not a learner"), ERR_CONFLICT);
     ck_assert_int_eq(change(world, 1, doing(NODE_MEMBER_UNDRAIN, 2), "not draining"), ERR_CONFLICT);
     struct node_member_change dry = adding(4, 0);
     dry.dry_run = true;
@@ -600,31 +599,6 @@ START_TEST(impossible_changes_are_refused)
     world_crash(world, 3, MEMDISK_KEEP_ALL);
     world_run(world, 5000);
     ck_assert_int_eq(change(world, 1, doing(NODE_MEMBER_REMOVE, 2), "replicas up"), ERR_CONFLICT);
-    world_free(world);
-}
-END_TEST
-
-START_TEST(a_learner_holds_all_slots_and_votes_after_its_promotion)
-{
-    struct world *world = member_world(4, 3, 6);
-    fill(world, 1, 20);
-    test_start(world, 4);
-    add_learner(world, 4);
-    wait_through(world);
-    ck_assert_uint_eq(held(world, 4), SLOTS);
-    for (slot_id slot = 0; slot < SLOTS; slot++) {
-        struct raft_status status;
-        node_id leader = world_elect(world, slot);
-        ck_assert(node_group_status(world_node(world, leader), slot, &status));
-        ck_assert_uint_eq(status.config.voters_count, 3);
-        ck_assert_uint_eq(status.config.learners_count, 1);
-        ck_assert_uint_eq(status.config.learners[0], 4);
-    }
-    (void)change(world, 1, doing(NODE_MEMBER_PROMOTE, 4), NULL);
-    wait_through(world);
-    ck_assert_uint_eq(held(world, 4), 3);
-    for (slot_id slot = 0; slot < SLOTS; slot++)
-        ck_assert_uint_eq(expect_slot(world, slot, 0), 3);
     world_free(world);
 }
 END_TEST
@@ -662,7 +636,7 @@ static uint64_t delete_in(struct world *world, node_id id, uint64_t start, uint6
     return index;
 }
 
-/* While a member or learner is down, its delete records are kept. After it was removed they are
+/* While a member is down, its delete records are kept. After it was removed they are
  * not. */
 START_TEST(a_member_that_is_down_keeps_delete_records_until_it_is_removed)
 {
@@ -671,16 +645,17 @@ START_TEST(a_member_that_is_down_keeps_delete_records_until_it_is_removed)
     options.founders = 3;
     options.has_handshakes = true;
     options.node.slot_count = SLOTS;
-    options.node.replica_count = 3;
+    options.node.replica_count = 5; /* so that node 4 gets every slot */
     options.node.delete_log_retention_ms = 1000;
     struct world *world = test_world_of(&options, NULL);
     test_start(world, 4);
     slot_id slot = channel_slot(test_channel("c"), SLOTS);
     ck_assert_uint_ne(world_elect(world, slot), 0);
     world_run(world, 5000);
-    add_learner(world, 4);
+    (void)change(world, 1, adding(4, 0), NULL);
     wait_through(world);
     world_crash(world, 4, MEMDISK_KEEP_ALL);
+    world_run(world, 5000); /* it may have led the slot */
     for (int i = 0; i < 20; i++) {
         struct test_call call;
         ck_assert_int_eq(test_call_command(world, 1, &call, slot, test_append("c", "text", NULL), 5000), OK);
@@ -1084,17 +1059,13 @@ START_TEST(a_configuration_that_was_never_committed_does_not_keep_a_replica)
         ck_assert_int_eq(test_call_command(world, old, &calls[i], slot, command, 1000), OK);
     }
     test_start(world, 4);
-    struct node_member_change learner = adding(4, 0);
-    learner.learner = true;
-    (void)change(world, other, learner, NULL);
+    (void)change(world, other, adding(4, 0), NULL);
     world_run(world, 3000);
     ck_assert_uint_gt(status_of(world, old, slot).config_pos.index, LOST);
     world_crash(world, old, MEMDISK_KEEP_ALL);
     for (int i = 0; i < LOST; i++)
         test_call_done(&calls[i]);
     world_drop_if(world, NULL, NULL);
-    wait_through(world);
-    (void)change(world, other, doing(NODE_MEMBER_PROMOTE, 4), NULL);
     wait_through(world);
     (void)change(world, other, doing(NODE_MEMBER_DRAIN, old), NULL);
     wait_through(world);
@@ -1145,11 +1116,12 @@ START_TEST(two_changes_in_a_row_both_finish)
 }
 END_TEST
 
-START_TEST(adding_a_learner_finishes_when_it_has_all_slots)
+START_TEST(adding_a_node_finishes_when_it_has_its_slots)
 {
     struct world *world = member_world(4, 3, 53);
+    give_every_node_all_slots(world);
     fill(world, 1, 200);
-    add_learner(world, 4);
+    (void)change(world, 1, adding(4, 0), NULL);
     world_run(world, 10000);
     struct node_operation operation = order_of(world);
     ck_assert_uint_eq(operation.state, NODE_OPERATION_RUNNING); /* it is down */
@@ -1194,11 +1166,12 @@ static void send_many(struct world *world)
 }
 
 /* What the leader knows of the applied index of a replica is always a little old. */
-START_TEST(a_busy_slot_gets_a_learner)
+START_TEST(a_busy_slot_gets_a_new_voter)
 {
     struct world *world = member_world(4, 3, 61);
+    give_every_node_all_slots(world);
     fill(world, 1, 20);
-    add_learner(world, 4);
+    (void)change(world, 1, adding(4, 0), NULL);
     test_start(world, 4);
     int seconds = 0;
     for (; seconds < 60 && order_of(world).state == NODE_OPERATION_RUNNING; seconds++)
@@ -1371,7 +1344,7 @@ START_TEST(new_nodes_do_not_release_the_brake)
     world_cut(world, 1, 0, true);
     world_cut(world, 0, 1, true);
     for (node_id id = 2; id <= 3; id++) {
-        add_learner(world, id);
+        (void)change(world, 1, adding(id, 0), NULL);
         test_start(world, id);
     }
     world_run(world, 15000);
@@ -1391,13 +1364,10 @@ START_TEST(new_nodes_do_not_release_the_brake)
 }
 END_TEST
 
-START_TEST(the_time_needs_no_learner)
+START_TEST(the_time_needs_no_node_that_never_connected)
 {
     struct world *world = member_world(2, 1, 1);
-    add_learner(world, 2);
-    test_start(world, 2);
-    world_run(world, 5000);
-    world_stop(world, 2);
+    (void)change(world, 1, adding(2, 0), NULL);
     world_run(world, 30000);
     ck_assert_uint_ne(node_ago_ms(world_node(world, 1), 0), 0);
     world_free(world);
@@ -1450,7 +1420,6 @@ Suite *suite_member(void)
     tcase_add_test(tcase, a_successor_that_only_calls_stops_nothing);
     tcase_add_loop_test(tcase, fewer_replicas_drop_those_of_a_node_that_is_down, 1, 6);
     tcase_add_test(tcase, impossible_changes_are_refused);
-    tcase_add_test(tcase, a_learner_holds_all_slots_and_votes_after_its_promotion);
     tcase_add_test(tcase, a_draining_node_leads_nothing);
     tcase_add_test(tcase, a_member_that_is_down_keeps_delete_records_until_it_is_removed);
     tcase_add_test(tcase, a_change_survives_leaders_and_can_be_cancelled);
@@ -1463,12 +1432,12 @@ Suite *suite_member(void)
     tcase_add_loop_test(tcase, a_removal_that_a_crash_interrupts_is_repeated, 0, 2);
     tcase_add_test(tcase, a_configuration_that_was_never_committed_does_not_keep_a_replica);
     tcase_add_test(tcase, two_changes_in_a_row_both_finish);
-    tcase_add_test(tcase, adding_a_learner_finishes_when_it_has_all_slots);
-    tcase_add_test(tcase, a_busy_slot_gets_a_learner);
+    tcase_add_test(tcase, adding_a_node_finishes_when_it_has_its_slots);
+    tcase_add_test(tcase, a_busy_slot_gets_a_new_voter);
     tcase_add_test(tcase, a_new_node_that_is_down_does_not_delay_another);
     tcase_add_test(tcase, the_stored_table_tells_whether_a_node_has_peers);
     tcase_add_test(tcase, new_nodes_do_not_release_the_brake);
-    tcase_add_test(tcase, the_time_needs_no_learner);
+    tcase_add_test(tcase, the_time_needs_no_node_that_never_connected);
     tcase_add_test(tcase, a_member_can_be_removed_without_a_time);
     tcase_add_test(tcase, safe_to_stop_considers_each_slot);
     tcase_add_test(tcase, the_first_change_needs_no_node_that_is_down);

@@ -38,12 +38,11 @@ static void expect_sound(const struct members *table, uint32_t want, bool is_eve
             const struct members_row *row = members_find(table, place->ids[k]);
             ck_assert_ptr_nonnull(row);
             ck_assert_int_le(row->state, MEMBERS_DRAINING);
-            ck_assert(!row->learner);
             ck_assert(k == 0 || place->ids[k] > place->ids[k - 1]);
         }
     }
     for (uint32_t i = 0; i < table->rows_count; i++) {
-        if (table->rows[i].state != MEMBERS_ACTIVE || table->rows[i].learner)
+        if (table->rows[i].state != MEMBERS_ACTIVE)
             continue;
         uint32_t load = load_of(table, table->rows[i].id);
         least = load < least ? load : least;

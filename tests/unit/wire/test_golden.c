@@ -121,7 +121,7 @@ static void write_members(struct buf *buf)
                                                    .rows_count = 1,
                                                    .moves_count = 1};
     members.operation.rows = alloc_array(1, sizeof(*members.operation.rows));
-    members.operation.rows[0] = (struct members_was){.id = 1, .state = 2, .learner = true};
+    members.operation.rows[0] = (struct members_was){.id = 1, .state = 2};
     members.operation.moves = alloc_array(1, sizeof(*members.operation.moves));
     members.operation.moves[0] = (struct members_moved){.slot = 0, .from = {.count = 2, .ids = {1, 2}}};
     struct buf table = BUF_INIT;
@@ -401,9 +401,9 @@ static const struct sample {
      "302e302e302e313a3737303005302e312e30067261636b2d3110737461727420342e737461727420"
      "332e016101620000"},
     {"members", write_members, probe_command,
-     "01070000a7065384000000000000000004460103010201010000010b686f7374313a313131313000"
-     "067261636b2d31016102040088ef99abc5e88c911100000000000101010102050102e80700000101"
-     "0201010002010200"},
+     "01070000466584d50000000000000000044301030102010100010b686f7374313a31313131300006"
+     "7261636b2d310161020488ef99abc5e88c911100000000000101010102050102e807000001010201"
+     "0002010200"},
     {"delete_job", write_delete_job, probe_command,
      "010800008500888e09000000000000000106757365722d3101000f03616e6ee80703017204046764"
      "70720000000000"},

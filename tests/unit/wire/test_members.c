@@ -15,8 +15,7 @@ static bool is_same_order(const struct members_operation *a, const struct member
         a->rows_count != b->rows_count || a->moves_count != b->moves_count)
         return false;
     for (uint32_t i = 0; i < a->rows_count; i++)
-        if (a->rows[i].id != b->rows[i].id || a->rows[i].state != b->rows[i].state ||
-            a->rows[i].learner != b->rows[i].learner)
+        if (a->rows[i].id != b->rows[i].id || a->rows[i].state != b->rows[i].state)
             return false;
     for (uint32_t i = 0; i < a->moves_count; i++) {
         const struct members_place *x = &a->moves[i].from, *y = &b->moves[i].from;
@@ -35,7 +34,7 @@ static bool is_same(const struct members *a, const struct members *b)
         return false;
     for (uint32_t i = 0; i < a->rows_count; i++) {
         const struct members_row *x = &a->rows[i], *y = &b->rows[i];
-        if (x->id != y->id || x->state != y->state || x->learner != y->learner || x->incarnation != y->incarnation ||
+        if (x->id != y->id || x->state != y->state || x->incarnation != y->incarnation ||
             x->feature_level != y->feature_level || strcmp(x->address, y->address) != 0 ||
             strcmp(x->http_address, y->http_address) != 0 || strcmp(x->zone, y->zone) != 0 ||
             strcmp(x->name, y->name) != 0)

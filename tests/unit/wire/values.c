@@ -160,8 +160,8 @@ static void gen_order(struct rng *rng, struct members *members)
     operation->rows = alloc_array(members->rows_count + 1, sizeof(*operation->rows));
     for (uint32_t i = 0; i < members->rows_count; i++)
         if (gen_bool(rng))
-            operation->rows[operation->rows_count++] = (struct members_was){
-                .id = members->rows[i].id, .state = (uint8_t)rng_below(rng, MEMBERS_REMOVED), .learner = gen_bool(rng)};
+            operation->rows[operation->rows_count++] =
+                (struct members_was){.id = members->rows[i].id, .state = (uint8_t)rng_below(rng, MEMBERS_REMOVED)};
     operation->moves = alloc_array(members->places_count + 1, sizeof(*operation->moves));
     for (uint32_t i = 0; i < members->places_count; i++)
         if (gen_bool(rng))
@@ -178,7 +178,6 @@ void gen_members(struct rng *rng, struct members *ret)
             continue;
         struct members_row *row = members_insert(ret, id);
         row->state = (uint8_t)rng_between(rng, MEMBERS_ACTIVE, i == 0 ? MEMBERS_LEAVING : MEMBERS_REMOVED);
-        row->learner = gen_bool(rng);
         row->incarnation = gen_number(rng);
         row->feature_level = (uint32_t)rng_below(rng, 9);
         (void)snprintf(row->address, sizeof(row->address), "host%u:%u", (unsigned)id, i + 1);
