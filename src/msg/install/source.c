@@ -238,6 +238,8 @@ static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_foun
     /* Skip the rest of a deleted range that contains the next seq. */
     enum err err =
         store_find_deleted_before(source->store, source->snapshot, source->slot, channel, seq + 1, &deleted_range);
+    if (err != OK && err != ERR_NOT_FOUND)
+        return source_fault(source, err, "deleted ranges", why);
     if (err == OK && deleted_range.end > seq) {
         move_cursor_to(writer, channel, deleted_range.end);
         *ret_found = true;

@@ -886,6 +886,34 @@ START_TEST(a_failed_read_after_damage_has_a_reason)
 }
 END_TEST
 
+/* Without the deleted ranges, a deleted seq looks like the end of its channel. Messages 4 to 6 must not be skipped. */
+START_TEST(damage_is_not_skipped_if_the_deleted_ranges_are_unreadable)
+{
+    struct pair pair;
+    pair_open(&pair, 6, false);
+    pair_fill(&pair, ROOM, 6, false);
+    pair_delete_one(&pair, ROOM, 2, 3, false);
+    rig_sync(&pair.leader);
+    ck_assert(memdisk_spoil(pair.leader.disk, STORE_MESSAGES, 1, 1));
+    ck_assert(memdisk_flip(pair.leader.disk, STORE_DELETED, 0, 0));
+
+    struct transfer transfer;
+    struct why fault = {0};
+    struct chunk_out out;
+    struct buf cursor = BUF_INIT;
+    bool done;
+    transfer_begin(&transfer, &pair, room_slot(), MSG_INSTALL_FULL, 0, 0);
+    chunk_out_init(&out, room_slot(), 7, 1, 0);
+    ck_assert_int_ne(msg_source_next(transfer.source, BYTES_NONE, 0, 0, &out, &cursor, &done, &fault), OK);
+    ck_assert_msg(strstr(fault.text, "deleted ranges") != NULL, "%s", fault.text);
+
+    chunk_out_done(&out);
+    buf_done(&cursor);
+    transfer_drop(&transfer);
+    pair_close(&pair);
+}
+END_TEST
+
 START_TEST(estimates_are_near_what_is_sent)
 {
     struct pair pair;
@@ -932,7 +960,8 @@ Suite *suite_install(void)
         rows_beyond_the_limits_are_refused, a_stored_key_beyond_the_limits_is_not_sent,
         bad_chunks_of_a_full_install_change_nothing, rows_of_another_slot_are_refused, what_may_begin_over_what,
         messages_larger_than_a_chunk, many_deleted_ranges_go_in_steps, failed_reads_are_reported,
-        damaged_rows_are_not_sent, a_failed_read_after_damage_has_a_reason, estimates_are_near_what_is_sent);
+        damaged_rows_are_not_sent, a_failed_read_after_damage_has_a_reason,
+        damage_is_not_skipped_if_the_deleted_ranges_are_unreadable, estimates_are_near_what_is_sent);
     TCase *both = tcase_create("both engines");
     tcase_set_timeout(both, 300);
     tcase_add_loop_test(both, missed_delete_of_100_to_200_leaves_899, 0, 2);
