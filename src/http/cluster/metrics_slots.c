@@ -52,7 +52,6 @@ struct sums {
     uint64_t states[NODE_DOWN + 1], checked[NODE_DIVERGED + 1]; /* replicas by state, and by last comparison */
     struct pending pending[NODE_MEMBERS_MAX];
     uint32_t pending_count;
-    uint64_t deletes_left; /* how many more delete records this request may read */
     /* may_wait: reads may block on the disk. is_incomplete: a read was skipped because it would have blocked */
     bool may_wait, is_incomplete;
 };
@@ -80,8 +79,7 @@ static struct pending *find_or_add_pending(struct sums *sums, node_id node)
 }
 
 /* Adds the deletes of this slot that the replica has not applied yet to the total of its node. It reads them from
- * this node's delete log, unless the replica is up to date, that log is empty, or the request has used up its
- * allowance of records (deletes_left). */
+ * this node's delete log, unless the replica is up to date or that log is empty. */
 static void add_pending_deletes(struct node *node, const struct node_slot *slot, const struct node_replica *replica,
                                 struct sums *sums)
 {
@@ -90,20 +88,22 @@ static void add_pending_deletes(struct node *node, const struct node_slot *slot,
         return;
 
     pending->is_unknown |= !slot->has_counts;
-    if (slot->delete_log_count == 0 || sums->deletes_left == 0)
+    if (slot->delete_log_count == 0)
         return;
 
+    /* When the node's count has reached its limit, still read the slot's first record, which may be the oldest. */
+    uint64_t room = HTTP_SCRAPE_MAX_DELETES - pending->count;
+    uint64_t max = MAX(room, 1);
     uint64_t count = 0, oldest_ms = 0;
-    enum err err = node_count_deletes(node, slot->slot, replica->applied_index, sums->deletes_left, sums->may_wait,
-                                      &count, &oldest_ms, /* why */ NULL);
+    enum err err = node_count_deletes(node, slot->slot, replica->applied_index, max, sums->may_wait, &count, &oldest_ms,
+                                      /* why */ NULL);
     if (err != OK) {
         sums->is_incomplete |= err == ERR_WOULD_WAIT;
         pending->is_unknown = true; /* the metrics of this replica are left out */
         return;
     }
 
-    sums->deletes_left -= count;
-    pending->count += count;
+    pending->count += MIN(count, room);
     if (count > 0 && (pending->oldest_ms == 0 || oldest_ms < pending->oldest_ms))
         pending->oldest_ms = oldest_ms;
 }
@@ -260,7 +260,6 @@ bool metrics_write_slots(struct request *req, const char *prefix)
     uint32_t slots = node_slot_count(node);
     struct node_slot *all = arena_alloc(&req->arena, slots * sizeof(*all));
     struct sums *sums = arena_zero(&req->arena, sizeof(*sums));
-    sums->deletes_left = HTTP_SCRAPE_MAX_DELETES;
     sums->may_wait = req->is_long;
 
     /* Copy all slots, and add them up. If a value is not in memory, the caller retries on a disk-read thread. While

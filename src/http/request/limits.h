@@ -68,7 +68,7 @@ enum {
     HTTP_COMMAND_BYTES_AT_ONCE = 4 * 1024 * 1024,
 
     HTTP_PREFIX_MAX_BYTES = 63, /* prefix of metric names */
-    /* GET /metrics counts at most this many deletes that replicas have not applied yet */
+    /* GET /metrics counts at most this many deletes for each node that has not applied them yet */
     HTTP_SCRAPE_MAX_DELETES = 1000,
 
     HTTP_ACCESS_LINES_MAX = 1000, /* lines of the access log per second */

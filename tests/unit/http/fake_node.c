@@ -66,6 +66,7 @@ struct node {
     struct consumer_state consumer; /* without a name: none */
     uint32_t delay_ms;
     raft_index follower_applied;
+    _Atomic uint64_t pending_deletes;
     raft_index proven_applied; /* as a NODE_CALL_REPLICAS call has recorded it */
     bool is_follower_silent;
     uint32_t slots_full, slots_replaying;
@@ -895,6 +896,10 @@ bool node_try_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
         (struct node_replica){.node = 1, .leader = true, .state = NODE_REPLICATE, .applied_index = node->log_index};
     ret->replicas[1] =
         (struct node_replica){.node = 2, .state = NODE_REPLICATE, .applied_index = node->follower_applied};
+    if (node->pending_deletes > 0) {
+        ret->delete_log_count = node->pending_deletes;
+        ret->replicas[ret->replicas_count++] = (struct node_replica){.node = 3, .state = NODE_DOWN};
+    }
     mutex_unlock(&node->lock);
     return slot < FAKE_SLOTS;
 }
@@ -920,13 +925,13 @@ void node_plan_leaders(struct node *node, struct arena *arena, struct node_leade
 enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied, uint64_t max, bool may_wait,
                             uint64_t *ret_count, uint64_t *ret_oldest_ms, struct why *why)
 {
-    (void)node;
     (void)slot;
     (void)applied;
-    (void)max;
     (void)may_wait;
     (void)why;
-    *ret_count = *ret_oldest_ms = 0;
+    uint64_t pending = node->pending_deletes;
+    *ret_count = MIN(pending, max);
+    *ret_oldest_ms = *ret_count > 0 ? 1 : 0;
     return OK;
 }
 
@@ -1069,6 +1074,11 @@ void fake_node_set_follower(struct node *node, raft_index applied_index)
     mutex_lock(&node->lock);
     node->follower_applied = applied_index;
     mutex_unlock(&node->lock);
+}
+
+void fake_node_set_pending_deletes(struct node *node, uint64_t count)
+{
+    node->pending_deletes = count;
 }
 
 void fake_node_silence_follower(struct node *node)

@@ -37,6 +37,8 @@ struct node_call *fake_node_stalled(void);
 void fake_node_end_call(struct node_call *call);
 /* Adds a second replica that has applied up to this index; 0: none. */
 void fake_node_set_follower(struct node *node, raft_index applied_index);
+/* Adds a third replica. In each slot, both followers lack `count` deletes. */
+void fake_node_set_pending_deletes(struct node *node, uint64_t count);
 /* The follower no longer answers. The leader still knows what it has applied. */
 void fake_node_silence_follower(struct node *node);
 /* Sets the leader of all slots (default 1, this node). */

@@ -519,6 +519,25 @@ START_TEST(pending_deletes_are_left_out_while_they_are_unknown)
 }
 END_TEST
 
+START_TEST(pending_deletes_of_one_node_do_not_hide_those_of_another)
+{
+    struct client client;
+    start(3600000, 100);
+    for (int i = 0; i < 2; i++)
+        ck_assert_int_eq(
+            ask_once("POST", "/v1/channels/1/b/messages", "Content-Type: application/octet-stream\r\n", "x"), 201);
+    fake_node_set_follower(node, 1);
+    fake_node_set_pending_deletes(node, 5000);
+
+    client_open(&client, http_address(http));
+    ck_assert_int_eq(client_ask(&client, "GET", "/metrics", NULL, NULL), 200);
+    ck_assert(client_has(&client, "deletes_pending{replica=\"2\"} 1000\n"));
+    ck_assert(client_has(&client, "deletes_pending{replica=\"3\"} 1000\n"));
+    client_close(&client);
+    stop();
+}
+END_TEST
+
 /* Reads from a stream until a part has the text. */
 static void receive_text(struct client *client, const char *text)
 {
@@ -648,6 +667,7 @@ Suite *suite_slow(void)
                       event_loops_do_not_wait_for_the_disk, reads_wait_for_the_disk_at_the_same_time,
                       requests_do_not_wait_for_ever_behind_reads_that_hang, a_request_that_has_written_is_not_refused,
                       a_slot_without_counts_has_one_applied_index, pending_deletes_are_left_out_while_they_are_unknown,
+                      pending_deletes_of_one_node_do_not_hide_those_of_another,
                       a_waiting_tail_leaves_its_loop_to_read_the_disk, client_leaves_long_work,
                       slow_reads_of_the_server_do_not_end_an_export, busy_128, busy_256, busy_512, busy_1024);
 }
