@@ -18,7 +18,6 @@
 
 struct compaction {
     atomic_bool may_be_queued; /* the loop must look in the job table for a queued compaction. Thread: any */
-    atomic_int queued_family;  /* the queued job's family; STORE_FAMILIES: all. Thread: any */
 
     bool is_running;
     char job[NODE_JOB_ID_BYTES];
@@ -133,11 +132,11 @@ void compaction_turn(struct node *node)
         return;
 
     /* The job may have been cancelled while it was queued. */
-    int64_t slot; /* not used: a compaction covers all slots */
-    if (!jobs_begin(node->job_table, NODE_JOB_COMPACTION, node_time_ms(node), compaction->job, &slot))
+    int64_t target;
+    if (!jobs_begin(node->job_table, NODE_JOB_COMPACTION, node_time_ms(node), compaction->job, &target))
         return;
 
-    int family = atomic_load(&compaction->queued_family);
+    int family = (int)target;
     bool is_all = family == STORE_FAMILIES;
     compaction->is_running = true;
     compaction->first = compaction->current = is_all ? 0 : family;
@@ -181,10 +180,9 @@ enum err node_start_compaction(struct node *node, const char *family, char *ret_
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return why_set(why, ERR_STOPPING, "%s", err_sentence(ERR_STOPPING));
 
-    err = jobs_add(node->job_table, NODE_JOB_COMPACTION, JOBS_NO_SLOT, wanted == STORE_FAMILIES ? STORE_FAMILIES : 1,
+    err = jobs_add(node->job_table, NODE_JOB_COMPACTION, wanted, wanted == STORE_FAMILIES ? STORE_FAMILIES : 1,
                    node_time_ms(node), ret_id, why);
-    if (err == OK) { /* no other compaction job is queued or running, so no other thread sets queued_family */
-        atomic_store(&node->compaction->queued_family, wanted);
+    if (err == OK) {
         atomic_store(&node->compaction->may_be_queued, true);
         node->world.wake(node->world.arg);
     }

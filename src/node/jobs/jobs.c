@@ -20,6 +20,7 @@
 struct job_record {
     struct node_job view; /* the job as clients see it; view.items is owned */
     uint32_t items_capacity;
+    int64_t target;              /* see jobs_add */
     uint64_t total, done;        /* number of its parts, and of those that are done */
     uint64_t seen_done, seen_ms; /* `done` has equalled seen_done since seen_ms (monotonic); 0: not seen yet */
 };
@@ -121,7 +122,7 @@ static bool make_room(struct jobs *jobs)
     return false;
 }
 
-enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t slot, uint64_t total, uint64_t wall_ms,
+enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t target, uint64_t total, uint64_t wall_ms,
                   char *ret_id, struct why *why)
 {
     enum err err = OK;
@@ -134,9 +135,9 @@ enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t slot, uint
         err = why_set(why, ERR_BUSY, "%d jobs are queued or running: wait for one to end, or cancel it", NODE_JOBS_MAX);
     } else {
         struct job_record *job = &jobs->items[jobs->count++];
-        *job = (struct job_record){.total = total};
+        *job = (struct job_record){.target = target, .total = total};
         job->view.kind = kind;
-        job->view.slot = slot;
+        job->view.slot = kind == NODE_JOB_CHECK ? target : JOBS_NO_SLOT;
         job->view.created_ms = wall_ms;
 
         (void)snprintf(job->view.id, sizeof(job->view.id), "%" PRIu64 "-%" PRIu64 "-%" PRIu64, (uint64_t)jobs->self,
@@ -147,7 +148,7 @@ enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t slot, uint
     return err;
 }
 
-bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_ms, char *ret_id, int64_t *ret_slot)
+bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_ms, char *ret_id, int64_t *ret_target)
 {
     mutex_lock(&jobs->lock);
     struct job_record *job = find_open_of_kind(jobs, kind);
@@ -156,7 +157,7 @@ bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_ms, ch
         job->view.state = NODE_JOB_RUNNING;
         job->view.started_ms = wall_ms;
         memcpy(ret_id, job->view.id, NODE_JOB_ID_BYTES);
-        *ret_slot = job->view.slot;
+        *ret_target = job->target;
     }
     mutex_unlock(&jobs->lock);
     return is_queued;

@@ -23,14 +23,14 @@ struct jobs *jobs_new(node_id self, uint64_t boot);
 void jobs_set_self(struct jobs *jobs, node_id self);
 void jobs_free(struct jobs *jobs);
 
-/* Queues a job that consists of `total` parts. Fills ret_id (NODE_JOB_ID_BYTES). slot: the only slot that the job is
- * about, or JOBS_NO_SLOT.
+/* Queues a job that consists of `total` parts. Fills ret_id (NODE_JOB_ID_BYTES). target says what the job works
+ * on. For a check, it is a slot or JOBS_NO_SLOT. For a compaction, it is a family or STORE_FAMILIES.
  * Errors: ERR_CONFLICT  a job of this kind is queued or running; why names it
  *         ERR_BUSY      NODE_JOBS_MAX jobs are queued or running */
-MUST_USE enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t slot, uint64_t total, uint64_t wall_ms,
+MUST_USE enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t target, uint64_t total, uint64_t wall_ms,
                            char *ret_id, struct why *why);
 /* Marks the queued job of this kind as running. Returns false if there is none. */
-bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_ms, char *ret_id, int64_t *ret_slot);
+bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_ms, char *ret_id, int64_t *ret_target);
 
 /* Records that `done` parts of the job are done. Does nothing if the job has ended. */
 void jobs_report(struct jobs *jobs, const char *id, uint64_t done);

@@ -496,6 +496,18 @@ START_TEST(a_compaction_job_handles_one_family_after_the_other)
     ck_assert_int_eq(job.state, NODE_JOB_DONE);
     ck_assert_uint_eq(job.items_count, 1);
     ck_assert_str_eq(job.items[0].family, "dedup");
+
+    /* A job is cancelled while it is queued. The loop looks for it just when another thread has added the next job, and
+     * has not yet left node_start_compaction. That job must not get the family of the first. */
+    ck_assert_int_eq(node_start_compaction(node, "dedup", other, &why), OK);
+    ck_assert_int_eq(node_cancel_job(node, bytes_of_string(other), &why), OK);
+    ck_assert_int_eq(jobs_add(node->job_table, NODE_JOB_COMPACTION, STORE_MESSAGES, 1, node_time_ms(node), id, &why),
+                     OK);
+    world_run(world, 100);
+    job = job_of(world, 1, id, &arena);
+    ck_assert_uint_eq(job.items_count, 1);
+    ck_assert_str_eq(job.items[0].family, "messages");
+    ck_assert_int_eq(job.slot, JOBS_NO_SLOT);
     arena_done(&arena);
     world_free(world);
 }
