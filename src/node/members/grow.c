@@ -442,8 +442,19 @@ static bool detect_old_directory(struct node *node)
     }
 
     /* The log of slot 0 is applied again after a restart. Wait for that, because the log may contain a newer table. */
-    if (node->groups[0].applied < node->groups[0].last_at_start)
-        return false;
+    const struct group *group = &node->groups[0];
+    if (group->applied < group->last_at_start) {
+        if (!replica_is_halted(group))
+            return false;
+
+        /* The wait would never end. Refuse requests, but store nothing, because the rest of the log is unknown. */
+        log_every(LOG_EVERY_MS, LOG_LEVEL_ERROR, "node",
+                  "the member table lacks a node of this cluster, and this node refuses all requests; either the data "
+                  "directory is an older copy, or a damaged row keeps slot 0 from applying a newer table; keep this "
+                  "directory until you know that other nodes have its data",
+                  "member=%u", (unsigned)unknown_member->id);
+        return true;
+    }
 
     (void)snprintf(text, sizeof(text),
                    "node %u is a member of this cluster, but the data directory of this node "

@@ -580,6 +580,13 @@ START_TEST(a_halted_slot_answers_no_reads)
     test_wait(world, &call, 6000);
     ck_assert_int_eq(call.call.err, ERR_UNREADY);
     test_call_done(&call);
+
+    /* An unknown member calls. The rest of the log will never be applied, so the node must not wait for that. */
+    node_called(machine->node, 9, "b", node_identity(machine->node));
+    world_run(world, 3000);
+    ck_assert_int_eq(node_rejection(machine->node), ERR_OLD_DIRECTORY);
+    world_run(world, 10000);
+    ck_assert_int_eq(node_rejection(machine->node), OK);
     world_free(world);
 }
 END_TEST
