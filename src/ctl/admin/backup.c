@@ -43,7 +43,7 @@ enum {
 struct download {
     struct ctl *ctl;
     struct client *client; /* owned; has the given servers, and then the announced ones */
-    size_t nodes_count;
+    size_t node_count;
     const json_t *base;               /* borrowed; the manifest of the full backup. NULL: this is a full backup */
     json_t *indexes;                  /* owned; the log index of each finished slot */
     const char *identity;             /* identity of the cluster; borrowed */
@@ -149,7 +149,7 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
         client_print_problem(reply.status, buf_bytes(&reply.body), &problem);
         why_set(&download->fault, ERR_IO, "%s", buf_string(&problem));
     }
-    if (err == OK)
+    if (err == OK) /* the errors of client_call name the server already */
         why_wrap(&download->fault, "%s", reply.server);
 
     /* An error of the request (below 500) ends the whole download. After an error of the server, another one is
@@ -157,8 +157,8 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
     if (is_refused && reply.status < 500)
         download->code = ctl_fail(CTL_REFUSED, "%s", download->fault.text);
 
-    /* An error reply does not count as a failure of the server: it costs no time, and may only mean that the node
-     * does not hold this slot. */
+    /* Count a failed connection or a broken stream, so that other servers are asked first from now on. An error reply
+     * does not count: it costs no time, and may only mean that the node does not hold this slot. */
     if (!is_done && !is_refused)
         download->failures[server]++;
 
@@ -176,13 +176,13 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
 static bool fetch_with_retries(struct download *download, size_t server, uint64_t deadline_ms)
 {
     bool is_given = server < download->ctl->access.servers.count, is_refused = false;
-    size_t tries = is_given ? 2 * download->nodes_count : 1;
+    size_t tries_left = is_given ? 2 * download->node_count : 1;
     while (!fetch_from(download, server, &is_refused)) {
-        if (!is_refused || tries <= 1)
+        if (!is_refused || tries_left <= 1)
             return false;
         if (download->code != CTL_OK || clock_mono_ms() >= deadline_ms)
             return false;
-        tries--;
+        tries_left--;
     }
     return true;
 }
@@ -206,8 +206,8 @@ static size_t next_server(const struct download *download, const bool *was_asked
  * --timeout, or after BREAKS_MAX incomplete downloads. */
 static int fetch_slot(struct download *download)
 {
-    uint32_t slot = download->state->slots_done, breaks = 0;
-    size_t count = client_servers_count(download->client);
+    uint32_t slot = download->state->slots_done, broken_downloads = 0;
+    size_t server_count = client_servers_count(download->client);
     uint64_t deadline_ms = clock_mono_ms() + download->ctl->flags.timeout_ms;
     struct buf faults = BUF_INIT;
     bool is_done = false, was_asked[CLIENT_SERVERS_MAX] = {false};
@@ -217,11 +217,11 @@ static int fetch_slot(struct download *download)
         uint64_t bytes_before = download->state->bytes;
 
         /* Ask the next server. When all have been asked, pause and begin a new round, unless a limit is reached. */
-        if (server < count) {
+        if (server < server_count) {
             was_asked[server] = true;
             is_done = fetch_with_retries(download, server, deadline_ms);
             buf_printf(&faults, "\n  %s", download->fault.text);
-        } else if (clock_mono_ms() < deadline_ms && breaks < BREAKS_MAX) {
+        } else if (clock_mono_ms() < deadline_ms && broken_downloads < BREAKS_MAX) {
             memset(was_asked, 0, sizeof(was_asked));
             buf_clear(&faults);
             ctl_sleep_ms(RETRY_PAUSE_MS);
@@ -230,10 +230,9 @@ static int fetch_slot(struct download *download)
             download->code = ctl_fail(CTL_UNREACHABLE, "no node has sent slot %u:%s", slot, buf_string(&faults));
         }
 
-        /* An attempt that has brought data extends the deadline. It also counts as a download that broke off, which
-         * matters only if the slot is still incomplete. */
+        /* Data has arrived, so --timeout starts again. If the loop goes on, this download broke off midway. */
         if (download->state->bytes > bytes_before) {
-            breaks++;
+            broken_downloads++;
             deadline_ms = clock_mono_ms() + download->ctl->flags.timeout_ms;
         }
     }
@@ -268,9 +267,11 @@ static int read_existing_head(const char *path, struct backup_head *ret)
     return CTL_OK;
 }
 
-/* Refuses to overwrite a backup of another cluster, or a full backup with a differential one, or the reverse. After
- * a restore the cluster has a new identity, and a scheduled command would otherwise overwrite the last differential
- * backup of the old cluster. *ret_known_ms gets the time of the backup at path, or 0 if there is none. */
+/* Checks that the new backup may overwrite the file at path. If that file is a backup, it must be of the same cluster
+ * and the same kind (full or differential). *ret_known_ms gets the time of that backup, or 0 if there is none.
+ *
+ * A restored cluster counts as another one, because it has a new identity. So a scheduled command cannot overwrite the
+ * last differential backup from before the restore. */
 static int check_may_replace(const struct download *download, const char *path, uint64_t *ret_known_ms)
 {
     struct backup_head head;
@@ -286,16 +287,21 @@ static int check_may_replace(const struct download *download, const char *path, 
                     path, backup_kind(&head), is_of_this_cluster ? "this" : "another");
 }
 
-/* Refuses to overwrite a newer backup that another run has written to path during this one. old_ms is the time of the
- * file that was there at the start. That file may be replaced even if a wrong clock has dated it in the future. */
-static int check_no_newer_backup(const struct download *download, const char *path, uint64_t old_ms)
+/* Refuses to overwrite a newer backup that another run has written to path during this one. initial_backup_ms is the
+ * time of the backup that was at path when this run began. */
+static int check_no_newer_backup(const struct download *download, const char *path, uint64_t initial_backup_ms)
 {
     uint64_t known_ms;
     int code = check_may_replace(download, path, &known_ms);
-    if (code == CTL_OK && known_ms != old_ms && known_ms > download->state->began_ms)
+    if (code != CTL_OK)
+        return code;
+
+    /* The file from before this run may be replaced even if a wrong clock has dated it in the future. */
+    bool is_from_other_run = known_ms != initial_backup_ms;
+    if (is_from_other_run && known_ms > download->state->began_ms)
         return ctl_fail(CTL_REFUSED, "another run has written a newer backup to '%s' meanwhile, and that one stays",
                         path);
-    return code;
+    return CTL_OK;
 }
 
 /* Fails if path, the value of --manifest, is that of a backup, which the manifest would overwrite. path may be NULL. */
@@ -324,8 +330,8 @@ static int fetch_all(struct download *download)
 static int fetch_to_file(struct download *download, const char *path)
 {
     struct why why = {0};
-    uint64_t old_ms;
-    int code = check_may_replace(download, path, &old_ms);
+    uint64_t initial_backup_ms;
+    int code = check_may_replace(download, path, &initial_backup_ms);
     if (code != CTL_OK)
         return code;
     if (file_output_open(path, 0600, &download->output, &why) != OK)
@@ -333,10 +339,10 @@ static int fetch_to_file(struct download *download, const char *path)
 
     code = fetch_all(download);
     if (code == CTL_OK)
-        code = check_no_newer_backup(download, path, old_ms);
+        code = check_no_newer_backup(download, path, initial_backup_ms);
     if (code == CTL_OK && file_output_commit(&download->output, &why) != OK)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);
-    file_output_abort(&download->output);
+    file_output_abort(&download->output); /* does nothing after a commit */
     return code;
 }
 
@@ -350,11 +356,14 @@ static int write_files(struct download *download)
         return code;
 
     json_t *manifest = manifest_new(download->state, download->indexes);
-    code = check_manifest_path(flags->manifest); /* again: it may be another path to the new backup */
+
+    /* check_flags has checked this path before the backup existed. It may be another name for the new backup. */
+    code = check_manifest_path(flags->manifest);
     if (code == CTL_OK && flags->manifest != NULL)
         code = manifest_write(manifest, flags->manifest);
 
-    /* A device or a pipe may be standard output, where the summary would corrupt the data. */
+    /* The summary goes to stdout, and would corrupt a backup or manifest that goes there too. Any path that is not a
+     * regular file, such as /dev/stdout, may lead there. */
     bool has_summary = is_regular_file(flags->file) && (flags->manifest == NULL || is_regular_file(flags->manifest));
     if (code == CTL_OK && has_summary && !flags->is_quiet)
         code = manifest_show(download->ctl, manifest);
@@ -381,7 +390,7 @@ static void create_client(struct download *download, const json_t *nodes)
     for (size_t i = 0; i < access->servers.count; i++)
         add_server(&servers, access->servers.items[i]);
 
-    size_t given = servers.count;
+    size_t given_count = servers.count;
     JTREE_EACH (node, nodes) {
         struct client_server server;
         char url[CLIENT_URL_SERVER_MAX_BYTES];
@@ -397,10 +406,10 @@ static void create_client(struct download *download, const json_t *nodes)
         add_server(&servers, url);
     }
 
-    for (size_t i = given; i < servers.count; i++)
+    for (size_t i = given_count; i < servers.count; i++)
         download->failures[i] = 1;
 
-    download->nodes_count = json_array_size(nodes);
+    download->node_count = json_array_size(nodes);
     download->client = client_access_connect_to(access, &servers, CONNECT_TIMEOUT_MS);
     flag_list_done(&servers);
 }

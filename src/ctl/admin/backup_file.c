@@ -81,24 +81,24 @@ uint64_t manifest_index(const json_t *manifest, uint32_t slot)
 
 /* ---- reading a backup ------------------------------------------------------------------------------ */
 
-/* Checks the content of a frame. *catalog is the checker for the rows of the current slot. A BEGIN frame replaces it
- * with a new one, and must be of a format that this build can read. At the END frame, the rows must add up to its
+/* Checks the content of a frame. A BEGIN frame must be of a format that this build can read, and starts a new
+ * *row_checker for its slot. That checks and counts the rows of the following frames. The END frame must state the same
  * counts. */
 static enum err check_frame(struct backup_reader *reader, const struct backup_frame *frame,
-                            struct msg_catalog **catalog, struct why *why)
+                            struct msg_catalog **row_checker, struct why *why)
 {
     const struct backup_head *head = &backup_reader_state(reader)->head;
     struct bytes rows;
     if (frame->kind == BACKUP_END)
-        return msg_catalog_end(*catalog, frame->counts, why);
+        return msg_catalog_end(*row_checker, frame->counts, why);
     if (frame->kind == BACKUP_BEGIN) {
-        msg_catalog_free(*catalog);
-        *catalog = msg_catalog_new(backup_scope_of(head));
+        msg_catalog_free(*row_checker);
+        *row_checker = msg_catalog_new(backup_scope_of(head));
         return backup_check_level(head, wire_feature_level(), why);
     }
 
     enum err err = backup_rows(reader, frame, &rows, why);
-    return err == OK ? msg_catalog_add(*catalog, rows, why) : err;
+    return err == OK ? msg_catalog_add(*row_checker, rows, why) : err;
 }
 
 /* Reads a whole backup from path, or from standard input for "-", and sets *ret to its manifest. Without
@@ -111,7 +111,7 @@ static int read_backup(const char *path, bool checks_rows, json_t **ret)
 
     struct backup_reader *reader = backup_reader_new();
     const struct backup_state *state = backup_reader_state(reader);
-    struct msg_catalog *catalog = NULL;
+    struct msg_catalog *row_checker = NULL;
     struct backup_frame frame;
     struct why why = {0};
     json_t *indexes = json_array();
@@ -123,7 +123,7 @@ static int read_backup(const char *path, bool checks_rows, json_t **ret)
             break;
 
         if (checks_rows)
-            err = check_frame(reader, &frame, &catalog, &why);
+            err = check_frame(reader, &frame, &row_checker, &why);
         if (frame.kind == BACKUP_END)
             json_array_append_new(indexes, jtree_u64(state->head.index));
     }
@@ -131,7 +131,7 @@ static int read_backup(const char *path, bool checks_rows, json_t **ret)
         *ret = manifest_new(state, indexes);
 
     json_decref(indexes);
-    msg_catalog_free(catalog);
+    msg_catalog_free(row_checker);
     backup_reader_free(reader);
     close(fd);
     return err == OK ? CTL_OK : ctl_fail(CTL_REFUSED, "'%s': %s", path, why.text);

@@ -45,7 +45,7 @@ static int show_compacted_totals(const json_t *items)
         const char *reason = jtree_get_text(item, "skipped_reason", NULL);
         entries += count_removed(item);
         if (count_removed(item) > 0)
-            map_put_u64(nodes, node, nodes);
+            map_put_u64(nodes, node, nodes); /* the map is a set: any value but NULL will do */
         if (reason != NULL && strcmp(reason, "nothing_to_do") != 0)
             ctl_append_node_reason(node, reason, &skipped);
     }
@@ -62,6 +62,7 @@ static int show_compacted_totals(const json_t *items)
     return ctl_write_take(&out);
 }
 
+/* Prints the reply to `raft-log compact`: the totals, or with --wide or --slot, a row for each replica. */
 static int show_compacted(struct ctl *ctl, const json_t *root)
 {
     static const char *const headings[] = {">SLOT", ">NODE", ">REMOVED", ">FIRST KEPT", ">APPLIED", "SKIPPED"};
@@ -141,17 +142,17 @@ static int show_collected(struct ctl *ctl, const json_t *root)
     const json_t *items = json_object_get(root, "items");
     struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     bool shows_all = ctl->flags.is_wide || ctl->flags.has_slot;
-    size_t unchanged = 0, held_back = 0;
+    size_t unchanged_count = 0, held_back_count = 0;
 
     JTREE_EACH (item, items) {
-        /* A slot is held back if a node has not applied its old records yet. Otherwise it is unchanged if its floor
-         * has not moved. The floor is the log index up to which records may have been removed. */
+        /* "held_by" lists the nodes that have not applied the slot's old deletes, whose records are therefore kept. The
+         * floor is the log index up to which records may have been removed; a collection raises it. */
         const json_t *held_by = json_object_get(item, "held_by");
         bool is_held_back = json_array_size(held_by) > 0;
         bool is_unchanged =
             !is_held_back && jtree_get_u64(item, "floor_before", 0) == jtree_get_u64(item, "floor_after", 0);
-        held_back += is_held_back;
-        unchanged += is_unchanged;
+        held_back_count += is_held_back;
+        unchanged_count += is_unchanged;
         if (is_unchanged && !shows_all)
             continue;
 
@@ -162,10 +163,10 @@ static int show_collected(struct ctl *ctl, const json_t *root)
     }
 
     struct buf out = BUF_INIT;
-    if (shows_all || unchanged < json_array_size(items))
+    if (shows_all || unchanged_count < json_array_size(items))
         client_table_print(table, &out);
     buf_printf(&out, "%s: %zu unchanged, %zu held back by a node\n", client_plural(json_array_size(items), "slot").text,
-               unchanged, held_back);
+               unchanged_count, held_back_count);
     client_table_free(table);
     return ctl_write_take(&out);
 }

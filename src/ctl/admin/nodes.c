@@ -76,24 +76,34 @@ static void append_moves(const json_t *moves, struct buf *out)
         buf_printf(out, "and %zu more, see -o json\n", count - SHOWN_MOVES);
 }
 
+/* Returns how many replicas each slot has after the moves of a placement, or 0 if it has no slots. For example, 4 nodes
+ * that each hold 48 of 64 slots give 4 * 48 / 64 = 3. */
+static uint64_t count_replicas_per_slot(const json_t *placement)
+{
+    uint64_t slot_count = jtree_get_u64(placement, "slot_count", 0), all_replicas = 0;
+    JTREE_EACH (node, json_object_get(placement, "nodes"))
+        all_replicas += jtree_get_u64(node, "new_slot_count", 0);
+    return slot_count == 0 ? 0 : all_replicas / slot_count;
+}
+
+/* Counts the nodes that are active and hold slots after the moves of a placement. An active node has no slots if it
+ * was down when the number of replicas changed. */
+static uint64_t count_nodes_in_use(const json_t *placement)
+{
+    uint64_t count = 0;
+    JTREE_EACH (node, json_object_get(placement, "nodes"))
+        if (jtree_get_u64(node, "new_slot_count", 0) > 0 && strcmp(jtree_get_text(node, "state", ""), "active") == 0)
+            count++;
+    return count;
+}
+
 /* Appends how many of the nodes that are up may fail without an outage, and whether more replicas would raise that
  * number. */
 static void append_fault_tolerance(const json_t *placement, struct buf *out)
 {
-    uint64_t slots = jtree_get_u64(placement, "slot_count", 0), all_replicas = 0, active_nodes = 0;
-
-    /* The replicas that all nodes hold together, divided by the slots, give the replicas of each slot. */
-    JTREE_EACH (node, json_object_get(placement, "nodes")) {
-        /* An active node has no slots if it was down when the number of replicas changed. It is not counted then. */
-        uint64_t node_slots = jtree_get_u64(node, "new_slot_count", 0);
-        all_replicas += node_slots;
-        if (node_slots > 0 && strcmp(jtree_get_text(node, "state", ""), "active") == 0)
-            active_nodes++;
-    }
-    if (slots == 0 || all_replicas < slots)
+    uint64_t replicas = count_replicas_per_slot(placement), majority = replicas / 2 + 1;
+    if (replicas == 0)
         return;
-
-    uint64_t replicas = all_replicas / slots, majority = replicas / 2 + 1;
 
     /* The slot with the fewest replicas on nodes that are up decides how many more nodes may fail. */
     uint64_t fewest_up = jtree_get_u64(placement, "up_replica_count", 0);
@@ -104,12 +114,14 @@ static void append_fault_tolerance(const json_t *placement, struct buf *out)
     }
 
     uint64_t tolerated_losses = fewest_up - majority;
-    uint64_t next_replicas = 2 * (tolerated_losses + 1) + 1; /* the number of replicas that survives one more loss */
     if (fewest_up < replicas)
         buf_printf(out, "of which some slots have only %" PRIu64 " up, ", fewest_up);
     buf_printf(out, "the cluster survives the loss of %s",
                tolerated_losses == 0 ? "no node" : client_plural(tolerated_losses, "node").text);
-    if (fewest_up == replicas && next_replicas <= MIN(active_nodes, REPLICAS_MAX))
+
+    /* Surviving n losses takes 2n + 1 replicas. Suggest the next step if all are up, and there are enough nodes. */
+    uint64_t next_replicas = 2 * (tolerated_losses + 1) + 1;
+    if (fewest_up == replicas && next_replicas <= MIN(count_nodes_in_use(placement), REPLICAS_MAX))
         buf_printf(out, "; to survive %" PRIu64 ", run 'lethectl replica set-count %" PRIu64 "'", tolerated_losses + 1,
                    next_replicas);
     buf_append_string(out, "\n");

@@ -102,7 +102,8 @@ int ctl_call(struct ctl *ctl, const struct client_request *request, struct clien
     enum err err = client_call(ctl->client, request, reply, &why);
     int code = err != OK ? ctl_code_of_error(err) : ctl_code_of_status(reply->status);
 
-    /* If no server has accepted the request, the error of each one is shown. */
+    /* client_call tries one server after another while they are unreachable or reply 503. So in these cases there
+     * may be an error of each server to show. */
     if (err != OK || reply->status == 503) {
         print_server_errors(reply, &why);
     } else if (code != CTL_OK) {

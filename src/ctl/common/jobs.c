@@ -150,32 +150,35 @@ static int show_started(struct ctl *ctl, const json_t *root)
 
 int ctl_job_run(struct ctl *ctl, enum client_method method, const char *path, json_t *body, json_t **ret_job)
 {
-    json_t *root = NULL;
-    struct buf location = BUF_INIT;
-    int code = ctl_send(ctl, method, path, body, &location, &root);
+    json_t *start_reply = NULL;
+    struct buf job_path = BUF_INIT;
+    int code = ctl_send(ctl, method, path, body, &job_path, &start_reply);
 
-    const char *salt = code == CTL_OK ? jtree_get_text(root, "salt", NULL) : NULL;
-    /* A delete job keeps the user and channel names that it selects only as a hash with a salt (random bytes). The
-     * user needs the salt to show whose messages the job's certificate of erasure is about. Print it now, because
-     * the wait may be interrupted. */
+    const char *salt = code == CTL_OK ? jtree_get_text(start_reply, "salt", NULL) : NULL;
+
+    /* Only the reply to the start of a delete job has a salt (random bytes). The server keeps the user and channel
+     * names of that job only as a hash with this salt, so the user needs it to prove later whose messages were
+     * deleted. Print it now, because the wait may be interrupted. */
     bool prints_reply = ctl->is_json && ctl->flags.is_no_wait; /* show_started then prints the salt with the reply */
     if (salt != NULL && !prints_reply)
         ctl_notice("keep the salt %s: only with it can you show whom the job was for", salt);
 
     if (code == CTL_OK && ctl->flags.is_no_wait)
-        code = show_started(ctl, root);
+        code = show_started(ctl, start_reply);
     else if (code == CTL_OK)
-        code = ctl_job_follow(ctl, buf_string(&location), ret_job);
+        code = ctl_job_follow(ctl, buf_string(&job_path), ret_job);
+
+    /* The polled job lacks the salt. Add it, for a caller that prints the job as JSON. */
     if (salt != NULL && *ret_job != NULL)
         json_object_set_new(*ret_job, "salt", jtree_text(salt));
 
-    /* The job has started, and only the polling for its progress failed. */
-    if (root != NULL && (code == CTL_UNREACHABLE || code == CTL_UNKNOWN))
+    /* If the first request got its reply, the job has started, and only the polling for its progress has failed. */
+    if (start_reply != NULL && (code == CTL_UNREACHABLE || code == CTL_UNKNOWN))
         code = ctl_fail(CTL_NOT_YET, "the job has begun, and may still run; to wait for it: lethectl job wait %s",
-                        jtree_get_text(root, "id", "?"));
+                        jtree_get_text(start_reply, "id", "?"));
 
-    json_decref(root);
-    buf_done(&location);
+    json_decref(start_reply);
+    buf_done(&job_path);
     return code;
 }
 
@@ -407,6 +410,7 @@ static int get_job_pages(struct ctl *ctl, const char *path, uint64_t limit, json
         if (ctl_report_unreachable(page) != CTL_OK) /* go on: the later pages do not depend on that node */
             unreachable_code = CTL_UNREACHABLE;
 
+        /* page_path stays empty after the last page, which ends the loop. */
         buf_clear(&page_path);
         if (jtree_get_bool(page, "more", false)) {
             buf_append_string(&page_path, path);
@@ -423,20 +427,20 @@ static int get_job_pages(struct ctl *ctl, const char *path, uint64_t limit, json
     return code != CTL_OK ? code : unreachable_code;
 }
 
-/* Sets *ret_root to {"jobs": [...]}, with the jobs that the flags select. After an error, it is set only if some
- * jobs were read. With --state, there is no limit by default. */
+/* Sets *ret_root to {"jobs": [...]}, with the jobs that the flags select. After an error, it is set only if some jobs
+ * were read. Without --limit, reads pages until it has DEFAULT_LIMIT jobs, or with --state, all of them. */
 static int read_jobs(struct ctl *ctl, json_t **ret_root)
 {
     enum { DEFAULT_LIMIT = 100 };
     const struct ctl_flags *flags = &ctl->flags;
     uint64_t limit = flags->state != NULL ? UINT64_MAX : DEFAULT_LIMIT;
+    if (flags->has_limit)
+        limit = flags->limit;
 
     struct buf path = BUF_INIT;
     buf_append_string(&path, "/v1/jobs");
     if (flags->state != NULL)
         client_url_append_query(&path, "state", flags->state);
-    if (flags->has_limit)
-        limit = flags->limit;
 
     json_t *jobs = json_array();
     int code = get_job_pages(ctl, buf_string(&path), limit, jobs);

@@ -43,11 +43,11 @@ struct ctl_item {
     const char *gap;           /* "deleted", "damaged" or "skipped"; NULL: a message */
     const struct jvalue *json; /* the item in the page; NULL for a "skipped" gap */
 };
-/* Calls on_item for the messages of a page and the gaps between them, in the order of their seqs. `page` is a reply
- * to GET .../messages. `next` is the first seq expected, so that a gap at the start is noticed, or 0 if unknown.
- * Returns the seq after the last item. */
-uint64_t ctl_each_seq(const struct jvalue *page, uint64_t next, void (*on_item)(const struct ctl_item *item, void *arg),
-                      void *arg);
+/* Calls on_item for the messages of a page and the gaps between them, in the order of their seqs. `page` is a reply to
+ * GET .../messages. next_seq is the first seq expected, so that a gap at the start is noticed, or 0 if unknown. Returns
+ * the seq after the last item. */
+uint64_t ctl_each_seq(const struct jvalue *page, uint64_t next_seq,
+                      void (*on_item)(const struct ctl_item *item, void *arg), void *arg);
 /* Appends a message's payload on one line, shortened unless is_wide. */
 void ctl_append_payload(const struct jvalue *message, bool is_wide, struct buf *out);
 

@@ -198,8 +198,8 @@ static int build_selection(struct ctl *ctl, const struct certificate_job *job, s
 static int find_salt(const struct ctl *ctl, const char *path, struct buf *salt)
 {
     if (ctl->flags.salt != NULL) {
-        /* The salt is the start of the hashed text. Any other text in its place could hide a condition of the job
-         * there, such as its user. */
+        /* The hashed text is the salt followed by the names. A longer "salt" could include one of the job's names, such
+         * as its user. The hash would then match without that name, and the job would seem to cover more. */
         if (!certificate_is_salt(bytes_of_string(ctl->flags.salt)))
             return ctl_fail(CTL_USAGE, "--salt must have %d hex digits", CERTIFICATE_SALT_DIGITS);
         buf_append_string(salt, ctl->flags.salt);
@@ -333,8 +333,9 @@ static void append_heading(const struct ctl *ctl, const struct finding *finding,
     buf_append_string(out, ".\n");
 }
 
-/* Appends which cluster has signed, and that a majority of its replicas did. The reader must see that, because the
- * file of saved keys can have several clusters, and a forger would choose the one that needs the fewest keys. */
+/* Appends which cluster has signed, and that a majority of its replicas did. The file of saved keys can have several
+ * clusters, such as a test cluster of one node. A forger would sign as the one that needs the fewest keys, so the
+ * reader must see which it was. */
 static void append_signers(const struct ctl *ctl, const struct finding *finding, struct buf *out)
 {
     if (ctl->flags.keys == NULL) {
@@ -419,8 +420,8 @@ int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys,
         return ctl_fail(CTL_LOCAL, "%s", why.text);
     }
 
-    /* The first check that fails decides the verdict. The keys are checked last, because their failure proves
-     * nothing: it only means that the certificate cannot be checked. */
+    /* Each check changes finding.verdict if it fails, and the first failure stays. The keys come last, because
+     * unknown keys give the weakest verdict, "cannot be checked". */
     struct finding finding = {.verdict = VERDICT_VALID};
     struct arena arena;
     arena_init(&arena);

@@ -29,7 +29,7 @@ struct listed_delete {
 
 /* The newest records that have been read so far. At most `limit` of them will be shown. */
 struct newest {
-    struct listed_delete *records; /* owned; has space for 2 * kept records */
+    struct listed_delete *records; /* owned; has space for 2 * limit records */
     size_t count, limit;
     bool has_dropped_older;
 };
@@ -105,6 +105,7 @@ static int show_newest(struct ctl *ctl, const struct newest *newest)
     struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     struct buf json = BUF_INIT, out = BUF_INIT;
 
+    /* Both the table and the JSON are built; one of them is printed. */
     buf_append_string(&json, "{\"deletes\":[");
     for (size_t i = newest->count; i-- > 0;) {
         json_t *record = NULL;
@@ -271,8 +272,8 @@ static int show_one_delete(const struct ctl *ctl, const json_t *root)
     return code;
 }
 
-/* Appends the query that lets the server wait for the awaited state: until just after until_ms, but at most
- * WAIT_STEP_MS. */
+/* Appends the query that asks the server to delay its reply until the delete has the awaited state. The delay ends 1 ms
+ * after until_ms, so that it is never 0, or after WAIT_STEP_MS if that is sooner. */
 static void append_wait(const struct ctl *ctl, uint64_t until_ms, struct buf *path)
 {
     uint64_t now_ms = clock_mono_ms();

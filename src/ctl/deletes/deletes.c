@@ -22,11 +22,17 @@
 
 enum { TRIES_MAX = 3, RETRY_MS = 500 };
 
+/* Returns whether seqs or ranges follow the channel on the command line. */
+static bool has_seq_arguments(const struct ctl *ctl)
+{
+    return ctl->words_count > 1;
+}
+
 /* Counts the ways in which the command line selects messages. */
 static unsigned count_selection_forms(const struct ctl *ctl)
 {
     const struct ctl_flags *flags = &ctl->flags;
-    return (unsigned)(ctl->words_count > 1) + flags->has_keep + (flags->before != NULL) + flags->is_all;
+    return (unsigned)has_seq_arguments(ctl) + flags->has_keep + (flags->before != NULL) + flags->is_all;
 }
 
 /* Appends the member "ranges", with the seqs and ranges of the command line. */
@@ -59,7 +65,7 @@ static void append_keep_or_before(const struct ctl *ctl, struct buf *body)
 /* Appends the member that selects the messages, in the form that the command line uses. */
 static enum err append_selection(struct ctl *ctl, struct buf *body, struct why *why)
 {
-    if (ctl->words_count > 1)
+    if (has_seq_arguments(ctl))
         return append_ranges(ctl, body, why);
     append_keep_or_before(ctl, body);
     return OK;
@@ -108,24 +114,23 @@ static int send_dry_run(struct ctl *ctl, const struct ctl_channel *channel, stru
     return code;
 }
 
-static bool has_seq_arguments(const struct ctl *ctl)
-{
-    return ctl->words_count > 1;
-}
-
-/* Deletes `ranges`, the JSON array from the reply to the dry run. These cover only the messages that still exist. So
- * the request also repeats --keep, --all or --before, and the server records that too. An undo of an earlier delete
- * then does not bring back messages that this command would have deleted. The caller frees *ret_json. */
+/* Deletes `ranges`, the JSON array from the reply to the dry run. The caller frees *ret_json.
+ *
+ * The ranges leave out messages that an earlier delete has removed. If that delete is undone later, such messages must
+ * stay deleted if this command selects them too. So the request also has the --keep, --all or --before of the command.
+ * Beside "ranges", the server only records that condition. */
 static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, const struct jvalue *ranges,
                          struct jvalue **ret_json)
 {
     struct buf body = BUF_INIT;
     buf_append_string(&body, "{\"ranges\":");
     buf_append_bytes(&body, ranges->raw);
-    if (!has_seq_arguments(ctl))
+    if (!has_seq_arguments(ctl)) {
         append_keep_or_before(ctl, &body);
-    else if (client_json_count(ranges) == 0) /* it may be a forgotten channel, with unknown seqs: ask for all */
+    } else if (client_json_count(ranges) == 0) {
+        /* The channel may be a forgotten one, whose seqs the server no longer knows. Record "all messages". */
         jwrite_member_u64(&body, "keep", 0);
+    }
 
     if (ctl->flags.reason != NULL)
         jwrite_member_text(&body, "reason", ctl->flags.reason);
@@ -156,10 +161,10 @@ static void append_delete(const struct ctl *ctl, const char *verb, const struct 
         buf_printf(out, ", seq %" PRIu64 " to %" PRIu64, client_json_u64(reply, "start_seq", 0),
                    client_json_u64(reply, "end_seq", 0));
 
-    uint64_t already = client_json_u64(reply, "already_deleted_count", 0);
-    if (already != 0)
-        buf_printf(out, " (%s of them %s already deleted)", client_count_text(already, count),
-                   already == 1 ? "was" : "were");
+    uint64_t already_deleted_count = client_json_u64(reply, "already_deleted_count", 0);
+    if (already_deleted_count != 0)
+        buf_printf(out, " (%s of them %s already deleted)", client_count_text(already_deleted_count, count),
+                   already_deleted_count == 1 ? "was" : "were");
     if (ctl->flags.is_erasing && !client_json_bool(reply, "purged_everywhere", true))
         buf_append_string(out, ", purge pending");
 
@@ -207,10 +212,10 @@ static bool needs_request(const struct ctl *ctl, const struct jvalue *planned)
     if (client_json_count(ranges) > 0)
         return true;
 
-    /* The messages are gone already. The server must still record a delete with --keep, --all or --before, and one
-     * in a channel that may be forgotten (it has no last seq). Otherwise an undo of an earlier delete could bring
-     * back messages that this command asks to delete. */
-    return !has_seq_arguments(ctl) || client_json_u64(planned, "last_seq", 0) == 0;
+    /* No selected message exists now. But an undo of an earlier delete could bring some back, unless the server has a
+     * record of this delete. That record is needed for --keep, --all and --before, and in a forgotten channel. */
+    bool may_be_forgotten = client_json_u64(planned, "last_seq", 0) == 0;
+    return !has_seq_arguments(ctl) || may_be_forgotten;
 }
 
 int ctl_run_delete(struct ctl *ctl)

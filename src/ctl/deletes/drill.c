@@ -60,9 +60,9 @@ struct drill {
     char id[64], blocked_user[64];
     uint8_t (*values)[PAYLOAD_BYTES]; /* owned; VALUES of them */
     struct ctl_channel channel;
-    uint64_t newer_ms;    /* timestamp of the first message of the second batch */
-    struct buf delete_id; /* id of the latest delete or edit */
-    json_t *json;         /* the report that is printed with -o json */
+    uint64_t second_batch_ms; /* timestamp of the first message of the second batch */
+    struct buf delete_id;     /* id of the latest delete or edit */
+    json_t *json;             /* the report that is printed with -o json */
     struct ctl_search *search, *hashes;
 };
 
@@ -109,11 +109,12 @@ static struct ctl_search *new_hash_search(const struct drill *drill)
     struct buf all = BUF_INIT;
 
     /* Hash each payload with each key. The hashes of one payload are adjacent, and form one value of the search. */
-    for (size_t i = 0; i < PAYLOADS * ARRAY_LEN(keys); i++) {
-        struct bytes payload = bytes_of(drill->values[i / ARRAY_LEN(keys)], PAYLOAD_BYTES);
-        struct hash128 hash = hash128_of(payload, keys[i % ARRAY_LEN(keys)]);
-        append_encodings(&all, hash.low);
-        append_encodings(&all, hash.high);
+    for (size_t i = 0; i < PAYLOADS; i++) {
+        for (size_t k = 0; k < ARRAY_LEN(keys); k++) {
+            struct hash128 hash = hash128_of(bytes_of(drill->values[i], PAYLOAD_BYTES), keys[k]);
+            append_encodings(&all, hash.low);
+            append_encodings(&all, hash.high);
+        }
     }
     assert(all.len == PAYLOADS * HASHES_BYTES);
 
@@ -122,16 +123,16 @@ static struct ctl_search *new_hash_search(const struct drill *drill)
     return search;
 }
 
-/* Appends the JSON of the message whose payload is drill->values[value]. The value REFUSED reuses the client_msg_no
- * of the first message with another payload, so it enters the Raft log but is not stored. */
-static void append_message(const struct drill *drill, size_t value, struct buf *body)
+/* Appends the JSON of the message whose payload is drill->values[value_index]. The first message and REFUSED get the
+ * same client_msg_no. As their payloads differ, the server refuses the second, but only after it is in the Raft log. */
+static void append_message(const struct drill *drill, size_t value_index, struct buf *body)
 {
-    const char *user = value == BLOCKED ? drill->blocked_user : (const char *)drill->values[USER];
+    const char *user = value_index == BLOCKED ? drill->blocked_user : (const char *)drill->values[USER];
     buf_printf(body, "{\"from_uid\":\"%.*s\",", NAME_BYTES, user);
-    if (value == 0 || value == REFUSED)
+    if (value_index == 0 || value_index == REFUSED)
         buf_printf(body, "\"client_msg_no\":\"%.*s\",", NAME_BYTES, (const char *)drill->values[CLIENT_MSG_NO]);
     buf_append_string(body, "\"payload\":\"");
-    base64_append(body, bytes_of(drill->values[value], PAYLOAD_BYTES));
+    base64_append(body, bytes_of(drill->values[value_index], PAYLOAD_BYTES));
     buf_append_string(body, "\",\"payload_encoding\":\"base64\"}");
 }
 
@@ -259,11 +260,11 @@ static int search_all(struct drill *drill, bool is_after_deletes)
         buf_done(&found.place);
     }
 
-    int written = drill->ctl->is_json ? CTL_OK : ctl_write(buf_bytes(&out));
+    int write_code = drill->ctl->is_json ? CTL_OK : ctl_write(buf_bytes(&out));
     buf_done(&out);
     if (code != CTL_OK)
         return code;
-    return written != CTL_OK ? written : verdict;
+    return write_code != CTL_OK ? write_code : verdict;
 }
 
 /* ---- deleting ----------------------------------------------------------------------------------- */
@@ -294,7 +295,7 @@ static int delete_with_form(struct drill *drill, unsigned form)
     /* The body is a format for snprintf. Only the form with `before` uses the argument: the time of the second
      * batch. */
     if (has_body)
-        snprintf(body, sizeof(body), forms[form].body, drill->newer_ms);
+        snprintf(body, sizeof(body), forms[form].body, drill->second_batch_ms);
 
     int code = send_to_channel(drill, forms[form].method, forms[form].suffix, has_body ? body : NULL, &reply);
     uint64_t count = jtree_get_u64(reply, "deleted_count", 0);
@@ -420,7 +421,8 @@ static int erase_user(const struct drill *drill)
 /* ---- editing ------------------------------------------------------------------------------------ */
 
 /* Edits the first message, whose current version must be `version`. Only the second edit uses `erase`, so that the
- * search between the two edits still finds version 1. */
+ * search between the two edits still finds version 1. An edit deletes the old payload; the id of that delete is saved
+ * in drill->delete_id. */
 static int edit_first_message(struct drill *drill, unsigned version, struct bytes payload)
 {
     struct buf body = BUF_INIT;
@@ -491,14 +493,15 @@ static int erase_versions(struct drill *drill)
 static int run_steps(struct drill *drill)
 {
     enum { NEW_MESSAGES = MESSAGES - OLD_MESSAGES };
-    uint64_t older_ms = 0;
-    int code = send_values(drill, /* first */ 0, /* count */ OLD_MESSAGES, /* expected */ OLD_MESSAGES, &older_ms);
+    uint64_t first_batch_ms = 0;
+    int code =
+        send_values(drill, /* first */ 0, /* count */ OLD_MESSAGES, /* expected */ OLD_MESSAGES, &first_batch_ms);
     ctl_sleep_ms(RETRY_MS); /* the second batch needs a later timestamp, for the delete with `before` */
 
     /* The second batch ends with the value REFUSED, which is not stored. */
     if (code == CTL_OK)
         code = send_values(drill, /* first */ OLD_MESSAGES, /* count */ NEW_MESSAGES + 1, /* expected */ NEW_MESSAGES,
-                           &drill->newer_ms);
+                           &drill->second_batch_ms);
     if (code == CTL_OK)
         code = edit_first_message(drill, /* version */ 1, bytes_of(drill->values[EDITED], PAYLOAD_BYTES));
     if (code != CTL_OK)
@@ -555,8 +558,8 @@ int ctl_run_erase_drill(struct ctl *ctl)
         code = code == CTL_OK ? unblock_code : code;
     }
 
-    int written = ctl->is_json ? ctl_write_tree(ctl, drill.json, /* list */ NULL) : CTL_OK;
-    code = code == CTL_OK ? written : code;
+    int write_code = ctl->is_json ? ctl_write_tree(ctl, drill.json, /* list */ NULL) : CTL_OK;
+    code = code == CTL_OK ? write_code : code;
 
     ctl_search_free(drill.search);
     ctl_search_free(drill.hashes);

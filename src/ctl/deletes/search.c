@@ -66,8 +66,10 @@ struct ctl_search *ctl_search_new(const uint8_t *payloads, size_t count, size_t 
 
     for (size_t i = 0; i < search->piece_count; i++) {
         uint64_t bytes = load_piece(payloads + i * PIECE_BYTES);
-        search->pieces[i] = (struct piece){bytes, i * PIECE_BYTES / len};
-        search->filter[filter_bit_of(bytes) / 8] |= (uint8_t)(1 << filter_bit_of(bytes) % 8);
+        search->pieces[i] = (struct piece){.bytes = bytes, .payload = i * PIECE_BYTES / len};
+
+        uint32_t bit = filter_bit_of(bytes);
+        search->filter[bit / 8] |= (uint8_t)(1 << (bit % 8));
     }
     qsort(search->pieces, search->piece_count, sizeof(*search->pieces), compare_pieces);
     return search;
@@ -117,12 +119,14 @@ static enum err search_file(struct ctl_search *search, const char *path, struct 
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err; /* a running node may have removed the file since it was listed */
 
-    do { /* consecutive reads overlap, so that a piece on their boundary is found */
+    /* A read repeats the last 7 bytes of the one before, so that a piece on their boundary is found. */
+    enum { STEP_BYTES = BLOCK_BYTES - (PIECE_BYTES - 1) };
+    do {
         err = file_pread(fd, search->block, BLOCK_BYTES, offset, &len, why);
         if (err == OK)
             search_block(search, path, offset, len, ret);
-        ret->bytes += len == BLOCK_BYTES ? len - PIECE_BYTES + 1 : len;
-        offset += BLOCK_BYTES - PIECE_BYTES + 1;
+        ret->bytes += len == BLOCK_BYTES ? STEP_BYTES : len;
+        offset += STEP_BYTES;
     } while (err == OK && len == BLOCK_BYTES);
 
     ret->files++;

@@ -320,8 +320,8 @@ static int save_certificate(struct ctl *ctl, struct bytes job_path, uint64_t unt
     return code;
 }
 
-/* Ends an erasure that a legal hold has kept from finishing. Its salt file is removed: no certificate needs that
- * salt, and the same command must begin a new job after the hold is lifted. */
+/* Ends an erasure whose job could not delete all messages because of a legal hold, and so gets no certificate. Removes
+ * its salt file: while that exists, the same command would resume this ended job instead of beginning a new one. */
 static void end_held_erasure(const struct ctl *ctl, const json_t *job)
 {
     struct buf path = BUF_INIT;

@@ -32,7 +32,8 @@ static void append_utc_time(uint64_t wall_ms, struct buf *out)
     char text[CLOCK_TEXT_SIZE];
     clock_format(wall_ms, text);
     int date_len = (int)strcspn(text, "T");
-    buf_printf(out, "%.*s %.*s UTC", date_len, text, (int)strcspn(text + date_len + 1, "Z"), text + date_len + 1);
+    const char *time_of_day = text + date_len + 1;
+    buf_printf(out, "%.*s %.*s UTC", date_len, text, (int)strcspn(time_of_day, "Z"), time_of_day);
 }
 
 void summary_append_claim(const struct certificate *certificate, struct buf *out)
@@ -40,8 +41,8 @@ void summary_append_claim(const struct certificate *certificate, struct buf *out
     const struct msg_delete_record *record = certificate->parts[0].statement.record;
     uint64_t count = record == NULL ? certificate_sum(certificate).messages : record->deleted_count;
 
-    /* A delete that found its messages deleted already is described without a number. record->already_deleted would
-     * be wrong, because it also counts the seqs that an import or a restore has skipped. */
+    /* A delete has the count 0 if all its messages had been deleted before. Their number is then unknown:
+     * record->already_deleted also counts seqs that never had a message. */
     if (record != NULL && delete_is_edit(&record->origin))
         buf_append_string(out, "the old text of a message was");
     else if (record != NULL && count == 0)
@@ -103,7 +104,7 @@ static void append_users(const struct certificate_job *job, const struct selecti
 static void append_channels(const struct selection *selection, const struct selection *named, struct buf *out)
 {
     const struct selection *with_names = named == NULL ? selection : named;
-    bool has_id = selection->withheld & SELECTION_CHANNEL_ID;
+    bool has_id = selection->withheld & SELECTION_CHANNEL_ID; /* an id is always withheld */
     bool has_prefix = selection->channel_prefix.len > 0 || (selection->withheld & SELECTION_CHANNEL_PREFIX);
     struct bytes name = has_id ? with_names->channel_id : with_names->channel_prefix;
 

@@ -17,10 +17,10 @@ enum { RETRY_MS = 1000, SWITCH_INTERVAL_MS = 5000 };
 
 struct feed_printer {
     struct ctl *ctl;
-    struct buf cursor;        /* the last cursor received; empty: none yet */
-    struct buf line;          /* incomplete line of the stream */
-    bool is_finished;         /* the feed has caught up, and --follow is not given */
-    size_t unavailable_slots; /* how many slots the server cannot read; if not 0, switch servers */
+    struct buf cursor;             /* the last cursor received; empty: none yet */
+    struct buf line;               /* incomplete line of the stream */
+    bool is_finished;              /* the feed has caught up, and --follow is not given */
+    size_t unavailable_slot_count; /* how many slots the server cannot read; if not 0, switch servers */
     /* Do not switch servers again before this time. The slots may be unavailable on all servers, and the other slots
      * must still make progress. */
     uint64_t stay_until_ms;
@@ -88,8 +88,11 @@ static void handle_event(struct feed_printer *printer)
         buf_clear(&printer->cursor);
         buf_append_string(&printer->cursor, client_json_text(data, "cursor", ""));
         printer->is_finished = !printer->ctl->flags.is_following && client_json_bool(data, "caught_up", false);
+
+        /* Noting slots that this server cannot read makes the command switch servers. Ignore them for a while after a
+         * switch: they may be unavailable everywhere, and the other slots must still be read. */
         if (clock_mono_ms() >= printer->stay_until_ms)
-            printer->unavailable_slots = client_json_count(client_json_find(data, "unavailable_slots"));
+            printer->unavailable_slot_count = client_json_count(client_json_find(data, "unavailable_slots"));
     }
 
     if (!is_cursor || printer->ctl->is_ndjson)
@@ -101,7 +104,7 @@ static void handle_event(struct feed_printer *printer)
  * that read_stream can switch servers. */
 static bool should_continue(const struct feed_printer *printer)
 {
-    return printer->code == CTL_OK && !printer->is_finished && printer->unavailable_slots == 0;
+    return printer->code == CTL_OK && !printer->is_finished && printer->unavailable_slot_count == 0;
 }
 
 /* The callback of the HTTP client for each piece of the stream: collects lines, and handles each as an event.
@@ -141,10 +144,10 @@ static void make_path(struct feed_printer *printer, struct buf *path)
 /* Makes the next request go to another server, because this one cannot read some slots. */
 static void switch_server(struct feed_printer *printer, const char *server)
 {
-    ctl_notice("%s cannot read %zu of the slots; connecting again", server, printer->unavailable_slots);
+    ctl_notice("%s cannot read %zu of the slots; connecting again", server, printer->unavailable_slot_count);
     client_skip_server(printer->ctl->client);
     printer->stay_until_ms = clock_mono_ms() + SWITCH_INTERVAL_MS;
-    printer->unavailable_slots = 0;
+    printer->unavailable_slot_count = 0;
 }
 
 /* Reads the stream until it ends. Sets printer->code after an error that a retry would not fix. */
@@ -179,7 +182,7 @@ static void read_stream(struct feed_printer *printer)
         printer->code = ctl_fail(ctl_code_of_error(err), "%s", why.text);
     }
 
-    if (printer->unavailable_slots > 0)
+    if (printer->unavailable_slot_count > 0)
         switch_server(printer, reply.server);
 
     client_reply_done(&reply);

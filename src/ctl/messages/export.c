@@ -32,8 +32,8 @@ struct export
     struct buf pending;      /* not yet written */
     struct client_progress progress;
     struct buf path, line;
-    uint64_t messages, damaged;
-    uint64_t held_channels; /* how many of the listed channels are under a legal hold */
+    uint64_t message_count, damaged_count;
+    uint64_t held_channel_count; /* how many of the listed channels are under a legal hold */
     /* The channel that is being exported: */
     const struct ctl_channel *channel; /* borrowed */
     const json_t *listed;              /* borrowed; the channel's item in the reply to /v1/channels, or NULL */
@@ -67,7 +67,7 @@ static int queue_message_line(struct export *export)
     buf_append_string(&export->line, "\n");
     int code = queue_text(export);
     if (code == CTL_OK)
-        export->messages++;
+        export->message_count++;
     return code;
 }
 
@@ -79,9 +79,19 @@ static void begin_line(struct export *export)
     jwrite_string(&export->line, bytes_of_string(export->channel->id));
 }
 
-/* Adds to the channel's last line what a later import needs to continue the channel correctly. That is its import
- * position, which says how far earlier imports into it have come. If the line is a gap, it is also the timestamp of
- * the channel's last message. */
+/* Gets the server's description of the channel that is being exported. The caller frees *ret_channel. */
+static int get_channel(struct export *export, json_t **ret_channel)
+{
+    buf_clear(&export->path);
+    ctl_channel_path(export->channel, "", &export->path);
+    if (export->ctl->flags.consistency != NULL)
+        client_url_append_query(&export->path, "consistency", export->ctl->flags.consistency);
+    return ctl_get(export->ctl, buf_string(&export->path), ret_channel);
+}
+
+/* Appends members to export->line, the open JSON object of the channel's last message or gap, so that an import can
+ * recreate the end of the channel. "import_position" says how far earlier imports into the channel have come. A gap has
+ * no time of its own, so it also gets the "timestamp" of the last message that the channel had. */
 static int append_channel_end(struct export *export, bool is_gap)
 {
     json_t *reply = NULL;
@@ -89,16 +99,13 @@ static int append_channel_end(struct export *export, bool is_gap)
     /* The channel's item in the list of channels has these values. That saves a request, if the channel ended at the
      * same seq when it was listed. */
     bool is_listing_current = jtree_get_u64(export->listed, "last_seq", 0) == export->to_seq;
-    buf_clear(&export->path);
-    ctl_channel_path(export->channel, "", &export->path);
-    if (export->ctl->flags.consistency != NULL)
-        client_url_append_query(&export->path, "consistency", export->ctl->flags.consistency);
-    int code = is_listing_current ? CTL_OK : ctl_get(export->ctl, buf_string(&export->path), &reply);
+    int code = is_listing_current ? CTL_OK : get_channel(export, &reply);
     const json_t *channel = is_listing_current ? export->listed : reply;
 
     const json_t *import_position = json_object_get(channel, "import_position");
     uint64_t time_ms = jtree_get_u64(channel, "last_timestamp", 0);
-    if (is_gap && time_ms != 0 && jtree_get_u64(channel, "last_seq", 0) == export->to_seq)
+    bool ends_with_this_line = jtree_get_u64(channel, "last_seq", 0) == export->to_seq;
+    if (is_gap && time_ms != 0 && ends_with_this_line)
         jwrite_member_u64(&export->line, "timestamp", time_ms);
     if (import_position != NULL) {
         jwrite_key(&export->line, "import_position");
@@ -124,17 +131,23 @@ static void write_item(const struct ctl_item *item, void *arg)
         buf_append(line, item->json->raw.data + 1, item->json->raw.len - 2); /* without the braces */
     } else {
         if (strcmp(item->gap, "damaged") == 0)
-            export->damaged += item->end + 1 - item->start;
+            export->damaged_count += item->end + 1 - item->start;
         buf_printf(line, ",\"%s\":{\"start_seq\":%" PRIu64 ",\"end_seq\":%" PRIu64 "}",
                    strcmp(item->gap, "deleted") == 0 ? "deleted_range" : "skipped_range", item->start, item->end);
     }
 
     if (item->end == export->to_seq)
-        export->code = append_channel_end(export, item->gap != NULL);
+        export->code = append_channel_end(export, /* is_gap */ item->gap != NULL);
+    if (export->code != CTL_OK)
+        return;
 
-    buf_append_string(line, item->gap == NULL ? "}" : "}\n");
-    if (export->code == CTL_OK)
-        export->code = item->gap == NULL ? queue_message_line(export) : queue_text(export);
+    buf_append_string(line, "}");
+    if (item->gap == NULL) {
+        export->code = queue_message_line(export);
+    } else {
+        buf_append_string(line, "\n");
+        export->code = queue_text(export);
+    }
 }
 
 /* Builds the path of the next page in export->path. to_seq 0 means no upper bound. */
@@ -175,14 +188,15 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
             export->code =
                 ctl_fail(CTL_REFUSED, "a page of %u/%s is empty, but not the last", channel->type, channel->id);
 
-        /* The seqs after the last item were skipped. They are written too, so that the export covers every seq. */
+        /* The server lists nothing for seqs that were never used. If the channel ends with such seqs, write them as a
+         * "skipped" gap, so that the export covers every seq. */
         if (!more && next_seq <= export->to_seq)
             write_item(&(struct ctl_item){next_seq, export->to_seq, "skipped", NULL}, export);
 
         more = more && next_seq <= export->to_seq;
         from_seq = next_seq;
         client_json_free(root);
-        client_progress_set(&export->progress, export->messages);
+        client_progress_set(&export->progress, export->message_count);
     }
 
     buf_clear(&export->line);
@@ -199,7 +213,7 @@ static int export_listed_channel(const json_t *listed, void *arg)
     const struct ctl_channel channel = {(uint8_t)jtree_get_u64(listed, "channel_type", 0),
                                         jtree_get_text(listed, "channel_id", "")};
     export->listed = listed;
-    export->held_channels += jtree_get_bool(listed, "held", false);
+    export->held_channel_count += jtree_get_bool(listed, "held", false);
     return export_channel(export, &channel);
 }
 
@@ -226,16 +240,16 @@ static int export_all(struct export *export)
 {
     const struct ctl_flags *flags = &export->ctl->flags;
     bool is_whole_cluster = flags->channel_prefix == NULL && !flags->has_channel_type;
-    bool lacks_holds = true;
+    bool lacks_holds = true; /* until ctl_export_holds has read them into export->line */
     int code = is_whole_cluster ? ctl_export_holds(export->ctl, &export->line, &lacks_holds) : CTL_OK;
 
     if (code == CTL_OK)
         code = queue_text(export);
     if (code == CTL_OK)
         code = export_matching_channels(export);
-    if (code == CTL_OK && lacks_holds && export->held_channels > 0)
+    if (code == CTL_OK && lacks_holds && export->held_channel_count > 0)
         ctl_notice("the export lacks the legal holds of %s (%s): set them before you import it",
-                   client_plural(export->held_channels, "channel").text,
+                   client_plural(export->held_channel_count, "channel").text,
                    is_whole_cluster ? "reading them needs the role admin" : "only an export of all channels has them");
 
     if (code != CTL_OK || !is_whole_cluster)
@@ -270,11 +284,11 @@ static int close_output(struct export *export, int code)
 
     if (code == CTL_OK && export->file.fd >= 0 && file_output_commit(&export->file, &why) != OK)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);
-    file_output_abort(&export->file);
+    file_output_abort(&export->file); /* does nothing after a commit */
 
     buf_done(&export->pending);
     if (code == CTL_OK)
-        client_progress_end(&export->progress, export->messages);
+        client_progress_end(&export->progress, export->message_count);
     buf_done(&export->path);
     buf_done(&export->line);
     return code;
@@ -298,9 +312,9 @@ int ctl_run_export(struct ctl *ctl)
         code = has_channel ? export_channel(&export, &channel) : export_all(&export);
     code = close_output(&export, code);
 
-    if (code == CTL_OK && export.damaged > 0)
+    if (code == CTL_OK && export.damaged_count > 0)
         code = ctl_fail(CTL_REFUSED, "the export lacks at least %s, whose stored data is damaged",
-                        client_plural(export.damaged, "message").text);
+                        client_plural(export.damaged_count, "message").text);
     return code;
 }
 
@@ -381,7 +395,7 @@ static bool on_data(struct bytes data, void *arg)
         buf_clear(&stream->partial_line);
     }
 
-    client_progress_set(&stream->export.progress, stream->export.messages);
+    client_progress_set(&stream->export.progress, stream->export.message_count);
     return stream->code == CTL_OK;
 }
 
@@ -434,12 +448,12 @@ static int run_stream(struct export_download *stream)
     struct buf problem = BUF_INIT;
     uint64_t last_message_ms = clock_mono_ms();
     for (;;) {
-        uint64_t messages_before = export->messages;
+        uint64_t messages_before = export->message_count;
         if (!read_stream(stream, &problem) || stream->is_done)
             break;
 
         uint64_t now_ms = clock_mono_ms();
-        if (export->messages > messages_before)
+        if (export->message_count > messages_before)
             last_message_ms = now_ms;
 
         /* A stream that has never begun is not tried again. */
@@ -451,9 +465,9 @@ static int run_stream(struct export_download *stream)
     }
     buf_done(&problem);
 
-    if (stream->code == CTL_OK && stream->total != export->messages)
+    if (stream->code == CTL_OK && stream->total != export->message_count)
         stream->code = ctl_fail(CTL_REFUSED, "the server has sent %s, not %" PRIu64,
-                                client_plural(stream->total, "message").text, export->messages);
+                                client_plural(stream->total, "message").text, export->message_count);
     return stream->code;
 }
 
@@ -472,7 +486,8 @@ int ctl_run_messages_export(struct ctl *ctl)
     code = close_output(&stream.export, code);
 
     if (code != CTL_OK && stream.is_begun)
-        ctl_fail(code, "the export is incomplete: it has %s", client_plural(stream.export.messages, "message").text);
+        ctl_fail(code, "the export is incomplete: it has %s",
+                 client_plural(stream.export.message_count, "message").text);
 
     buf_done(&stream.partial_line);
     buf_done(&stream.cursor);

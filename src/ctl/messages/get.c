@@ -63,7 +63,7 @@ struct get_output {
     struct client_table *table;
     struct buf messages, deleted, damaged; /* items of JSON lists */
     uint64_t count, first_seq, last_seq;
-    bool is_wide, more;
+    bool is_wide, has_more;
 };
 
 static void add_message(struct get_output *output, const struct jvalue *message)
@@ -99,8 +99,8 @@ static bool comes_first(const struct jvalue *item, const struct jvalue *other)
     return item != NULL && start_seq_of(item) < start_seq_of(other);
 }
 
-uint64_t ctl_each_seq(const struct jvalue *page, uint64_t next, void (*on_item)(const struct ctl_item *item, void *arg),
-                      void *arg)
+uint64_t ctl_each_seq(const struct jvalue *page, uint64_t next_seq,
+                      void (*on_item)(const struct ctl_item *item, void *arg), void *arg)
 {
     /* The page has three lists, each in the order of seqs. They are merged: `fronts` has the next item of each list. */
     enum { MESSAGES_LIST = 0 };
@@ -116,15 +116,15 @@ uint64_t ctl_each_seq(const struct jvalue *page, uint64_t next, void (*on_item)(
                 earliest = i;
         const struct jvalue *json = fronts[earliest];
         if (json == NULL)
-            return next;
+            return next_seq;
 
         /* Seqs that none of the lists has are reported as skipped. For the other gaps, the name of the list is the
          * kind of gap. */
         uint64_t start = start_seq_of(json), end = client_json_u64(json, "end_seq", start);
-        if (next != 0 && start > next)
-            on_item(&(struct ctl_item){next, start - 1, "skipped", NULL}, arg);
+        if (next_seq != 0 && start > next_seq)
+            on_item(&(struct ctl_item){next_seq, start - 1, "skipped", NULL}, arg);
         on_item(&(struct ctl_item){start, end, earliest == MESSAGES_LIST ? NULL : names[earliest], json}, arg);
-        next = end + 1;
+        next_seq = end + 1;
         fronts[earliest] = json->next;
     }
 }
@@ -217,27 +217,28 @@ static int get_pages(struct ctl *ctl, const struct ctl_channel *channel, struct 
     return code;
 }
 
-/* Adds the items of the pages to the output, in the order of their seqs. `more` says that the window has more
+/* Adds the items of the pages to the output, in the order of their seqs. `has_more` says that the window has more
  * messages than were fetched. */
-static void add_pages(const struct pages *pages, struct window window, bool more, struct get_output *output)
+static void add_pages(const struct pages *pages, struct window window, bool has_more, struct get_output *output)
 {
     bool is_newest = window.start == 0;
-    uint64_t next = window.start;
+    uint64_t next_seq = window.start;
     for (size_t i = 0; i < pages->count; i++) {
         /* without a start, the pages were fetched newest first */
         size_t at = is_newest ? pages->count - 1 - i : i;
-        next = ctl_each_seq(pages->items[at], next, add_item, output);
+        next_seq = ctl_each_seq(pages->items[at], next_seq, add_item, output);
     }
 
     output->first_seq = client_json_u64(pages->items[0], "first_seq", 0);
     output->last_seq = client_json_u64(pages->items[0], "last_seq", 0);
 
-    /* If the pages reach the end of the window, the seqs after the last item were skipped. */
-    uint64_t end = is_newest ? output->last_seq : MIN(window.end, output->last_seq);
-    bool reaches_end = is_newest || !more;
-    if (reaches_end && next != 0 && next <= end)
-        add_item(&(struct ctl_item){next, end, "skipped", NULL}, output);
-    output->more |= more;
+    /* If the pages reach the end of the window, the seqs after the last item were skipped. The newest messages always
+     * reach it, because has_more then means older ones. next_seq is 0 if their pages had no items. */
+    uint64_t end_seq = is_newest ? output->last_seq : MIN(window.end, output->last_seq);
+    bool reaches_end = is_newest || !has_more;
+    if (reaches_end && next_seq != 0 && next_seq <= end_seq)
+        add_item(&(struct ctl_item){next_seq, end_seq, "skipped", NULL}, output);
+    output->has_more |= has_more;
 }
 
 /* Adds the messages from start to end to the output, or the newest ones if start is 0. All ranges of the command
@@ -249,16 +250,16 @@ static int get_range(struct ctl *ctl, const struct ctl_channel *channel, uint64_
     uint64_t default_limit = start != 0 ? MESSAGES_MAX : 0;
     uint64_t limit = ctl->flags.has_limit ? ctl->flags.limit : default_limit;
     struct pages pages = {NULL, 0};
-    bool more = false;
+    bool has_more = false;
     if (limit != 0 && output->count >= limit) {
-        output->more = true;
+        output->has_more = true;
         return CTL_OK;
     }
 
     const struct window window = {start, end, limit != 0 ? limit - output->count : 0};
-    int code = get_pages(ctl, channel, window, &pages, &more);
+    int code = get_pages(ctl, channel, window, &pages, &has_more);
     if (code == CTL_OK)
-        add_pages(&pages, window, more, output);
+        add_pages(&pages, window, has_more, output);
 
     for (size_t i = 0; i < pages.count; i++)
         client_json_free(pages.items[i]);
@@ -304,7 +305,7 @@ static int write_output(struct ctl *ctl, struct get_output *output)
     struct buf out = BUF_INIT, json = BUF_INIT;
     buf_printf(&json, "{\"messages\":[%s],\"deleted\":[%s],\"damaged\":[%s],\"more\":%s}",
                buf_string(&output->messages), buf_string(&output->deleted), buf_string(&output->damaged),
-               output->more ? "true" : "false");
+               output->has_more ? "true" : "false");
 
     if (ctl->is_json)
         ctl_append_json(ctl, buf_bytes(&json), "messages", &out);
@@ -313,7 +314,7 @@ static int write_output(struct ctl *ctl, struct get_output *output)
     if (!ctl->is_json && output->last_seq != 0)
         buf_printf(&out, "%s shown; the channel has seq %" PRIu64 " to %" PRIu64 "%s\n",
                    client_plural(output->count, "message").text, output->first_seq, output->last_seq,
-                   output->more ? "; for more, use --limit or export" : "");
+                   output->has_more ? "; for more, use --limit or export" : "");
 
     int code = ctl_write_take(&out);
     buf_done(&json);

@@ -69,19 +69,20 @@ struct import_target {
     struct import_position import_position;
     uint64_t last_line;                          /* the number of its last line with a message or a hole */
     struct waiting_line *waiting, *last_waiting; /* owned */
-    bool has_begun;                              /* `waiting` has been flushed once */
+    bool has_flushed;                            /* `waiting` has been flushed once */
     uint64_t first_ms;                           /* its first timestamp; 0: none yet */
     /* The number of the stray line on which import_position depends. 0: none. */
     uint64_t stray_line;
-    uint64_t stray_ms;        /* the latest time that such a line can have in this channel; 0: not known yet */
+    uint64_t stray_max_ms;    /* the latest time that such a line can have in this channel; 0: not known yet */
     bool is_stopped_by_stray; /* the lines after stray_line could not wait longer; no more are sent */
 
     /* Used only by the worker's thread: */
     uint64_t failed_line; /* the failed line that has stopped the channel; 0: none */
-    struct map *stored;   /* owned; the server's messages, to compare lines with (add_stored). NULL: not fetched */
+    /* Owned; of the server's messages, to compare lines with (add_stored). NULL: not fetched. */
+    struct map *stored_fingerprints;
     /* The end of the channel on the server: its last seq, last timestamp and import position. It is fetched before
-     * `stored`, so that `stored` has all messages up to this end. A dry run advances last_seq as if it had stored
-     * the lines. */
+     * stored_fingerprints, so that these cover all messages up to this end. A dry run advances last_seq as if it had
+     * stored the lines. */
     struct {
         bool is_read;
         uint64_t last_seq, last_ms;

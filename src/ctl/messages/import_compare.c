@@ -10,7 +10,7 @@
  *   timestamp appeared. The server stores only lines after the highest position that it has seen.
  * - A fingerprint has two hashes of a message. id_hash covers its sender and its client_msg_no (an optional id that the
  *   sender gives it), and content_hash covers its sender and its payload.
- * - target->stored has the fingerprints of the server's messages, and target->end says where the channel ends there. */
+ * - target->stored_fingerprints is for the server's messages, and target->end says where the channel ends there. */
 #include "ctl/messages/import.h"
 
 #include "base/hash.h"
@@ -33,13 +33,13 @@ static struct bytes payload_text(const struct jvalue *message, struct arena *are
 struct fingerprint import_fingerprint(const struct jvalue *message, struct arena *arena)
 {
     struct bytes client_msg_no = client_json_text_of(client_json_find(message, "client_msg_no"));
-    uint64_t sender = hash64_of(client_json_text_of(client_json_find(message, "from_uid")), 0);
+    uint64_t sender_hash = hash64_of(client_json_text_of(client_json_find(message, "from_uid")), 0);
 
-    /* The lowest bit is set, because 0 means none. The seed of content_hash is inverted, so that a payload and an
-     * equal client_msg_no have different hashes: both kinds are keys of one map. */
-    struct fingerprint ret = {.content_hash = hash64_of_pair(~sender, payload_text(message, arena)) | 1};
+    /* Both hashes become keys of one map. With ~sender_hash, they differ even if the payload equals the client_msg_no.
+     * The `| 1` keeps them from being 0, which means "none". */
+    struct fingerprint ret = {.content_hash = hash64_of_pair(~sender_hash, payload_text(message, arena)) | 1};
     if (client_msg_no.len > 0)
-        ret.id_hash = hash64_of_pair(sender, client_msg_no) | 1;
+        ret.id_hash = hash64_of_pair(sender_hash, client_msg_no) | 1;
     return ret;
 }
 
@@ -86,34 +86,39 @@ static struct jvalue *get_with_retries(struct import_worker *worker, struct impo
     return ret;
 }
 
-/* The callback of read_stored: records a message fetched from the server in target->stored. With a client_msg_no,
- * the map goes from id_hash to content_hash. Without one, it goes from content_hash to the number of messages with
- * that sender and payload. The map's pointers hold these numbers. */
+/* The callback of read_stored: adds a message of the server to target->stored_fingerprints. The values of that map are
+ * numbers, cast to pointers. */
 static void add_stored(const struct ctl_item *page_item, void *arg)
 {
     struct import_target *target = arg;
     if (page_item->gap != NULL)
         return;
     struct fingerprint fingerprint = import_fingerprint(page_item->json, &target->worker->arena);
-    if (fingerprint.id_hash != 0)
-        map_put_u64(target->stored, fingerprint.id_hash, (void *)(uintptr_t)fingerprint.content_hash);
-    else
-        map_put_u64(target->stored, fingerprint.content_hash,
-                    (void *)((uintptr_t)map_find_u64(target->stored, fingerprint.content_hash) + 1));
+    struct map *stored = target->stored_fingerprints;
+
+    /* A message with a client_msg_no is found by that. Its content then shows whether an input line differs. */
+    if (fingerprint.id_hash != 0) {
+        map_put_u64(stored, fingerprint.id_hash, (void *)(uintptr_t)fingerprint.content_hash);
+        return;
+    }
+
+    /* Any other is found by its content. A sender may have said the same twice, so equal messages are counted. */
+    uintptr_t equal_count = (uintptr_t)map_find_u64(stored, fingerprint.content_hash);
+    map_put_u64(stored, fingerprint.content_hash, (void *)(equal_count + 1));
 }
 
 void import_free_stored(struct import_target *target)
 {
-    map_free(target->stored, NULL);
-    target->stored = NULL;
+    map_free(target->stored_fingerprints, NULL);
+    target->stored_fingerprints = NULL;
 }
 
-/* Fetches into target->stored the messages that this or a later line could duplicate: those since
- * item->import_position.time_ms, because no such line can have been stored with an earlier time. Returns false if the
- * import has stopped, or the line has failed. */
+/* Fills target->stored_fingerprints with the server's messages that this line, or a later one, could duplicate. An
+ * import never stores a line with a time before that of its import position, so older messages are not fetched. Returns
+ * false if the import has stopped, or the line has failed. */
 static bool read_stored(struct import_worker *worker, struct import_item *item)
 {
-    item->target->stored = map_new();
+    item->target->stored_fingerprints = map_new();
     uint64_t from_seq = 1;
     for (bool more = true; more;) {
         struct buf path = BUF_INIT;
@@ -185,17 +190,19 @@ void import_settle_old(struct import_worker *worker, struct import_item *item)
 {
     struct import_target *target = item->target;
 
-    /* The server has skipped the line. If the line is after the end that was last read, that end is out of date. */
+    /* The server skips only lines up to the channel's import position. So if this line is after the position in
+     * target->end, that was never read or is out of date: a request whose reply was lost may have stored the line.
+     * Read the end and the messages again. */
     bool is_beyond_known_end = import_position_is_after(item->import_position, target->end.import_position);
     if (is_beyond_known_end && !import_is_dry_run(worker->import)) {
-        import_free_stored(target); /* it may be stale: a request whose reply was lost may have stored this line */
+        import_free_stored(target);
         if (!import_read_channel_end(worker, item))
             return;
     }
 
-    if (target->stored == NULL && !read_stored(worker, item))
+    if (target->stored_fingerprints == NULL && !read_stored(worker, item))
         return;
-    import_settle(worker, item, match_stored(target->stored, item->fingerprint));
+    import_settle(worker, item, match_stored(target->stored_fingerprints, item->fingerprint));
 }
 
 /* Returns the outcome of a line that was new to the server. is_blocked: its sender is blocked, so that it was not
@@ -253,7 +260,10 @@ static void predict_new(struct import_worker *worker, struct import_item *item)
         import_fail_lines(worker->import, item->line, item->line, CTL_REFUSED, refusal);
         return;
     }
-    import_settle_new(worker, item, item->is_blocked, /* stored_ms */ MAX(item->time_ms, target->end.last_ms));
+
+    /* The server gives no message a time before that of the channel's last one. */
+    uint64_t stored_ms = MAX(item->time_ms, target->end.last_ms);
+    import_settle_new(worker, item, item->is_blocked, stored_ms);
 }
 
 void import_predict(struct import_worker *worker, struct import_item *item)

@@ -130,8 +130,10 @@ static void write_members(struct import *import, const struct jvalue *line, cons
         jwrite_comma(out);
         jwrite_string(out, member->key);
         buf_append_string(out, ":");
+
+        /* A retimed message may have become later than its edit. The time of the edit then moves with it. */
         bool is_edit_time = words_has("edited_at", member->key) && member->is_integer;
-        if (is_edit_time && item->is_retimed) /* an edit cannot come before its message */
+        if (is_edit_time && item->is_retimed)
             jwrite_u64(out, MAX(client_json_u64(line, "edited_at", 0), item->time_ms));
         else
             buf_append_bytes(out, member->raw);
@@ -189,19 +191,22 @@ static bool add_to_batch(struct import *import, struct import_item item, struct 
     item.text.end = batch->text.len;
     batch->items[batch->count++] = item;
 
-    /* The final report needs this to say whether a stray line can still be corrected in its place. */
+    /* A stray line before last_sent_line can no longer be corrected in its place, because that could shift the import
+     * positions of sent lines. The final report tells the user so. */
     if (!import_has_seq(&item))
         import->last_sent_line = MAX(import->last_sent_line, item.line);
     return true;
 }
 
-/* Moves the waiting lines of a channel to its worker's batch. Lines that have no time yet get the channel's first
- * timestamp. If the channel still depends on a stray line (target->stray_line), the lines after that one fail
- * instead, and the channel stops. Returns false if the import has stopped. */
+/* Ends the wait of a channel's lines, and moves them to its worker's batch. Lines that have no time yet get the
+ * channel's first timestamp. Returns false if the import has stopped.
+ *
+ * If the wait ends early, at the end of the input or of the memory for it, target->stray_line may still be set. The
+ * lines after that stray line could then be stored twice by a later import. So they fail, and the channel stops. */
 static bool flush_waiting(struct import *import, struct import_target *target)
 {
     bool may_continue = true;
-    target->has_begun = true;
+    target->has_flushed = true;
     target->is_stopped_by_stray = target->stray_line != 0;
 
     while (target->waiting != NULL) {
@@ -250,32 +255,33 @@ static uint64_t read_time(const struct jvalue *time)
  * stays in the line, so that the server reports it. */
 static void set_import_position(const struct import *import, const struct jvalue *line, struct import_item *item)
 {
-    struct import_position *reached = &item->target->import_position;
+    struct import_position *channel_position = &item->target->import_position;
 
     const struct jvalue *time = jvalue_find(line, "timestamp");
     bool has_time = time != NULL && time->kind != JVALUE_NULL;
     if (has_time)
         item->time_ms = read_time(time);
 
-    /* A dry run reports a time in the future, and judges the later lines as if it had been corrected. */
-    bool is_ignored = import_is_dry_run(import) && item->time_ms > clock_wall_ms();
+    /* The server refuses a time in the future. A dry run goes on after such a line, and must not give that time to the
+     * later lines. */
+    bool ignores_time = import_is_dry_run(import) && item->time_ms > clock_wall_ms();
 
     /* A later time starts a new count. Holes are not counted. */
-    if (item->time_ms > reached->time_ms && !is_ignored)
-        *reached = (struct import_position){item->time_ms, 0};
+    if (item->time_ms > channel_position->time_ms && !ignores_time)
+        *channel_position = (struct import_position){item->time_ms, 0};
     if (!item->is_hole)
-        reached->count++;
-    item->import_position = *reached;
+        channel_position->count++;
+    item->import_position = *channel_position;
     if (item->target->first_ms == 0)
-        item->target->first_ms = reached->time_ms;
+        item->target->first_ms = channel_position->time_ms;
 
     /* The timestamps of a channel must not decrease. So a line with an earlier time, or a message without one, gets
      * the latest time so far. */
     bool needs_time = !has_time && !item->is_hole;
-    bool goes_back_in_time = item->time_ms != 0 && item->time_ms < reached->time_ms;
+    bool goes_back_in_time = item->time_ms != 0 && item->time_ms < channel_position->time_ms;
     item->is_retimed = needs_time || goes_back_in_time;
     if (item->is_retimed)
-        item->time_ms = reached->time_ms;
+        item->time_ms = channel_position->time_ms;
 }
 
 /* Returns the item for the current line, with the seq of its message or the seqs of its hole, if it has any. */
@@ -302,43 +308,50 @@ static bool is_sender_blocked(const struct import *import, const struct jvalue *
     return map_find(import->blocked_users, client_json_text_of(jvalue_find(line, "from_uid"))) != NULL;
 }
 
-/* Records whether the import position of item depends on a stray line, which is a failed line whose channel is
- * unknown.
+/* Sets target->stray_line while it is unsafe to send the lines of item's channel because of a stray line, and clears it
+ * when that is safe again.
  *
- * The stray line may belong to this channel. If the user corrects it and imports again, the counts in the positions
- * of the lines after it are one higher, and the last of these lines would be stored twice. This holds until a line
- * has a later time than the stray line, because a later time starts a new count. */
+ * For example, lines 1 to 3 have the same time, and line 2 is a stray line. Lines 1 and 3 get the counts 1 and 2 in
+ * their import positions. If the user corrects line 2 and it is of this channel, the next import gives line 3 the count
+ * 3, and the server would store it a second time. The danger ends at a line with a later time than the stray line,
+ * because that starts a new count. */
 static void track_stray_line(const struct import *import, const struct import_item *item)
 {
     struct import_target *target = item->target;
-    uint64_t stray_line = import->strays.count == 0 ? 0 : import->strays.lines[import->strays.count - 1];
+    uint64_t newest_stray_line = import->strays.count == 0 ? 0 : import->strays.lines[import->strays.count - 1];
 
     /* A new stray line has come since the previous line of this channel. */
-    if (stray_line > target->last_line) {
-        target->stray_ms = 0;
+    if (newest_stray_line > target->last_line) {
+        target->stray_max_ms = 0;
         if (target->stray_line == 0)
-            target->stray_line = stray_line;
+            target->stray_line = newest_stray_line;
     }
 
     /* With --channel, the stray line is known to be of this channel, and stops it like any failed line. */
-    if (item->is_retimed || import->fixed_channel != NULL)
+    if (import->fixed_channel != NULL)
+        return;
+    if (item->is_retimed) /* its time says nothing about that of the stray line */
         return;
 
-    /* The time of the stray line is at most that of the next line that has one. A still later time ends the
-     * dependence. */
-    if (target->stray_ms == 0)
-        target->stray_ms = item->time_ms;
-    else if (item->time_ms > target->stray_ms)
+    /* The time of the stray line is unknown, but at most that of the first line after it. */
+    if (target->stray_max_ms == 0)
+        target->stray_max_ms = item->time_ms;
+    else if (item->time_ms > target->stray_max_ms)
         target->stray_line = 0;
 }
 
-/* Returns whether the lines of this channel are kept back until one has a later timestamp. Either the channel has
- * had no timestamp yet that they could take, or their import positions depend on a stray line. No line waits if too
- * many bytes are waiting. */
+/* Returns whether the lines of this channel are kept back until one has a later timestamp. */
 static bool must_wait(const struct import *import, const struct import_target *target)
 {
-    bool needs_time = target->import_position.time_ms == 0 && !target->has_begun;
-    return (needs_time || target->stray_line != 0) && import->waiting_bytes <= WAITING_MAX_BYTES;
+    if (import->waiting_bytes > WAITING_MAX_BYTES)
+        return false;
+
+    /* If the user corrects the stray line and imports again, lines that were sent now could be stored twice. */
+    if (target->stray_line != 0)
+        return true;
+
+    /* Lines without a timestamp at the start of a channel will take its first one, unless some were sent already. */
+    return target->import_position.time_ms == 0 && !target->has_flushed;
 }
 
 /* Adds a line with a message or a hole to its worker's batch, or to the waiting lines. If its channel has stopped,
@@ -367,7 +380,7 @@ static bool queue_message(struct import *import, const struct jvalue *line, stru
         return true;
     }
 
-    /* The lines that have waited go first, so that the channel keeps its order. */
+    /* The lines that have waited go first, so that the channel keeps its order. Flushing them may stop the channel. */
     if (!flush_waiting(import, target))
         return false;
     if (target->is_stopped_by_stray) {
@@ -432,8 +445,8 @@ static bool apply_hold(struct import *import, struct bytes text)
     return code == CTL_OK;
 }
 
-/* Whether the line is a setting: it has `member` and no payload. A line with both is treated as a message. The
- * server will refuse it, but it advances target->last_seq like any message. */
+/* Returns whether the line is the kind of setting that `member` names, such as "hold". A line that also has a payload
+ * counts as a message, which the server will refuse. */
 static bool is_setting(const struct jvalue *line, const char *member)
 {
     return jvalue_find(line, member) != NULL && jvalue_find(line, "payload") == NULL;

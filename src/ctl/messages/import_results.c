@@ -170,9 +170,10 @@ static void print_advice(const struct import *import)
 
 int import_report(struct import *import, uint64_t started_ms)
 {
-    /* One is added because the rate is divided by this time. */
+    /* The + 1 prevents a division by 0 when the messages per second are computed. */
     uint64_t elapsed_ms = clock_mono_ms() - started_ms + 1;
-    int written = import->ctl->is_json ? write_totals_json(import, elapsed_ms) : write_totals_text(import, elapsed_ms);
+    int write_code =
+        import->ctl->is_json ? write_totals_json(import, elapsed_ms) : write_totals_text(import, elapsed_ms);
     print_notes(import);
     if (!import_is_dry_run(import))
         print_advice(import);
@@ -185,5 +186,5 @@ int import_report(struct import *import, uint64_t started_ms)
     /* These lines have not failed, but their messages are not stored either. */
     if (import->counts[DELETED] > 0 || import->counts[BLOCKED] > 0)
         return CTL_REFUSED;
-    return written;
+    return write_code;
 }

@@ -39,8 +39,8 @@ static void fail_item(struct import_worker *worker, struct import_item *item, in
     target->end.last_seq = MAX(target->end.last_seq, item->seqs.end);
 }
 
-/* Returns whether a line has no outcome yet, and comes after the failed line of its channel. A line before the
- * failed one is still sent: the server may have refused it only because of another channel. */
+/* Returns whether a line has no outcome yet, and comes after a failed line of its channel, so that it must not be sent.
+ * An earlier line of that channel can lack an outcome too, and is still sent. */
 static bool follows_failed_line(const struct import_item *item)
 {
     uint64_t failed_line = item->target->failed_line;
@@ -56,24 +56,25 @@ static bool is_next_line(const struct import_item *item, const struct import_ite
 /* Fails the lines of the batch that come after a failed line of their channel. Consecutive lines get one report. */
 static void fail_lines_of_stopped_channels(struct import_worker *worker, struct import_batch *batch)
 {
-    uint64_t first = 0; /* the first of the consecutive lines that get one report; 0: none */
+    uint64_t first_line = 0; /* the first of the consecutive lines that get one report; 0: none */
     for (size_t i = 0; i < batch->count; i++) {
         struct import_item *item = &batch->items[i], *next = item + 1;
         if (!follows_failed_line(item))
             continue;
         item->is_settled = true;
-        if (first == 0)
-            first = item->line;
+        if (first_line == 0)
+            first_line = item->line;
 
         bool has_next = i + 1 < batch->count;
-        if (has_next && follows_failed_line(next) && is_next_line(item, next))
+        bool shares_report_with_next = has_next && follows_failed_line(next) && is_next_line(item, next);
+        if (shares_report_with_next)
             continue;
 
         buf_clear(&worker->problem);
         buf_printf(&worker->problem, "not stored, because line %" PRIu64 " of the same channel has failed",
                    item->target->failed_line);
-        import_fail_lines(worker->import, first, item->line, CTL_REFUSED, buf_string(&worker->problem));
-        first = 0;
+        import_fail_lines(worker->import, first_line, item->line, CTL_REFUSED, buf_string(&worker->problem));
+        first_line = 0;
     }
 }
 
@@ -88,17 +89,24 @@ static struct bytes next_line(struct bytes *rest)
     return ret;
 }
 
-/* Counts the outcome of a line that the server has accepted. `result` is the server's JSON for that line. A new
- * message that is marked as deleted has a blocked sender. A duplicate without a seq is a line that the server has
- * skipped, because earlier imports have already passed its place in the channel (its import position). */
+/* Counts the outcome of a line that the server has accepted. `result` is the server's JSON for that line. */
 static void settle_accepted(struct import_worker *worker, struct import_item *item, const struct jvalue *result)
 {
-    bool is_deleted = client_json_bool(result, "is_deleted", false);
-    if (import_is_dry_run(worker->import))
+    if (import_is_dry_run(worker->import)) {
         import_predict(worker, item);
-    else if (!client_json_bool(result, "duplicate", false))
-        import_settle_new(worker, item, is_deleted, client_json_u64(result, "timestamp", 0));
-    else if (client_json_u64(result, "message_seq", 0) == 0)
+        return;
+    }
+
+    /* The line is new. The server marks a new message as deleted if its sender is blocked. */
+    bool is_deleted = client_json_bool(result, "is_deleted", false);
+    if (!client_json_bool(result, "duplicate", false)) {
+        import_settle_new(worker, item, /* is_blocked */ is_deleted, client_json_u64(result, "timestamp", 0));
+        return;
+    }
+
+    /* The line is a duplicate. If the result has no seq, the server knows only that an earlier import has passed this
+     * place in the channel, and the message must be looked for. */
+    if (client_json_u64(result, "message_seq", 0) == 0)
         import_settle_old(worker, item);
     else
         import_settle(worker, item, is_deleted ? DELETED : KNOWN);
@@ -160,7 +168,7 @@ static void handle_refused_request(struct import_worker *worker)
 
     /* Halve the request until the bad line is alone. */
     worker->sent_max = worker->sent_count / 2;
-    worker->sent_count = 0; /* retry at once with the smaller request */
+    worker->sent_count = 0; /* tells send_batch to retry without a pause */
 }
 
 /* Sends worker->body once, and processes the reply. After a failure, worker->problem has the reason. */
@@ -254,7 +262,7 @@ void import_apply_settings(struct import *import, struct client *client, const s
         int code = ctl_import_setting(&setting);
         if (code == CTL_UNREACHABLE) {
             import_pause_or_stop(import, ++tries, deferred->line, buf_string(&setting.problem));
-            continue;
+            continue; /* with the same setting */
         }
 
         if (code == CTL_OK)

@@ -211,6 +211,7 @@ static bool is_same_value(const char *name, const json_t *a, const json_t *b)
  * Also refuses a new setting if other lines of the import have failed, because it could delete their messages. */
 static int compare_with_cluster(struct ctl_setting *setting, json_t *present, const json_t *wanted)
 {
+    /* A member that is null counts as absent, so the copy leaves it out. */
     json_t *given = copy_members(wanted, /* prefix */ ""), *value;
     const char *name;
     bool is_same = json_object_size(present) == json_object_size(given);
@@ -329,6 +330,8 @@ static int import_hold(struct ctl_setting *setting, const json_t *hold)
     client_url_append_encoded(&path, bytes_of_string(name));
 
     int code = send_request(setting, CLIENT_GET, holds_path, /* body */ NULL, &reply);
+
+    /* is_known only decides how the line is counted. The hold is sent in any case. */
     setting->is_known = false;
     JTREE_EACH (item, json_object_get(reply, "holds"))
         setting->is_known |= strcmp(jtree_get_text(item, "name", ""), name) == 0;
@@ -401,13 +404,15 @@ int ctl_import_setting(struct ctl_setting *setting)
 {
     const json_t *line = setting->line;
 
-    /* Besides the setting itself, the line may only name its channel. */
-    size_t other_members = json_object_size(line) - 1;
     buf_clear(&setting->problem);
-    if (setting->channel != NULL)
-        other_members -=
-            (json_object_get(line, "channel_type") != NULL) + (json_object_get(line, "channel_id") != NULL);
-    if (other_members > 0)
+
+    /* One member is the setting itself. Besides that, the line may only name its channel. */
+    size_t allowed_members = 1;
+    if (setting->channel != NULL && json_object_get(line, "channel_type") != NULL)
+        allowed_members++;
+    if (setting->channel != NULL && json_object_get(line, "channel_id") != NULL)
+        allowed_members++;
+    if (json_object_size(line) != allowed_members)
         return refuse(setting, "a line with a setting has other members");
 
     if (setting->channel != NULL)

@@ -87,13 +87,13 @@ static void show_item(const struct ctl_item *item, void *arg)
 /* Shows a page of stored messages, and saves the position from which the stream will continue. */
 static void show_page(struct tail_printer *tail, const struct jvalue *root)
 {
-    ctl_each_seq(root, /* next */ 0, show_item, tail);
+    ctl_each_seq(root, /* next_seq */ 0, show_item, tail);
     snprintf(tail->event_id, sizeof(tail->event_id), "%s", client_json_text(root, "position", ""));
 
     /* After the last page, continue from the channel's last seq, which is higher if the newest messages are deleted. */
-    uint64_t last = client_json_u64(root, "last_seq", 0);
-    if (!client_json_bool(root, "more", false) && last > tail->shown_seq)
-        tail->shown_seq = last;
+    uint64_t last_seq = client_json_u64(root, "last_seq", 0);
+    if (!client_json_bool(root, "more", false) && last_seq > tail->shown_seq)
+        tail->shown_seq = last_seq;
 }
 
 static void add_consistency(const struct tail_printer *tail, struct buf *path)
@@ -128,6 +128,8 @@ static int show_stored(struct tail_printer *tail)
 
         if (code == CTL_OK)
             show_page(tail, root);
+
+        /* The newest messages reach the end of the channel, so --follow continues from there. */
         if (code == CTL_OK && !flags->has_after_seq)
             tail->shown_seq = client_json_u64(root, "last_seq", tail->shown_seq);
         client_json_free(root);

@@ -60,12 +60,12 @@ static int ask_all(struct ctl *ctl)
         buf_printf(&out, "%s\n", buf_string(&state));
     }
 
-    int written = ctl->is_json ? ctl_write_tree(ctl, root, "servers") : ctl_write(buf_bytes(&out));
+    int write_code = ctl->is_json ? ctl_write_tree(ctl, root, "servers") : ctl_write(buf_bytes(&out));
     json_decref(root);
     client_reply_done(&reply);
     buf_done(&out);
     buf_done(&state);
-    return code == CTL_OK ? written : code;
+    return code == CTL_OK ? write_code : code;
 }
 
 /* A callback of ctl_each_replica: counts the replicas whose state their leader does not know, in the uint64_t at
@@ -91,12 +91,10 @@ static bool are_nodes_ready(const json_t *cluster, struct buf *why)
     return true;
 }
 
-/* Returns whether all servers and members are ready, and every slot has a leader and all its replicas. Writes a
- * summary, or the first problem, to *why. */
-static bool check_health(struct ctl *ctl, struct buf *why)
+/* Returns whether every given server is ready. Writes the answer of the last one that was asked to *why. */
+static bool are_servers_ready(struct ctl *ctl, struct buf *why)
 {
     struct client_reply reply;
-    json_t *cluster = NULL;
     bool is_ready = true;
     client_reply_init(&reply);
     for (size_t i = 0; is_ready && i < client_servers_count(ctl->client); i++) {
@@ -104,48 +102,56 @@ static bool check_health(struct ctl *ctl, struct buf *why)
         is_ready = ask_health(ctl, i, /* asks_ready */ true, /* shows_url */ true, &reply, why) == CTL_OK;
     }
     client_reply_done(&reply);
-    if (!is_ready)
+    return is_ready;
+}
+
+/* Returns whether all servers and nodes are ready, and every slot has a leader and all its replicas. Writes a summary,
+ * or the first problem, to *why. */
+static bool check_health(struct ctl *ctl, struct buf *why)
+{
+    if (!are_servers_ready(ctl, why))
         return false;
 
+    /* If this request fails, `cluster` stays NULL, which reads as empty. The status is reported below. */
+    json_t *cluster = NULL;
     int status = ctl_get_quietly(ctl, CTL_CLUSTER_REPORTS, &cluster);
     if (!are_nodes_ready(cluster, why)) {
         json_decref(cluster);
         return false;
     }
 
-    /* "copies" compares the replicas that are up, in the slot that has the fewest, with the wanted number. */
     uint64_t slot_count = jtree_get_u64(cluster, "slot_count", 0);
     uint64_t slots_with_leader = jtree_get_u64(cluster, "led_slot_count", 0);
-    uint64_t degraded = jtree_get_u64(cluster, "degraded_slot_count", 0);
+    uint64_t degraded_slots = jtree_get_u64(cluster, "degraded_slot_count", 0);
     const json_t *copies = json_object_get(cluster, "copies");
-    uint64_t copies_up = jtree_get_u64(copies, "up_count", 0);
+    uint64_t copies_up = jtree_get_u64(copies, "up_count", 0); /* in the slot that has the fewest replicas up */
     uint64_t copies_wanted = jtree_get_u64(copies, "wanted_count", 0);
-    uint64_t unknown = 0; /* replicas whose state a new leader does not know yet */
+    uint64_t unknown_replicas = 0; /* replicas whose state a new leader does not know yet */
     json_decref(cluster);
 
     /* So far the counts are the view of one node. Only the leaders know the state of all replicas, so ask them
      * before the cluster is called healthy. */
-    if (status == 200 && degraded == 0) {
+    if (status == 200 && degraded_slots == 0) {
         json_t *slots = NULL;
         status = ctl_get_quietly(ctl, "/v1/slots", &slots);
-        degraded = ctl_count_degraded(slots);
-        ctl_each_replica(slots, count_unknown, &unknown);
+        degraded_slots = ctl_count_degraded(slots);
+        ctl_each_replica(slots, count_unknown, &unknown_replicas);
         json_decref(slots);
     }
 
     buf_clear(why);
     if (status != 200)
         buf_printf(why, "the state of the cluster is unknown: status %d", status);
-    else if (degraded == 0 && unknown > 0)
+    else if (degraded_slots == 0 && unknown_replicas > 0)
         buf_append_string(why, "the state of some replicas is not known yet");
     else
         buf_printf(why, "%" PRIu64 " of %s with a leader, %" PRIu64 " degraded", slots_with_leader,
-                   client_plural(slot_count, "slot").text, degraded);
+                   client_plural(slot_count, "slot").text, degraded_slots);
     if (copies_up < copies_wanted)
         buf_printf(why, "; %" PRIu64 " of %" PRIu64 " copies up", copies_up, copies_wanted);
 
     bool has_all_leaders = slot_count > 0 && slots_with_leader == slot_count;
-    bool has_all_replicas = degraded == 0 && unknown == 0;
+    bool has_all_replicas = degraded_slots == 0 && unknown_replicas == 0;
     return status == 200 && has_all_leaders && has_all_replicas;
 }
 
@@ -159,7 +165,7 @@ static int wait_until_healthy(struct ctl *ctl)
 
     bool is_healthy = check_health(ctl, &why);
     while (!is_healthy && clock_mono_ms() + POLL_MS < until_ms) {
-        /* The text also serves as the state of the line, so that each change of it is shown at once. */
+        /* The line is redrawn at once when its state, the first text, changes. So `why` is passed for both. */
         client_line_set(&line, buf_string(&why), buf_string(&why));
         ctl_sleep_ms(POLL_MS);
         is_healthy = check_health(ctl, &why);

@@ -55,7 +55,8 @@ void ctl_each_replica(const json_t *slots, void (*on_replica)(const struct ctl_r
         uint64_t leader = jtree_get_u64(slot, "leader", 0);
         const json_t *replicas = json_object_get(slot, "replicas");
 
-        /* Only the leader knows the state of the replicas. Without its view, one row stands for the whole slot. */
+        /* Only the leader knows the state of the replicas, and "view" says whether the data comes from it. If not, one
+         * row stands for the whole slot. */
         if (leader == 0 || strcmp(jtree_get_text(slot, "view", ""), "leader") != 0) {
             struct ctl_replica row = replica_of(slot, NULL);
             row.node = leader;

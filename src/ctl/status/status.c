@@ -34,7 +34,7 @@ enum { LAGGING_ROWS = 10, LIST_TIMEOUT_MS = 3000 };
 /* Counts over all replicas. */
 struct replica_totals {
     struct ctl_replica *lagging; /* owned; the replicas that are not up to date, the worst first */
-    size_t replicas, up_to_date, lagging_count, leaderless, unseen;
+    size_t replicas, up_to_date, lagging_count, leaderless_slots, unseen_slots;
     size_t lagging_slots; /* the slots that are known to have a replica that is not up to date */
     uint64_t max_lag, max_lag_slot, max_lag_node;
 };
@@ -46,8 +46,8 @@ struct overview {
     json_t *alarms, *jobs;          /* owned: the replies to /v1/alarms and /v1/jobs; NULL: unknown */
     int alarms_status, jobs_status; /* the HTTP status of these two replies; 0: no valid reply */
     struct replica_totals totals;
-    size_t ready, alarms_count;
-    uint64_t slots_total, slots_with_leader, degraded;
+    size_t ready_nodes, alarms_count;
+    uint64_t slots_total, slots_with_leader, degraded_slots;
     bool is_healthy;
 };
 
@@ -58,8 +58,8 @@ static void add_to_totals(const struct ctl_replica *replica, void *arg)
     struct replica_totals *totals = arg;
     bool is_leaderless = strcmp(replica->state, "leaderless") == 0, is_unseen = strcmp(replica->state, "unseen") == 0;
     totals->replicas++;
-    totals->leaderless += is_leaderless;
-    totals->unseen += is_unseen;
+    totals->leaderless_slots += is_leaderless;
+    totals->unseen_slots += is_unseen;
 
     if (replica->lag > totals->max_lag) {
         totals->max_lag = replica->lag;
@@ -98,16 +98,17 @@ static void assess_health(struct overview *overview)
     overview->slots_total = jtree_get_u64(overview->cluster, "slot_count", 0);
     overview->slots_with_leader = jtree_get_u64(overview->cluster, "led_slot_count", 0);
 
+    /* The node that has answered and the slots' leaders each count the degraded slots. The worse count is shown. */
     uint64_t by_answering_node = jtree_get_u64(overview->cluster, "degraded_slot_count", 0);
     uint64_t by_leaders = ctl_count_degraded(overview->slots);
-    overview->degraded = MAX(by_answering_node, by_leaders);
+    overview->degraded_slots = MAX(by_answering_node, by_leaders);
 
     JTREE_EACH (node, overview->nodes)
-        overview->ready += ctl_node_problem(overview->cluster, node) == NULL;
+        overview->ready_nodes += ctl_node_problem(overview->cluster, node) == NULL;
     overview->alarms_count = json_array_size(json_object_get(overview->alarms, "alarms"));
 
-    bool are_nodes_ready = overview->ready == json_array_size(overview->nodes);
-    bool are_slots_whole = overview->slots_with_leader == overview->slots_total && overview->degraded == 0;
+    bool are_nodes_ready = overview->ready_nodes == json_array_size(overview->nodes);
+    bool are_slots_whole = overview->slots_with_leader == overview->slots_total && overview->degraded_slots == 0;
     bool have_all_answered =
         overview->alarms != NULL && json_array_size(json_object_get(overview->alarms, "unreachable")) == 0;
     overview->is_healthy = are_nodes_ready && are_slots_whole && overview->alarms_count == 0 && have_all_answered;
@@ -178,16 +179,17 @@ static void append_lag(const struct replica_totals *totals, struct buf *out)
     if (totals->lagging_slots > 0)
         buf_printf(out, "in %s", client_plural(totals->lagging_slots, "slot").text);
     else
-        buf_append_string(out, totals->leaderless + totals->unseen == 0 ? "none" : "none seen");
+        buf_append_string(out, totals->leaderless_slots + totals->unseen_slots == 0 ? "none" : "none seen");
 
     if (totals->max_lag > 0)
         buf_printf(out, ", up to %s (slot %" PRIu64 ", node %" PRIu64 ")", client_plural(totals->max_lag, "entry").text,
                    totals->max_lag_slot, totals->max_lag_node);
 
-    if (totals->leaderless > 0)
-        buf_printf(out, "; unknown in %s without a leader", client_plural(totals->leaderless, "slot").text);
-    if (totals->unseen > 0)
-        buf_printf(out, "; unknown in %s whose leader did not answer", client_plural(totals->unseen, "slot").text);
+    if (totals->leaderless_slots > 0)
+        buf_printf(out, "; unknown in %s without a leader", client_plural(totals->leaderless_slots, "slot").text);
+    if (totals->unseen_slots > 0)
+        buf_printf(out, "; unknown in %s whose leader did not answer",
+                   client_plural(totals->unseen_slots, "slot").text);
     buf_append_string(out, "\n");
 }
 
@@ -219,17 +221,17 @@ static void append_backup(const json_t *cluster, struct buf *out)
         buf_append_string(out, "never: run 'lethectl backup' without --base\n");
 }
 
-/* Counts the nodes whose version has features that the cluster does not use yet, which shows in a higher feature
- * level. A cluster reports level 0 until it has stored a level, and the count is then 0. */
+/* Counts the nodes whose version has features that the cluster does not use yet. A feature level is a number that grows
+ * with such features: each node reports the one that it supports, and the cluster the one that is enabled. */
 static size_t count_upgraded(const struct overview *overview)
 {
-    uint64_t level = jtree_get_u64(overview->cluster, "feature_level", 0);
-    if (level == 0)
+    uint64_t enabled_level = jtree_get_u64(overview->cluster, "feature_level", 0);
+    if (enabled_level == 0) /* the cluster has not stored a level yet */
         return 0;
 
     size_t count = 0;
     JTREE_EACH (node, overview->nodes)
-        count += jtree_get_u64(node, "feature_level", 0) > level;
+        count += jtree_get_u64(node, "feature_level", 0) > enabled_level;
     return count;
 }
 
@@ -319,7 +321,7 @@ static void append_overdue(const struct overview *overview, struct buf *out)
  * no leader that answered. */
 static void add_lag_cell(struct client_table *table, const struct replica_totals *totals, uint64_t node)
 {
-    bool is_known = totals->leaderless + totals->unseen == 0;
+    bool is_known = totals->leaderless_slots + totals->unseen_slots == 0;
     uint64_t lag = 0;
     for (size_t i = 0; i < totals->lagging_count; i++) {
         if (totals->lagging[i].node == node) {
@@ -411,9 +413,9 @@ static void append_overview(const struct overview *overview, struct buf *out)
     buf_printf(out, "cluster   %s, version %s, %s: %s\n", jtree_get_text(overview->cluster, "cluster_name", "-"),
                jtree_get_text(overview->cluster, "version", "-"), time,
                overview->is_healthy ? "healthy" : "NOT HEALTHY");
-    buf_printf(out, "nodes     %zu: %zu ready\n", json_array_size(overview->nodes), overview->ready);
+    buf_printf(out, "nodes     %zu: %zu ready\n", json_array_size(overview->nodes), overview->ready_nodes);
     buf_printf(out, "slots     %" PRIu64 ": %" PRIu64 " with a leader, %" PRIu64 " degraded\n", overview->slots_total,
-               overview->slots_with_leader, overview->degraded);
+               overview->slots_with_leader, overview->degraded_slots);
 
     append_replicas_up(overview->cluster, out);
     append_lag(&overview->totals, out);
@@ -444,7 +446,7 @@ static json_t *overview_json(const struct overview *overview)
     const struct replica_totals *totals = &overview->totals;
 
     /* Each leaderless or unseen slot was counted as one replica, of which nothing is known. */
-    size_t unknown = totals->leaderless + totals->unseen;
+    size_t unknown_slots = totals->leaderless_slots + totals->unseen_slots;
     json_t *nodes = json_array(), *lagging = json_array();
 
     JTREE_EACH (node, overview->nodes) {
@@ -460,10 +462,10 @@ static json_t *overview_json(const struct overview *overview)
 
     json_t *slots = JTREE_OBJECT({"total", jtree_u64(overview->slots_total)},
                                  {"with_leader", jtree_u64(overview->slots_with_leader)},
-                                 {"degraded", jtree_u64(overview->degraded)});
-    json_t *replicas =
-        JTREE_OBJECT({"total", jtree_u64(totals->replicas - unknown)}, {"up_to_date", jtree_u64(totals->up_to_date)},
-                     {"max_lag", jtree_known(unknown == 0, totals->max_lag)});
+                                 {"degraded", jtree_u64(overview->degraded_slots)});
+    json_t *replicas = JTREE_OBJECT({"total", jtree_u64(totals->replicas - unknown_slots)},
+                                    {"up_to_date", jtree_u64(totals->up_to_date)},
+                                    {"max_lag", jtree_known(unknown_slots == 0, totals->max_lag)});
 
     return JTREE_OBJECT({"healthy", json_boolean(overview->is_healthy)},
                         {"cluster_name", jtree_text(jtree_get_text(overview->cluster, "cluster_name", ""))},
@@ -513,9 +515,9 @@ int ctl_run_status(struct ctl *ctl)
             buf_append_string(&out, "\n");
 
         code = refresh(ctl, &out);
-        int written = ctl_write_take(&out);
-        if (written != CTL_OK)
-            return written;
+        int write_code = ctl_write_take(&out);
+        if (write_code != CTL_OK)
+            return write_code;
 
         refreshes_left--;
         uint64_t took_ms = clock_mono_ms() - begun_ms;
