@@ -61,10 +61,9 @@ struct client *client_new(const struct client_options *options)
     long connect_ms = options->connect_timeout_ms != 0 ? (long)options->connect_timeout_ms : CONNECT_TIMEOUT_MS;
     client->timeout_ms = options->timeout_ms != 0 ? options->timeout_ms : TIMEOUT_MS;
 
-    /* Without PATH_AS_IS, libcurl would remove "." and ".." from a path, although they can be names. */
     curl_easy_setopt(client->curl, CURLOPT_CONNECTTIMEOUT_MS, connect_ms);
     curl_easy_setopt(client->curl, CURLOPT_NOSIGNAL, 1L);
-    curl_easy_setopt(client->curl, CURLOPT_PATH_AS_IS, 1L);
+    curl_easy_setopt(client->curl, CURLOPT_PATH_AS_IS, 1L); /* keep "." and ".." in a path: they can be names */
     curl_easy_setopt(client->curl, CURLOPT_TCP_NODELAY, 1L);
     curl_easy_setopt(client->curl, CURLOPT_PROTOCOLS_STR, "http,https");
     curl_easy_setopt(client->curl, CURLOPT_NOPROXY, "*");
@@ -239,14 +238,10 @@ static bool find_header(CURL *curl, const char *name, struct curl_header **ret_h
            CURLHE_OK;
 }
 
-/* Sends the request to one server, and fills in attempt->reply. */
-static CURLcode try_server(struct client *client, const char *server, struct server_attempt *attempt)
+/* Returns the header lines of a request. The caller frees them with curl_slist_free_all. */
+static struct curl_slist *build_headers(const struct client *client, const struct client_request *request)
 {
-    CURL *curl = client->curl;
-    const struct client_request *request = attempt->request;
-    struct buf url = BUF_INIT;
     struct curl_slist *headers = NULL;
-    buf_printf(&url, "%s%s", server, request->path);
 
     add_header(&headers, "Accept", request->accept != NULL ? request->accept : "application/json");
     add_header(&headers, "Expect", ""); /* send a large body without waiting for "100 Continue" */
@@ -262,6 +257,17 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
         add_header(&headers, "Authorization", buf_string(&value));
         buf_done(&value);
     }
+    return headers;
+}
+
+/* Sends the request to one server, and fills in attempt->reply. */
+static CURLcode try_server(struct client *client, const char *server, struct server_attempt *attempt)
+{
+    CURL *curl = client->curl;
+    const struct client_request *request = attempt->request;
+    struct curl_slist *headers = build_headers(client, request);
+    struct buf url = BUF_INIT;
+    buf_printf(&url, "%s%s", server, request->path);
 
     client->error[0] = '\0';
     curl_easy_setopt(curl, CURLOPT_URL, buf_string(&url));
@@ -301,8 +307,9 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
     return code;
 }
 
-/* Like try_server, for a server that may be a proxy. Only a proxy replies with 502: its node has not answered, and may
- * have applied the request. That counts as no reply. The proxy gives a repeated request to another node. */
+/* Like try_server, but handles the status 502. Only a proxy sends that, when the node behind it has not answered. If
+ * the request may be repeated, it is sent again, and the proxy can choose another node. A 502 that remains is reported
+ * as no reply, because the node may have applied the request. */
 static CURLcode try_server_or_proxy(struct client *client, const char *server, struct server_attempt *attempt)
 {
     for (int retries = attempt->request->may_repeat ? GATEWAY_RETRIES : 0; retries >= 0; retries--) {
@@ -348,26 +355,29 @@ static enum err try_servers(struct client *client, const struct client_request *
                             struct client_reply *refusal, struct why *why)
 {
     size_t tries = request->only_one_server ? 1 : client->servers_count;
-    size_t first = request->only_one_server ? request->server : client->current;
+    size_t first_index = request->only_one_server ? request->server : client->current;
     enum err err_if_sent = request->method == CLIENT_GET ? ERR_TIMEOUT : ERR_OUTCOME_UNKNOWN;
-    struct why first_why = {.err = ERR_IO};
-    assert(first < client->servers_count);
+    struct why reported_why = {.err = ERR_IO};
+    assert(first_index < client->servers_count);
 
     for (size_t i = 0; i < tries; i++) {
-        size_t index = (first + i) % client->servers_count;
+        size_t index = (first_index + i) % client->servers_count;
         struct server_attempt attempt = {.request = request, .reply = reply, .curl = client->curl};
         struct why attempt_why = {0};
         CURLcode code = try_server_or_proxy(client, client->servers[index], &attempt);
 
-        /* A 503 is no answer, because another server may do better. A stream that on_data has ended is one, although
-         * libcurl reports an error for it. The next request begins at the server that has answered. */
+        /* A 503 is no answer, because another server may do better. If on_data has ended a stream on purpose
+         * (is_ended), libcurl reports an error, but the server has answered. */
         bool is_answered = (code == CURLE_OK && reply->status != 503) || reply->is_ended;
         if (is_answered || attempt.has_streamed)
-            client->current = index;
+            client->current = index; /* the next request begins at this server */
         if (is_answered)
             return OK;
-        if (attempt.has_streamed) {     /* on_data has received a part of the reply, so only the caller can resume it */
-            client_reply_done(refusal); /* an earlier 503 must not hide that */
+
+        /* A stream has broken off. on_data has received a part of it, so only the caller can resume it. Forget any
+         * earlier 503, which client_call would return in place of this error. */
+        if (attempt.has_streamed) {
+            client_reply_done(refusal);
             return record_fault(client, reply, ERR_TIMEOUT, code, why);
         }
         if (attempt.is_too_large)
@@ -379,17 +389,18 @@ static enum err try_servers(struct client *client, const struct client_request *
             continue;
         }
 
-        /* Report the first error. But an error after the request was sent matters more than one that says it was
-         * not. */
+        /* The caller gets the first error. But ERR_IO promises that the request was not sent, so it gives way to the
+         * error of an attempt that has sent it. */
         record_fault(client, reply, attempt.is_sent ? err_if_sent : ERR_IO, code, &attempt_why);
-        if (first_why.text[0] == '\0' || (first_why.err == ERR_IO && attempt.is_sent))
-            first_why = attempt_why;
+        bool is_first_error = reported_why.text[0] == '\0';
+        if (is_first_error || (reported_why.err == ERR_IO && attempt.is_sent))
+            reported_why = attempt_why;
 
         /* The server may have applied the request, so the next one gets it only if that is harmless. */
         if (attempt.is_sent && !request->may_repeat)
             break;
     }
-    return why_set(why, first_why.err, "%s", first_why.text);
+    return why_set(why, reported_why.err, "%s", reported_why.text);
 }
 
 enum err client_call(struct client *client, const struct client_request *request, struct client_reply *reply,

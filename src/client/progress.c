@@ -27,11 +27,11 @@ static uint64_t interval_ms(const struct client_line *line)
 
 void client_line_set(struct client_line *line, const char *state, const char *text)
 {
-    uint64_t now = clock_mono_ms();
+    uint64_t now_ms = clock_mono_ms();
 
     /* A new state is shown at once. Otherwise the line is drawn at most once in each interval. */
-    bool is_new = !line->is_drawn || strncmp(line->state, state, sizeof(line->state) - 1) != 0;
-    if (line->is_quiet || (!is_new && now - line->drawn_ms < interval_ms(line)))
+    bool is_new_state = !line->is_drawn || strncmp(line->state, state, sizeof(line->state) - 1) != 0;
+    if (line->is_quiet || (!is_new_state && now_ms - line->drawn_ms < interval_ms(line)))
         return;
 
     /* Replace control characters in the text. On a terminal, "\r\033[K" returns to the start of the line and erases
@@ -42,7 +42,7 @@ void client_line_set(struct client_line *line, const char *state, const char *te
     buf_done(&plain);
     fflush(stderr);
 
-    line->drawn_ms = now;
+    line->drawn_ms = now_ms;
     line->is_drawn = true;
     snprintf(line->state, sizeof(line->state), "%s", state);
 }
@@ -75,7 +75,7 @@ void client_progress_print(const struct client_progress *progress, uint64_t done
 {
     char count[CLIENT_COUNT_SIZE], rate_text[CLIENT_COUNT_SIZE];
     uint64_t total = progress->total;
-    uint64_t rate = elapsed_ms > 0 ? (uint64_t)((double)done * 1000 / (double)elapsed_ms) : 0;
+    uint64_t units_per_s = elapsed_ms > 0 ? (uint64_t)((double)done * 1000 / (double)elapsed_ms) : 0;
 
     buf_printf(out, "%s ", progress->label);
     if (total > 0 && progress->line.is_terminal)
@@ -84,9 +84,9 @@ void client_progress_print(const struct client_progress *progress, uint64_t done
         buf_printf(out, "%d %%", (int)((double)done / (double)total * 100));
 
     buf_printf(out, "%s%s %s, %s/s", total > 0 ? ", " : "", client_count_text(done, count), progress->unit,
-               client_count_text(rate, rate_text));
-    if (total > done && rate > 0)
-        buf_printf(out, ", %" PRIu64 " s left", (total - done) / rate + 1);
+               client_count_text(units_per_s, rate_text));
+    if (total > done && units_per_s > 0)
+        buf_printf(out, ", %" PRIu64 " s left", (total - done) / units_per_s + 1); /* + 1: never "0 s left" */
 }
 
 /* Formats the progress and passes it to client_line_set, which decides whether to show it now. */
