@@ -25,29 +25,32 @@ static uint64_t clamp(uint64_t value, uint64_t least, uint64_t most)
 
 void config_fit_machine(struct config *config, struct process_limits limits)
 {
-    uint64_t memory = limits.memory_bytes;
+    uint64_t machine_bytes = limits.memory_bytes;
 
     /* The HTTP server and the store each get a thread for every second processor, if the memory allows that. */
-    uint64_t threads = MIN(limits.processors / 2, memory / THREAD_MEMORY_BYTES);
+    uint64_t threads = MIN(limits.processors / 2, machine_bytes / THREAD_MEMORY_BYTES);
 
     config->store_threads = (uint32_t)clamp(threads, STORE_THREADS_LEAST, STORE_THREADS_MOST);
-    config->buffer_bytes = clamp(memory / 32, 8 * CONFIG_MIB, 64 * CONFIG_MIB);
+    config->buffer_bytes = clamp(machine_bytes / 32, 8 * CONFIG_MIB, 64 * CONFIG_MIB);
 
-    /* memory_bytes is the memory for caches, and 0 means that this function chooses it. */
+    /* config->memory_bytes is the memory for caches. It is 0 if the operator has not chosen it. */
     if (config->memory_bytes == 0)
-        config->memory_bytes = MAX(memory / 4, CONFIG_MEMORY_MIN_BYTES);
-    else if (config->memory_bytes > memory / 4 * 3)
+        config->memory_bytes = MAX(machine_bytes / 4, CONFIG_MEMORY_MIN_BYTES);
+    else if (config->memory_bytes > machine_bytes / 4 * 3)
         config_table_warn(config,
                           "'storage.memory_bytes' leaves too little of %" PRIu64
                           " MiB, so the system may kill the node: lower it",
-                          (uint64_t)(memory / CONFIG_MIB));
+                          (uint64_t)(machine_bytes / CONFIG_MIB));
 
-    /* Adjust only the options that still have their default from the table of options. That default is the least
-     * number of threads, and the highest value of the two limits. Each limit is fitted to an eighth of the memory. */
+    /* The next three options change only if the operator has not set them. A large machine gets more HTTP threads
+     * than the default. */
     if (config->sources[CONFIG_OPTION_threads] == CONFIG_DEFAULT)
         config->threads = clamp(threads, config->threads, HTTP_THREADS_MOST);
+
+    /* A small machine gets lower limits than the defaults: an eighth of its memory for each. */
     if (config->sources[CONFIG_OPTION_max_inflight_bytes] == CONFIG_DEFAULT)
-        config->max_inflight_bytes = clamp(memory / 8, 8 * CONFIG_MIB, config->max_inflight_bytes);
+        config->max_inflight_bytes = clamp(machine_bytes / 8, 8 * CONFIG_MIB, config->max_inflight_bytes);
     if (config->sources[CONFIG_OPTION_max_connections] == CONFIG_DEFAULT)
-        config->max_connections = clamp(memory / 8 / CONNECTION_BYTES, CONNECTIONS_LEAST, config->max_connections);
+        config->max_connections =
+            clamp(machine_bytes / 8 / CONNECTION_BYTES, CONNECTIONS_LEAST, config->max_connections);
 }

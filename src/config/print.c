@@ -56,13 +56,14 @@ static void print_new_headings(const char *previous, const char *key, bool annot
 {
     size_t depth = 0;
 
-    /* Each dot in the key ends the name of a section. That name begins at `at`. */
-    for (const char *at = key, *dot; (dot = strchr(at, '.')) != NULL; at = dot + 1, depth++) {
-        size_t len = (size_t)(dot - key);
-        if (strncmp(previous, key, len) == 0 && previous[len] == '.')
+    /* Each dot in the key ends the name of a section: "http.tls.key" is in "http" and in "http.tls". */
+    for (const char *name = key, *dot; (dot = strchr(name, '.')) != NULL; name = dot + 1, depth++) {
+        size_t section_len = (size_t)(dot - key);
+        bool has_heading_already = strncmp(previous, key, section_len) == 0 && previous[section_len] == '.';
+        if (has_heading_already)
             continue;
 
-        const char *help = annotated ? section_help(key, len) : NULL;
+        const char *help = annotated ? section_help(key, section_len) : NULL;
         if (annotated)
             buf_append_string(out, "\n");
         if (help != NULL) {
@@ -71,7 +72,7 @@ static void print_new_headings(const char *previous, const char *key, bool annot
         }
 
         print_indent(depth, out);
-        buf_printf(out, "%.*s:\n", (int)(dot - at), at);
+        buf_printf(out, "%.*s:\n", (int)(dot - name), name);
     }
 }
 

@@ -116,11 +116,12 @@ static void derive_addresses(struct config *config, const char *member_address)
 {
     struct bytes host = bytes_of(member_address, (size_t)(strrchr(member_address, ':') - member_address));
     struct bytes all_interfaces = bytes_of_string("[::]"); /* includes IPv4 */
-    bool is_number = member_address[0] == '[' || strspn(member_address, "0123456789.") == host.len;
-    /* If the member's address has a host name, listen on all interfaces, because Debian's /etc/hosts maps the
-     * machine's name to loopback. */
+    bool is_ip_address = member_address[0] == '[' || strspn(member_address, "0123456789.") == host.len;
+
+    /* Listen on the member's address if it is an IP address or localhost. With any other name, listen on all
+     * interfaces: Debian's /etc/hosts maps the machine's own name to loopback, which other nodes cannot reach. */
     if (config->cluster_listen[0] == '\0')
-        set_address(&config->cluster_listen, is_number || is_loopback(member_address) ? host : all_interfaces,
+        set_address(&config->cluster_listen, is_ip_address || is_loopback(member_address) ? host : all_interfaces,
                     member_address);
 
     /* No one can connect to "all interfaces", so advertise the host of the member's address instead. */
@@ -326,6 +327,29 @@ static enum err check_metrics_prefix(const char *prefix, struct why *why)
                    prefix);
 }
 
+/* Checks that each kind of TLS has all of its files, or none. */
+static enum err check_tls_options(const struct config *config, struct why *why)
+{
+    bool has_http_certificate = config->tls_certificate[0] != '\0', has_http_key = config->tls_key[0] != '\0';
+    if (has_http_certificate != has_http_key)
+        return why_set(why, ERR_BAD_CONFIG, "'http.tls.certificate' and 'http.tls.key' must be set together");
+
+    bool has_authority = config->cluster_tls_authority[0] != '\0';
+    bool has_certificate = config->cluster_tls_certificate[0] != '\0';
+    bool has_key = config->cluster_tls_key[0] != '\0';
+    if (has_authority && has_certificate && has_key)
+        return OK;
+    if (has_authority || has_certificate || has_key)
+        return why_set(why, ERR_BAD_CONFIG,
+                       "'cluster.tls.authority', 'cluster.tls.certificate' and 'cluster.tls.key' must "
+                       "be set together");
+    if (config->cluster_tls_revoked[0] != '\0')
+        return why_set(why, ERR_BAD_CONFIG,
+                       "'cluster.tls.revoked' needs 'cluster.tls.authority', 'cluster.tls.certificate' and "
+                       "'cluster.tls.key'");
+    return OK;
+}
+
 /* Warns if tokens may cross the network without TLS. */
 static void warn_of_plain_tokens(struct config *config)
 {
@@ -359,19 +383,8 @@ enum err config_rules_check(struct config *config, struct why *why)
         err = check_authenticated(config, CONFIG_OPTION_cluster_listen, config->cluster_listen,
                                   config->cluster_tls_certificate[0] != '\0', "'cluster.tls'", why);
 
-    /* TLS needs all of its files, or none. */
-    if (err == OK && (config->tls_certificate[0] != '\0') != (config->tls_key[0] != '\0'))
-        err = why_set(why, ERR_BAD_CONFIG, "'http.tls.certificate' and 'http.tls.key' must be set together");
-    size_t tls_files = (config->cluster_tls_authority[0] != '\0') + (config->cluster_tls_certificate[0] != '\0') +
-                       (config->cluster_tls_key[0] != '\0');
-    if (err == OK && tls_files != 0 && tls_files != 3)
-        err = why_set(why, ERR_BAD_CONFIG,
-                      "'cluster.tls.authority', 'cluster.tls.certificate' and 'cluster.tls.key' must "
-                      "be set together");
-    if (err == OK && config->cluster_tls_revoked[0] != '\0' && tls_files == 0)
-        err = why_set(why, ERR_BAD_CONFIG,
-                      "'cluster.tls.revoked' needs 'cluster.tls.authority', 'cluster.tls.certificate' and "
-                      "'cluster.tls.key'");
+    if (err == OK)
+        err = check_tls_options(config, why);
 
     /* The remaining rules: the sizes, and a warning. */
     if (err == OK && config->memory_bytes != 0 && config->memory_bytes < CONFIG_MEMORY_MIN_BYTES)

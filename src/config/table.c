@@ -70,11 +70,11 @@ static const char *nearest_key(const char *key)
     /* A key is similar if it differs in at most a third of the characters, or in SIMILAR_DISTANCE of them. The first
      * of equally similar keys wins. */
     const char *ret = NULL;
-    size_t best = MAX(strlen(key) / 3, SIMILAR_DISTANCE);
+    size_t best_distance = MAX(strlen(key) / 3, SIMILAR_DISTANCE);
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         size_t distance = key_distance(key, config_table_rows[i].key);
-        if (distance < best || (distance == best && ret == NULL)) {
-            best = distance;
+        if (distance < best_distance || (distance == best_distance && ret == NULL)) {
+            best_distance = distance;
             ret = config_table_rows[i].key;
         }
     }
@@ -128,7 +128,7 @@ static void print_with_unit(enum config_type type, uint64_t value, struct buf *o
     const struct config_unit *best = config_table_types[type].units;
     for (const struct config_unit *unit = best; unit->name != NULL; unit++) {
         bool is_exact = value % unit->factor == 0;
-        if (unit->factor == 1 || (value != 0 && is_exact))
+        if (unit->factor == 1 || (value != 0 && is_exact)) /* every unit divides 0 */
             best = unit;
     }
     buf_printf(out, "%" PRIu64 "%s", value / best->factor, best->name);
