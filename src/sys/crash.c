@@ -211,7 +211,8 @@ static _Unwind_Reason_Code visit_frame(struct _Unwind_Context *context, void *ar
     uintptr_t address = _Unwind_GetIPInfo(context, &is_interrupted);
     walk->has_left_handler |= is_interrupted != 0;
 
-    /* A return address can belong to the line after the call, so the report has the byte before it. */
+    /* In all frames but the interrupted one, the address is that after a call, and can belong to the next line of the
+     * source. The byte before it is part of the call. */
     if (walk->has_left_handler && address != 0)
         write_frame_line(walk->frames++, is_interrupted ? address : address - 1);
     return walk->frames < FRAMES_MAX ? _URC_NO_REASON : _URC_END_OF_STACK;
@@ -274,7 +275,8 @@ static _Noreturn void end_process(void)
     set_signal_action(number, (struct sigaction){.sa_handler = SIG_DFL});
     (void)raise(number);
 
-    /* The first process of a container cannot end itself by a signal. This is the code that a shell would show. */
+    /* raise() returns in the first process of a container, which the kernel shields from its own signals. Exit with
+     * the code that a shell shows for the signal. */
     _exit(128 + number);
 }
 
@@ -307,10 +309,11 @@ static void on_crash(int number, siginfo_t *info, void *context)
     write_signal_line(info);
     write_stack(info, context);
 
-    /* A signal that was sent (si_code <= 0) and a trap would not come again, so end the process here. After any
-     * other fault, return with the default action set: the instruction faults again, so a core file shows the fault
-     * itself. If it does not fault again, the timer ends the process. */
-    if (info->si_code <= 0 || number == SIGTRAP)
+    /* After a fault, the handler returns with the default action set. The instruction then faults again, so that a
+     * core file shows the fault itself; if it does not, the timer ends the process. A trap, or a signal that was sent
+     * by kill() or abort(), would not come again in this way. */
+    bool was_sent = info->si_code <= 0;
+    if (was_sent || number == SIGTRAP)
         end_process();
     set_signal_action(number, (struct sigaction){.sa_handler = SIG_DFL});
 }
@@ -391,7 +394,7 @@ bool crash_install(const char *program, const char *version)
     (void)_Unwind_Backtrace(visit_frame, &(struct stack_walk){0});
 
     /* With SA_NODEFER, a fault in the handler reaches the handler, which then ends the process by the first signal.
-     * Threads inherit that the signals are not blocked, also those of libraries. */
+     * set_signal_action also unblocks the signals, and all later threads inherit that. */
     const struct sigaction action = {.sa_sigaction = on_crash, .sa_flags = SA_SIGINFO | SA_ONSTACK | SA_NODEFER};
     for (size_t i = 0; i < ARRAY_LEN(signals); i++)
         set_signal_action(signals[i].number, action);

@@ -127,7 +127,7 @@ void failpoint_start(void)
         select_item(text);
     free(copy);
 
-    (void)unsetenv("LETHE_FAIL"); /* the configuration refuses unknown LETHE_ variables */
+    (void)unsetenv("LETHE_FAIL"); /* the configuration warns of unknown LETHE_ variables */
 }
 
 /* Tells the test, with a line on stderr, that a failpoint is about to act. */
@@ -139,18 +139,18 @@ static void failpoint_report(const struct selected *item, const char *action)
         abort(); /* without that line, a test could not tell why the process fails */
 }
 
-/* Carries out the action of a failpoint that has been reached `passed` times, which is at least item->nth. Returns
+/* Carries out the action of a failpoint that has been reached pass_count times, which is at least item->nth. Returns
  * whether the caller must fail. */
-static bool failpoint_act(const struct selected *item, unsigned passed)
+static bool failpoint_act(const struct selected *item, unsigned pass_count)
 {
     /* An error lasts from the n-th time on. The other actions happen only once. */
     if (item->action == FAIL_ERROR) {
-        if (passed == item->nth)
+        if (pass_count == item->nth)
             failpoint_report(item, "error");
         return true;
     }
 
-    if (passed != item->nth)
+    if (pass_count != item->nth)
         return false;
     if (item->action == FAIL_ABORT) {
         failpoint_report(item, "abort");
@@ -165,10 +165,10 @@ static bool failpoint_act(const struct selected *item, unsigned passed)
 
 bool failpoint_pass(struct failpoint *point)
 {
-    unsigned passed = atomic_fetch_add(&point->passed, 1) + 1;
+    unsigned pass_count = atomic_fetch_add(&point->passed, 1) + 1;
     for (size_t i = 0; i < selected_count; i++)
-        if (passed >= selected[i].nth && strcmp(selected[i].name, point->name) == 0)
-            return failpoint_act(&selected[i], passed);
+        if (pass_count >= selected[i].nth && strcmp(selected[i].name, point->name) == 0)
+            return failpoint_act(&selected[i], pass_count);
     return false;
 }
 

@@ -119,10 +119,10 @@ enum err file_read(const char *path, size_t max_bytes, struct buf *buf, struct w
     if (err != OK)
         return err;
 
-    size_t before = buf->len;
+    size_t old_len = buf->len;
     err = read_to_end(fd, path, max_bytes, buf, why);
     if (err != OK)
-        buf->len = before;
+        buf->len = old_len;
 
     close(fd);
     return err;
@@ -190,7 +190,7 @@ static enum err copy_permissions(const struct file_output *output, const struct 
     /* Copy the ACL (access control list), which is an extended attribute. Two results are no errors: ENODATA says
      * that a file has no ACL, and ENOTSUP that the file system has none. */
     ssize_t len = getxattr(output->path, ACL_ATTRIBUTE, acl, sizeof(acl));
-    int result = -1;
+    int result = -1; /* stays if getxattr has failed otherwise; its errno is then checked below */
     if (len >= 0)
         result = fsetxattr(output->fd, ACL_ATTRIBUTE, acl, (size_t)len, 0);
     else if (errno == ENODATA) /* the old file has no ACL: drop one inherited from the directory */
@@ -522,7 +522,8 @@ enum err file_extend(int fd, uint64_t bytes, struct why *why)
     if (error_number == 0)
         return OK;
 
-    if (error_number == ENOSPC && ftruncate(fd, before.st_size) != 0) /* releases the partly allocated space */
+    /* On a full disk, a part of the space may have been allocated. Give it back. */
+    if (error_number == ENOSPC && ftruncate(fd, before.st_size) != 0)
         error_number = errno;
     enum err err = error_number == ENOSPC || error_number == EDQUOT ? ERR_DISK_FULL : ERR_IO;
     return why_set(why, err, "cannot allocate %" PRIu64 " bytes: %s", bytes, strerror(error_number));

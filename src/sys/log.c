@@ -33,7 +33,7 @@ static const char *const level_names[] = {"error", "warn", "info", "debug"};
 static atomic_int general_level = LOG_LEVEL_INFO;
 static atomic_int chosen_format = LOG_FORMAT_TEXT;
 static atomic_int out_fd = STDERR_FILENO;
-static atomic_uint_fast64_t dropped, dropped_reported;
+static atomic_uint_fast64_t dropped_lines, reported_dropped_lines;
 
 /* The modules that have their own log level. Readers take no lock, so a name never changes once modules_count
  * includes it. */
@@ -85,7 +85,7 @@ void log_set_fd(int fd)
 
 uint64_t log_dropped(void)
 {
-    return atomic_load(&dropped);
+    return atomic_load(&dropped_lines);
 }
 
 bool log_level_parse(const char *text, enum log_level *ret_level)
@@ -148,10 +148,15 @@ void log_gate_list(struct log_gate *gate, enum log_level level, const char *modu
     }
 }
 
+/* Returns the time for gate->next_ms. It is never 0, because 0 there means that no line has passed the gate yet. */
+static uint64_t gate_clock_ms(void)
+{
+    return clock_mono_ms() + 1;
+}
+
 void log_report_repeats(bool at_exit)
 {
-    /* log_gate_pass computes next_ms from the clock plus 1, so add 1 here too. */
-    uint64_t now_ms = clock_mono_ms() + 1;
+    uint64_t now_ms = gate_clock_ms();
     for (struct log_gate *gate = atomic_load(&gates); gate != NULL; gate = gate->next) {
         if (!at_exit && now_ms < atomic_load(&gate->next_ms))
             continue;
@@ -166,14 +171,14 @@ enum { LOG_BACKOFF_MAX = 60 }; /* the longest interval of log_every, as a multip
 
 bool log_gate_pass(struct log_gate *gate, uint64_t every_ms, uint64_t *ret_suppressed)
 {
-    /* Add 1 so that the time is never 0: next_ms == 0 means that the gate has not let a line through yet. */
-    uint64_t now_ms = clock_mono_ms() + 1;
+    uint64_t now_ms = gate_clock_ms();
 
     /* The interval starts at every_ms. It doubles with each line, up to max_ms, and starts again once the call site
      * has been quiet for max_ms after the end of an interval. */
     uint64_t next_ms = atomic_load(&gate->next_ms), max_ms = LOG_BACKOFF_MAX * every_ms;
     uint64_t interval_ms = every_ms;
-    if (next_ms != 0 && now_ms < next_ms + max_ms) {
+    bool has_logged_recently = next_ms != 0 && now_ms < next_ms + max_ms;
+    if (has_logged_recently) {
         interval_ms = 2 * atomic_load(&gate->interval_ms);
         interval_ms = MIN(interval_ms, max_ms);
     }
@@ -338,11 +343,11 @@ static size_t quoted_len(const char *text)
 static bool is_json_integer(const char *text, size_t len)
 {
     enum { DIGITS_MAX = 15 };
-    size_t sign = text[0] == '-';
-    size_t digits = strspn(text + sign, "0123456789");
-    if (sign + digits != len || digits == 0 || digits > DIGITS_MAX)
+    size_t sign_len = text[0] == '-';
+    size_t digits = strspn(text + sign_len, "0123456789");
+    if (sign_len + digits != len || digits == 0 || digits > DIGITS_MAX)
         return false;
-    return digits == 1 || text[sign] != '0'; /* JSON allows no leading zeros */
+    return digits == 1 || text[sign_len] != '0'; /* JSON allows no leading zeros */
 }
 
 static bool equals_word(const char *text, size_t len, const char *word)
@@ -396,6 +401,7 @@ static void line_put_members(struct log_line *line, const char *fields)
         at += strspn(at, " ");
     }
 
+    /* Any rest does not have the form key=value, and becomes the member "text". */
     enum { TEXT_MEMBER_MIN = 16 }; /* enough for the name, the quotes and "..." */
     if (*at != '\0' && line->end - line->at > TEXT_MEMBER_MIN) {
         line_put_string(line, ",\"text\":\"");
@@ -480,7 +486,7 @@ static void write_line(const char *text, size_t len)
 
     /* Count the lost line; report_dropped reports it before the next one. */
     if (written_bytes != (ssize_t)len)
-        atomic_fetch_add(&dropped, 1);
+        atomic_fetch_add(&dropped_lines, 1);
 }
 
 /* The writer thread and the one line that it is writing. A write to a full pipe or a hung disk cannot be
@@ -493,7 +499,7 @@ static struct {
     bool is_stuck; /* a caller has timed out waiting for the current line */
     char text[LOG_LINE_MAX];
     size_t len; /* 0: no line waits */
-    uint64_t written;
+    uint64_t lines_written;
 } writer = {.lock = {PTHREAD_MUTEX_INITIALIZER}};
 
 /* The writer thread: writes each line that send_line puts into writer.text, until log_stop_writer is called. */
@@ -513,7 +519,7 @@ static void writer_run(void *arg)
         mutex_lock(&writer.lock);
 
         writer.len = 0;
-        writer.written++;
+        writer.lines_written++;
         writer.is_stuck = false;
         cond_broadcast(&writer.has_written);
     }
@@ -526,10 +532,10 @@ static void writer_run(void *arg)
 static void wait_written(void)
 {
     enum { WAITS = 10 };
-    uint64_t before = writer.written;
-    for (int i = 0; i < WAITS && writer.written == before && !writer.is_stuck; i++)
+    uint64_t lines_before = writer.lines_written;
+    for (int i = 0; i < WAITS && writer.lines_written == lines_before && !writer.is_stuck; i++)
         cond_wait_for(&writer.has_written, &writer.lock, LOG_PATIENCE_MS / WAITS);
-    writer.is_stuck |= writer.written == before;
+    writer.is_stuck |= writer.lines_written == lines_before;
 }
 
 /* Hands a line to the writer thread, and waits until it is written. Drops the line if stderr is blocked. Without a
@@ -542,19 +548,22 @@ static void send_line(const char *text, size_t len)
     while (writer.len > 0 && !writer.is_stuck)
         wait_written();
 
-    bool is_direct = !writer.is_running && !writer.is_stuck;
     if (writer.is_stuck) {
-        atomic_fetch_add(&dropped, 1);
-    } else if (!is_direct) {
-        memcpy(writer.text, text, len);
-        writer.len = len;
-        cond_signal(&writer.has_work);
-        wait_written();
+        atomic_fetch_add(&dropped_lines, 1);
+        mutex_unlock(&writer.lock);
+        return;
     }
-    mutex_unlock(&writer.lock);
-
-    if (is_direct)
+    if (!writer.is_running) {
+        mutex_unlock(&writer.lock);
         write_line(text, len);
+        return;
+    }
+
+    memcpy(writer.text, text, len);
+    writer.len = len;
+    cond_signal(&writer.has_work);
+    wait_written();
+    mutex_unlock(&writer.lock);
 }
 
 enum err log_start_writer(void)
@@ -616,11 +625,13 @@ static void report_dropped(const char *time)
     bool is_stuck = writer.is_stuck; /* if stderr is blocked, the report would be dropped too */
     mutex_unlock(&writer.lock);
 
-    /* If several threads get here, only the one that updates dropped_reported writes the report. */
-    uint64_t dropped_now = atomic_load(&dropped);
-    uint64_t reported = atomic_load(&dropped_reported);
-    if (is_stuck || dropped_now == reported ||
-        !atomic_compare_exchange_strong(&dropped_reported, &reported, dropped_now))
+    uint64_t dropped_now = atomic_load(&dropped_lines);
+    uint64_t reported = atomic_load(&reported_dropped_lines);
+    if (is_stuck || dropped_now == reported)
+        return;
+
+    /* If several threads get here, only the one whose exchange succeeds writes the report. */
+    if (!atomic_compare_exchange_strong(&reported_dropped_lines, &reported, dropped_now))
         return;
 
     char fields[48];

@@ -49,9 +49,9 @@ enum err notify_send(const char *text, struct why *why)
         return why_set(why, ERR_IO, "cannot create a socket: %s", strerror(errno));
 
     ssize_t sent = sendto(fd, text, strlen(text), MSG_NOSIGNAL, (const struct sockaddr *)&address, address_len);
-    int failed = sent < 0 ? errno : 0;
+    int send_errno = sent < 0 ? errno : 0;
     close(fd);
-    if (failed != 0)
-        return why_set(why, ERR_IO, "cannot send to NOTIFY_SOCKET '%s': %s", name, strerror(failed));
+    if (send_errno != 0)
+        return why_set(why, ERR_IO, "cannot send to NOTIFY_SOCKET '%s': %s", name, strerror(send_errno));
     return OK;
 }

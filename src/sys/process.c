@@ -48,6 +48,24 @@ static void read_memory(struct process_metrics *ret)
     ret->resident_bytes = strtoull(at, &at, 10) * (uint64_t)page_bytes;
 }
 
+/* Converts the start of this process from the time since the machine's boot to wall-clock time. 0: unknown. */
+static uint64_t wall_time_of_start(uint64_t start_since_boot_ms)
+{
+    struct timespec uptime;
+    if (clock_gettime(CLOCK_BOOTTIME, &uptime) != 0)
+        return 0;
+
+    uint64_t uptime_ms = (uint64_t)uptime.tv_sec * 1000 + (uint64_t)uptime.tv_nsec / 1000000;
+    uint64_t age_ms = uptime_ms > start_since_boot_ms ? uptime_ms - start_since_boot_ms : 0;
+    uint64_t started_ms = clock_wall_ms() - age_ms;
+
+    /* Rounding and jumps of the wall clock would change the result from call to call, so all calls return the first
+     * one. A failed exchange puts that into stored_ms. */
+    static atomic_uint_fast64_t first_result_ms;
+    uint_fast64_t stored_ms = 0;
+    return atomic_compare_exchange_strong(&first_result_ms, &stored_ms, started_ms) ? started_ms : stored_ms;
+}
+
 /* Reads the number of threads and the start time, fields 20 and 22 of /proc/self/stat. The second field is a name in
  * parentheses that may contain anything, so counting starts after the last ')'. */
 static void read_threads_and_start(struct process_metrics *ret)
@@ -72,24 +90,8 @@ static void read_threads_and_start(struct process_metrics *ret)
         at += strcspn(at, " ");
     }
 
-    /* start_ticks counts from the boot of the machine. So the age of the process is the time since the boot minus
-     * start_ticks, and its start time is the wall clock minus that age. */
-    struct timespec since_boot;
-    if (start_ticks == 0 || clock_gettime(CLOCK_BOOTTIME, &since_boot) != 0)
-        return;
-
-    /* All calls return the start time that the first call has computed, because rounding and jumps of the wall clock
-     * would change it from call to call. A failed exchange puts that first result into stored_ms. */
-    static atomic_uint_fast64_t first_ms;
-    uint64_t boot_ms = (uint64_t)since_boot.tv_sec * 1000 + (uint64_t)since_boot.tv_nsec / 1000000;
-    uint64_t start_ms = start_ticks * 1000 / (uint64_t)ticks_per_s;
-    uint64_t age_ms = boot_ms > start_ms ? boot_ms - start_ms : 0;
-    uint64_t found_ms = clock_wall_ms() - age_ms;
-    uint_fast64_t stored_ms = 0;
-    if (atomic_compare_exchange_strong(&first_ms, &stored_ms, found_ms))
-        ret->started_ms = found_ms;
-    else
-        ret->started_ms = stored_ms;
+    if (start_ticks != 0)
+        ret->started_ms = wall_time_of_start(start_ticks * 1000 / (uint64_t)ticks_per_s);
 }
 
 /* Reads the limit and the number of open file descriptors. */
@@ -135,7 +137,7 @@ static uint64_t read_limit(const char *dir, const char *file, int skipped)
     const char *at = text;
     for (; skipped > 0; skipped--)
         at += strcspn(at, " ");
-    uint64_t number = strtoull(at, &end, 10);
+    uint64_t number = strtoull(at, &end, 10); /* -1 wraps around to UINT64_MAX */
     return end == at ? UINT64_MAX : number;
 }
 
@@ -222,11 +224,13 @@ struct process_limits process_get_limits(const char *root)
     uint64_t physical_bytes = pages > 0 && page_bytes > 0 ? (uint64_t)pages * (uint64_t)page_bytes : 0;
 
     /* sched_getaffinity fails if the machine has more processors than fit into the set. */
-    uint64_t allowed_count = sched_getaffinity(0, sizeof(allowed), &allowed) == 0 ? CPU_COUNT(&allowed) : CPU_SETSIZE;
+    uint64_t allowed_processors =
+        sched_getaffinity(0, sizeof(allowed), &allowed) == 0 ? CPU_COUNT(&allowed) : CPU_SETSIZE;
 
-    uint64_t memory = lowest_limit(root, "memory", read_memory_limit);
-    uint64_t quota = lowest_limit(root, "cpu", read_cpu_limit);
-    return (struct process_limits){MIN(physical_bytes, memory), (uint32_t)MIN(allowed_count, quota)};
+    uint64_t cgroup_bytes = lowest_limit(root, "memory", read_memory_limit);
+    uint64_t cgroup_processors = lowest_limit(root, "cpu", read_cpu_limit);
+    return (struct process_limits){MIN(physical_bytes, cgroup_bytes),
+                                   (uint32_t)MIN(allowed_processors, cgroup_processors)};
 }
 
 uint64_t process_raise_file_limit(void)

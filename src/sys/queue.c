@@ -111,7 +111,7 @@ void queue_close(struct queue *queue)
     mutex_lock(&queue->mutex);
     queue->is_closed = true;
 
-    /* As in queue_push, copy the callback while the lock is held. */
+    /* Copy the callback while the lock is held: after that, another thread may free the queue. */
     void (*on_wake)(void *arg) = queue->options.on_wake;
     void *arg = queue->options.arg;
     mutex_unlock(&queue->mutex);
