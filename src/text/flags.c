@@ -142,6 +142,16 @@ const struct flag *flags_find(const struct flag *flags, size_t count, struct byt
     return NULL;
 }
 
+/* Returns whether name ends with a dash and `part`, as "http-listen" does with "listen". */
+static bool ends_with_part(const char *name, struct bytes part)
+{
+    size_t len = strlen(name);
+    if (len <= part.len)
+        return false;
+    const char *ending = name + len - part.len;
+    return ending[-1] == '-' && matches_name(ending, part);
+}
+
 /* Reports an unknown flag. Suggests a flag whose name ends with the given one (--http-listen for --listen), or else
  * one with a similar name. */
 static enum err refuse_unknown_flag(const struct flag *flags, size_t count, const char *word, struct why *why)
@@ -150,12 +160,10 @@ static enum err refuse_unknown_flag(const struct flag *flags, size_t count, cons
     struct bytes unknown = bytes_of(start, strcspn(start, "=")), suggestion = BYTES_NONE;
     struct buf names = BUF_INIT;
 
-    /* Look for a name that ends with a dash and the unknown name. Meanwhile collect all names, among which
-     * words_nearest finds the most similar one. */
+    /* The names are collected for words_nearest, in case none ends with the unknown one. */
     for (size_t i = 0; i < count && suggestion.len == 0; i++) {
         const char *name = flags[i].name;
-        size_t len = strlen(name);
-        if (len > unknown.len && name[len - unknown.len - 1] == '-' && matches_name(name + len - unknown.len, unknown))
+        if (ends_with_part(name, unknown))
             suggestion = bytes_of_string(name);
         buf_printf(&names, "%s ", name);
     }
@@ -249,8 +257,8 @@ static enum err parse_words(const struct flag *flags, size_t count, bool *is_see
             continue;
         }
 
-        size_t len = strcspn(word, "=");
-        const struct flag *flag = flags_find(flags, count, bytes_of(word, len));
+        size_t name_len = strcspn(word, "=");
+        const struct flag *flag = flags_find(flags, count, bytes_of(word, name_len));
         if (flag == NULL)
             return refuse_unknown_flag(flags, count, word, why);
         if (is_seen[flag - flags] && !may_repeat(flag))
@@ -260,8 +268,8 @@ static enum err parse_words(const struct flag *flags, size_t count, bool *is_see
         const char *value;
         bool takes_next = false;
         enum err err = OK;
-        if (word[len] == '=')
-            value = word + len + 1;
+        if (word[name_len] == '=')
+            value = word + name_len + 1;
         else
             err = find_value(flag, i + 1 < argc ? argv[i + 1] : NULL, &value, &takes_next, why);
         if (err == OK)

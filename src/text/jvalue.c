@@ -121,7 +121,7 @@ static uint8_t *put_utf8(uint8_t *to, int32_t point)
 static enum err read_escape(struct parser *p, uint8_t **to)
 {
     /* The letters of the short escapes, and at the same positions the characters that they stand for. */
-    static const char from[] = "\"\\/bfnrt", into[] = "\"\\/\b\f\n\r\t";
+    static const char letters[] = "\"\\/bfnrt", characters[] = "\"\\/\b\f\n\r\t";
     const uint8_t *where = p->at;
     if (p->end - p->at < 2)
         return syntax_error(p, where, "a string is not terminated");
@@ -137,26 +137,34 @@ static enum err read_escape(struct parser *p, uint8_t **to)
         return OK;
     }
 
-    const char *found = c == 0 ? NULL : strchr(from, c);
+    const char *found = c == 0 ? NULL : strchr(letters, c);
     if (found == NULL)
         return syntax_error(p, where, "an unknown escape");
     if (*to != NULL)
-        *(*to)++ = (uint8_t)into[found - from];
+        *(*to)++ = (uint8_t)characters[found - letters];
     return OK;
 }
 
 #define EACH_BYTE(value) (0x0101010101010101ull * (value))
 
-/* Returns whether one of the eight bytes of word ends a run of plain characters: a quote, a backslash, or a byte below
- * 0x20. This is from Anderson's "Bit Twiddling Hacks": (x - n) & ~x has the top bit of a byte set if that byte of x is
- * less than n. The XOR with a character turns the bytes that equal it into 0, which is less than 1. */
+/* Returns a value other than 0 if one of the eight bytes of word is below n, which is at most 0x80. Subtracting n from
+ * such a byte wraps around and sets its top bit; ~word leaves out the bytes whose top bit was set before. This is from
+ * Anderson's "Bit Twiddling Hacks". */
+static inline uint64_t any_byte_below(uint64_t word, uint8_t n)
+{
+    return (word - EACH_BYTE(n)) & ~word & EACH_BYTE(0x80);
+}
+
+/* Returns a value other than 0 if one of the eight bytes of word is c. The XOR turns such a byte into 0. */
+static inline uint64_t any_byte_equal(uint64_t word, uint8_t c)
+{
+    return any_byte_below(word ^ EACH_BYTE(c), 1);
+}
+
+/* Returns whether one of the eight bytes of word ends a run of plain characters in a string. */
 static bool has_non_plain_byte(uint64_t word)
 {
-    uint64_t quote = word ^ EACH_BYTE('"'), backslash = word ^ EACH_BYTE('\\');
-    uint64_t quotes = (quote - EACH_BYTE(1)) & ~quote;
-    uint64_t backslashes = (backslash - EACH_BYTE(1)) & ~backslash;
-    uint64_t controls = (word - EACH_BYTE(0x20)) & ~word;
-    return ((quotes | backslashes | controls) & EACH_BYTE(0x80)) != 0;
+    return (any_byte_equal(word, '"') | any_byte_equal(word, '\\') | any_byte_below(word, 0x20)) != 0;
 }
 
 /* Moves past plain characters, to a quote, a backslash, a control character or the end. */
@@ -191,12 +199,12 @@ static enum err parse_string(struct parser *p, struct bytes *ret)
      * decoded string is never longer than its source. */
     uint8_t *out = NULL, *to = NULL;
     if (ret != NULL) {
-        const uint8_t *quote = p->at;
-        while (quote < p->end && *quote != '"') {
-            bool is_escape = *quote == '\\' && p->end - quote > 1;
-            quote += is_escape ? 2 : 1;
+        const uint8_t *closing_quote = p->at;
+        while (closing_quote < p->end && *closing_quote != '"') {
+            bool is_escape = *closing_quote == '\\' && p->end - closing_quote > 1;
+            closing_quote += is_escape ? 2 : 1;
         }
-        out = arena_alloc(p->arena, (size_t)(quote - first) + 1);
+        out = arena_alloc(p->arena, (size_t)(closing_quote - first) + 1);
         memcpy(out, first, (size_t)(p->at - first));
         to = out + (p->at - first);
     }

@@ -18,12 +18,12 @@ static bool is_plain(uint8_t c)
 static void put_escape(struct buf *buf, uint8_t c)
 {
     /* The characters that have a short escape, and at the same positions the letters of those escapes. */
-    static const char from[] = "\"\\\b\f\n\r\t", into[] = "\"\\bfnrt";
-    const char *found = c == 0 ? NULL : strchr(from, c);
+    static const char characters[] = "\"\\\b\f\n\r\t", letters[] = "\"\\bfnrt";
+    const char *found = c == 0 ? NULL : strchr(characters, c);
     if (found != NULL) {
         uint8_t *to = buf_extend(buf, 2);
         to[0] = '\\';
-        to[1] = (uint8_t)into[found - from];
+        to[1] = (uint8_t)letters[found - characters];
         return;
     }
 
@@ -35,17 +35,24 @@ static void put_escape(struct buf *buf, uint8_t c)
 
 #define EACH_BYTE(value) (0x0101010101010101ull * (value))
 
-/* Returns whether one of the eight bytes of word needs an escape: a quote, a backslash, DEL (0x7f) or a byte below
- * 0x20. Subtracting n from each byte of x and masking with ~x leaves a top bit set if some byte of x is less than n.
- * The XOR with a character turns the bytes that equal it into 0, which is less than 1. */
+/* Returns a value other than 0 if one of the eight bytes of word is below n, which is at most 0x80. Subtracting n from
+ * such a byte wraps around and sets its top bit; ~word leaves out the bytes whose top bit was set before. */
+static inline uint64_t any_byte_below(uint64_t word, uint8_t n)
+{
+    return (word - EACH_BYTE(n)) & ~word & EACH_BYTE(0x80);
+}
+
+/* Returns a value other than 0 if one of the eight bytes of word is c. The XOR turns such a byte into 0. */
+static inline uint64_t any_byte_equal(uint64_t word, uint8_t c)
+{
+    return any_byte_below(word ^ EACH_BYTE(c), 1);
+}
+
+/* Returns whether one of the eight bytes of word needs an escape: a quote, a backslash or a control character. */
 static bool has_non_plain_byte(uint64_t word)
 {
-    uint64_t quote = word ^ EACH_BYTE('"'), backslash = word ^ EACH_BYTE('\\'), del = word ^ EACH_BYTE(0x7f);
-    uint64_t quotes = (quote - EACH_BYTE(1)) & ~quote;
-    uint64_t backslashes = (backslash - EACH_BYTE(1)) & ~backslash;
-    uint64_t dels = (del - EACH_BYTE(1)) & ~del;
-    uint64_t controls = (word - EACH_BYTE(0x20)) & ~word;
-    return ((quotes | backslashes | dels | controls) & EACH_BYTE(0x80)) != 0;
+    uint64_t controls = any_byte_below(word, 0x20) | any_byte_equal(word, 0x7f);
+    return (any_byte_equal(word, '"') | any_byte_equal(word, '\\') | controls) != 0;
 }
 
 /* Returns the number of leading bytes that need no escape. */

@@ -43,15 +43,17 @@ static uint32_t days_in_month(uint32_t year, uint32_t month)
 static int64_t days_since_1970(uint32_t year, uint32_t month, uint32_t day)
 {
     /* Count years from March, so that a leap day is the last day of its year. An era is 400 years, or 146097 days. */
-    int64_t y = (int64_t)year - (month <= 2);
-    int64_t era = y / 400, year_of_era = y - era * 400;
+    int64_t march_year = (int64_t)year - (month <= 2);
+    int64_t era = march_year / 400, year_of_era = march_year - era * 400;
 
     /* From March on, each five months have 153 days. So (153 * m + 2) / 5 is the number of days before month m,
      * where March is 0. */
-    int64_t day_of_year = (153 * ((int64_t)month + (month > 2 ? -3 : 9)) + 2) / 5 + day - 1;
+    int64_t months_since_march = (int64_t)month + (month > 2 ? -3 : 9);
+    int64_t day_of_year = (153 * months_since_march + 2) / 5 + day - 1;
+    int64_t leap_days = year_of_era / 4 - year_of_era / 100;
 
     /* 1970-01-01 is day 719468 since 0000-03-01. */
-    return era * 146097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719468;
+    return era * 146097 + year_of_era * 365 + leap_days + day_of_year - 719468;
 }
 
 /* Reads an optional fraction of a second at *at, and moves *at past it. Digits after the third are ignored. Returns
@@ -62,13 +64,13 @@ static bool read_fraction(struct bytes text, size_t *at, uint32_t *ret_ms)
     if (*at >= text.len || text.data[*at] != '.')
         return true;
 
-    uint32_t scale = 100;
-    size_t first = ++*at;
+    uint32_t digit_ms = 100;
+    size_t first_digit_at = ++*at;
     for (; *at < text.len && text.data[*at] >= '0' && text.data[*at] <= '9'; ++*at) {
-        *ret_ms += (uint32_t)(text.data[*at] - '0') * scale;
-        scale /= 10;
+        *ret_ms += (uint32_t)(text.data[*at] - '0') * digit_ms;
+        digit_ms /= 10;
     }
-    return *at > first;
+    return *at > first_digit_at;
 }
 
 /* Reads the time zone at the offset `at`: "Z" or "+hh:mm" or "-hh:mm", which must end the text. Sets *ret_ms to how
@@ -162,9 +164,9 @@ static uint64_t find_unit_ms(struct bytes name)
 }
 
 /* Consumes one term of a duration, such as the "1h" of "1h30m", from the start of *text, and sets *ret_ms to its
- * value. Returns false if it is invalid. Units must descend: *unit_ms is the unit of the previous term, or
+ * value. Returns false if it is invalid. Units must descend: *previous_unit_ms is the unit of the previous term, or
  * UINT64_MAX before the first, and is set to the unit of this one. */
-static bool take_term(struct bytes *text, uint64_t *unit_ms, uint64_t *ret_ms)
+static bool take_term(struct bytes *text, uint64_t *previous_unit_ms, uint64_t *ret_ms)
 {
     uint64_t whole;
     if (!number_parse(take_run(text, /* of_digits */ true), UINT64_MAX, &whole))
@@ -178,9 +180,9 @@ static bool take_term(struct bytes *text, uint64_t *unit_ms, uint64_t *ret_ms)
     *text = bytes_of(text->data + fraction_len, text->len - fraction_len);
 
     uint64_t this_unit_ms = find_unit_ms(take_run(text, /* of_digits */ false));
-    if (this_unit_ms == 0 || this_unit_ms >= *unit_ms)
+    if (this_unit_ms == 0 || this_unit_ms >= *previous_unit_ms)
         return false;
-    *unit_ms = this_unit_ms;
+    *previous_unit_ms = this_unit_ms;
 
     /* Thousandths of a unit, times its milliseconds, are microseconds. */
     uint64_t fraction_us = thousandths * this_unit_ms;
@@ -192,12 +194,12 @@ static bool take_term(struct bytes *text, uint64_t *unit_ms, uint64_t *ret_ms)
 
 bool times_parse_duration(struct bytes text, uint64_t max_ms, uint64_t *ret_ms)
 {
-    uint64_t sum_ms = 0, unit_ms = UINT64_MAX, term_ms;
+    uint64_t sum_ms = 0, previous_unit_ms = UINT64_MAX, term_ms;
     if (text.len == 0)
         return false;
 
     while (text.len > 0) {
-        if (!take_term(&text, &unit_ms, &term_ms) || term_ms > max_ms - sum_ms)
+        if (!take_term(&text, &previous_unit_ms, &term_ms) || term_ms > max_ms - sum_ms)
             return false;
         sum_ms += term_ms;
     }
@@ -210,7 +212,7 @@ bool times_parse(struct bytes text, uint64_t now_ms, uint64_t *ret_ms)
 {
     if (text.len > 1 && text.data[0] == '-') {
         uint64_t ago_ms;
-        if (!times_parse_duration(bytes_of(text.data + 1, text.len - 1), now_ms, &ago_ms))
+        if (!times_parse_duration(bytes_of(text.data + 1, text.len - 1), /* max_ms */ now_ms, &ago_ms))
             return false;
         *ret_ms = now_ms - ago_ms;
         return true;
