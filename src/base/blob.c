@@ -27,8 +27,8 @@ struct blob *blob_copy(struct bytes bytes)
 
 struct blob *blob_ref(struct blob *blob)
 {
-    unsigned before = atomic_fetch_add_explicit(&blob->refs, 1, memory_order_relaxed);
-    assert(before > 0);
+    unsigned refs_before = atomic_fetch_add_explicit(&blob->refs, 1, memory_order_relaxed);
+    assert(refs_before > 0);
     return blob;
 }
 
@@ -38,8 +38,8 @@ void blob_unref(struct blob *blob)
         return;
 
     /* With acq_rel, the reads of all other threads happen before the last one frees the blob. */
-    unsigned before = atomic_fetch_sub_explicit(&blob->refs, 1, memory_order_acq_rel);
-    assert(before > 0);
-    if (before == 1)
+    unsigned refs_before = atomic_fetch_sub_explicit(&blob->refs, 1, memory_order_acq_rel);
+    assert(refs_before > 0);
+    if (refs_before == 1)
         free(blob);
 }

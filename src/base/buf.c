@@ -218,8 +218,8 @@ uint64_t reader_varint(struct reader *reader)
         if (at[i] >= 0x80)
             continue;
 
-        /* This is the last byte of the number. A zero there would be needless. The tenth byte has only bit 63 left
-         * to give, so it must not be above 1. */
+        /* This is the last byte. If it is 0, the number has a shorter encoding. Nine bytes hold 63 bits, so a tenth may
+         * add only one more. */
         bool is_padded = i > 0 && at[i] == 0;
         bool overflows = i == BYTES_MAX - 1 && at[i] > 1;
         if (is_padded || overflows)

@@ -21,7 +21,7 @@ void codec_u64(struct codec *codec, uint64_t *value, uint64_t max)
     *value = codec->in.failed ? 0 : number;
 }
 
-/* Goes through codec_u64. When reading, *value may be uninitialized. When writing, it may be const. */
+/* Uses a copy, because *value may be uninitialized when reading, and may be const when writing. */
 void codec_u32(struct codec *codec, uint32_t *value, uint32_t max)
 {
     uint64_t number = codec_is_reading(codec) ? 0 : *value;
@@ -30,7 +30,7 @@ void codec_u32(struct codec *codec, uint32_t *value, uint32_t max)
         *value = (uint32_t)number;
 }
 
-/* Goes through codec_u64. When reading, *value may be uninitialized. When writing, it may be const. */
+/* Uses a copy, because *value may be uninitialized when reading, and may be const when writing. */
 void codec_u16(struct codec *codec, uint16_t *value, uint16_t max)
 {
     uint64_t number = codec_is_reading(codec) ? 0 : *value;
@@ -51,7 +51,7 @@ void codec_u8(struct codec *codec, uint8_t *value, uint8_t max)
     *value = codec->in.failed ? 0 : number;
 }
 
-/* Stored as one byte, 0 or 1. When reading, *value may be uninitialized. When writing, it may be const. */
+/* Stored as one byte. Uses a copy, because *value may be uninitialized when reading, and may be const when writing. */
 void codec_bool(struct codec *codec, bool *value)
 {
     uint8_t number = codec_is_reading(codec) ? 0 : *value;
@@ -142,8 +142,8 @@ void codec_err(struct codec *codec, enum err *value)
         return;
     }
 
-    /* A newer node may send a slug that this build does not know. err_from_slug then returns ERR_INTERNAL, whose own
-     * slug differs from the one that was read. */
+    /* A newer node may send a slug (the name of an error) that this build does not know. Nothing then says whether the
+     * request was applied. err_from_slug returns ERR_INTERNAL for such a slug, so convert back to notice that. */
     enum err err = err_from_slug(slug);
     bool is_known = err != OK && strcmp(err_slug(err), slug) == 0;
     *value = is_known ? err : ERR_OUTCOME_UNKNOWN;
@@ -180,8 +180,8 @@ void codec_count(struct codec *codec, uint32_t *count, uint32_t max)
     }
 }
 
-/* Each range is stored as two varints: the distance from the end of the previous range to its start, and the
- * distance from its start to its end. */
+/* Each range is stored as two varints: the distance from the end of the previous range to its start, and the distance
+ * from its start to its end. For example, 5-7 and 10-10 become 5, 2, 3, 0. */
 void codec_ranges(struct codec *codec, const struct range **ranges, uint32_t *count, uint32_t max)
 {
     codec_count(codec, count, max);

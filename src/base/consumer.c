@@ -110,8 +110,8 @@ static bool can_select_prefix(struct bytes prefix, const struct selection *selec
     if (selection->channel_id.len > 0)
         return bytes_has_prefix(selection->channel_id, prefix);
 
-    /* All ids of the selection begin with `known`. If the selection has no prefix, or has lost it, the prefix of the
-     * access token that made the request still holds. An id can have two prefixes only if one begins with the other. */
+    /* All channel ids of the selection begin with `known`: its own prefix, or else the one to which the access token of
+     * its request is limited. An id can have both prefixes only if one begins with the other, like "ro" and "room". */
     struct bytes known = selection->channel_prefix.len > 0 ? selection->channel_prefix : selection->token_prefix;
     return bytes_has_prefix(known, prefix) || bytes_has_prefix(prefix, known);
 }
@@ -130,7 +130,7 @@ struct bytes consumers_list_foreign(const struct consumers *consumers, const str
     return ret;
 }
 
-/* Returns whether the consumer with this id is in selection->foreign_consumers (see consumers_list_foreign). */
+/* Returns whether the selection lists the consumer with this id as foreign. The list has 8 bytes for each id. */
 static bool is_foreign(uint64_t id, const struct selection *selection)
 {
     for (struct reader ids = reader_of(selection->foreign_consumers); reader_left(&ids) >= sizeof(id);)

@@ -80,9 +80,11 @@ MUST_USE enum consumer_outcome consumer_check_same(const struct consumer *stored
 /* Returns a number that stands for a consumer, and so for its filter, but is not derived from any name. A consumer that
  * is created again, or starts again after a restore, gets another one. The value is stored, and must not change. */
 uint64_t consumer_id(const struct consumer_state *state);
-/* Returns a value for selection.foreign_consumers, in arena: the ids, each as le64, of the consumers whose prefixes
- * exclude all channels of the selection. Call it before selection_withhold removes the channel id and prefix that it
- * compares. The list is what still excludes these consumers afterwards. */
+/* Returns the ids of the consumers whose prefixes exclude all channels of the selection, each as le64, in arena.
+ *
+ * A delete job need not wait for these consumers. But when it ends, it may drop its channel id or prefix
+ * (selection_withhold), and can then no longer tell which they are. So it lists them before that, in
+ * selection.foreign_consumers. */
 struct bytes consumers_list_foreign(const struct consumers *consumers, const struct selection *selection,
                                     struct arena *arena);
 /* Returns whether the consumer with this filter and id may have received messages of a selection. A delete or a job

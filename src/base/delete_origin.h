@@ -22,9 +22,10 @@ struct delete_demand {
     uint64_t before_ms; /* but only those from before this time; 0: all */
 };
 
-/* Returns the demand with before_ms rounded up to a whole hour, but at most to UINT64_MAX. A demand that finds
- * nothing to delete is stored in this form. Otherwise each repetition of a request such as "older than 30 days"
- * would have another time, and would need a record of its own. */
+/* Returns the demand with before_ms rounded up to a whole hour, but at most to UINT64_MAX.
+ *
+ * A delete that finds no messages still records its demand. A request such as "older than 30 days" has another
+ * before_ms each time, so each repetition would need a record. Rounded, those of one hour have the same time. */
 static inline struct delete_demand delete_demand_rounded(struct delete_demand demand)
 {
     enum { HOUR_MS = 3600 * 1000 };

@@ -27,6 +27,11 @@ static bool is_before(const struct heap_node *a, const struct heap_node *b)
     return a->key != b->key ? a->key < b->key : a->order < b->order;
 }
 
+static struct heap_node *node_at(const struct heap *heap, size_t place)
+{
+    return heap->nodes[place - 1];
+}
+
 static void set_place(struct heap *heap, struct heap_node *node, size_t place)
 {
     heap->nodes[place - 1] = node;
@@ -37,8 +42,8 @@ static void set_place(struct heap *heap, struct heap_node *node, size_t place)
 static void sift_up(struct heap *heap, struct heap_node *node)
 {
     size_t place = node->place;
-    while (place > 1 && is_before(node, heap->nodes[place / 2 - 1])) {
-        set_place(heap, heap->nodes[place / 2 - 1], place);
+    while (place > 1 && is_before(node, node_at(heap, place / 2))) {
+        set_place(heap, node_at(heap, place / 2), place);
         place /= 2;
     }
     set_place(heap, node, place);
@@ -49,15 +54,13 @@ static void sift_down(struct heap *heap, struct heap_node *node)
 {
     size_t place = node->place;
     while (place * 2 <= heap->count) {
-        /* Choose the earlier child. The left one has the place `child`, so it is nodes[child - 1]; the right one is
-         * nodes[child]. */
-        size_t child = place * 2;
-        if (child < heap->count && is_before(heap->nodes[child], heap->nodes[child - 1]))
-            child++;
+        size_t left = place * 2, right = left + 1;
+        bool is_right_earlier = right <= heap->count && is_before(node_at(heap, right), node_at(heap, left));
+        size_t child = is_right_earlier ? right : left;
 
-        if (!is_before(heap->nodes[child - 1], node))
+        if (!is_before(node_at(heap, child), node))
             break;
-        set_place(heap, heap->nodes[child - 1], place);
+        set_place(heap, node_at(heap, child), place);
         place = child;
     }
     set_place(heap, node, place);

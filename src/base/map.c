@@ -97,13 +97,13 @@ static uint32_t *find_place(const struct map *map, struct bytes key, uint32_t ha
     return NULL;
 }
 
-/* Enters entry `number` at the first empty place from its hash on. The table always has one. */
-static void table_add(struct map *map, uint32_t hash, size_t number)
+/* Enters entry `entry_index` at the first empty place from its hash on. The table always has one. */
+static void table_add(struct map *map, uint32_t hash, size_t entry_index)
 {
     size_t at = hash & map->mask;
     while (map->table[at] != TABLE_EMPTY)
         at = (at + 1) & map->mask;
-    map->table[at] = (uint32_t)number + 1;
+    map->table[at] = (uint32_t)entry_index + 1;
 }
 
 /* Drops removed entries, and resizes the map. map_put calls it when the array of entries is full. */
@@ -111,24 +111,24 @@ static void rebuild(struct map *map)
 {
     /* The array gets room for 3/4 as many entries as the table has places. Choose the size so that the entries, with
      * the one that is about to be added, fill at most half of that: 3/8 of the table. */
-    size_t size = TABLE_MIN;
-    while (size / 8 * 3 < map->count + 1)
-        size *= 2;
-    assert(size <= (size_t)1 << 31);
+    size_t table_size = TABLE_MIN;
+    while (table_size / 8 * 3 < map->count + 1)
+        table_size *= 2;
+    assert(table_size <= (size_t)1 << 31);
 
     /* Close the gaps of removed entries. That changes the entry numbers, so the table is built anew. */
-    size_t kept = 0;
+    size_t kept_count = 0;
     for (size_t i = 0; i < map->len; i++)
         if (map->entries[i].value != NULL)
-            map->entries[kept++] = map->entries[i];
-    map->len = kept;
+            map->entries[kept_count++] = map->entries[i];
+    map->len = kept_count;
 
-    map->capacity = size / 4 * 3;
+    map->capacity = table_size / 4 * 3;
     map->entries = alloc_resize(map->entries, map->capacity, sizeof(struct map_entry));
 
     free(map->table);
-    map->table = alloc_array(size, sizeof(uint32_t));
-    map->mask = size - 1;
+    map->table = alloc_array(table_size, sizeof(uint32_t));
+    map->mask = table_size - 1;
     for (size_t i = 0; i < map->len; i++)
         table_add(map, map->entries[i].hash, i);
 }
@@ -147,9 +147,9 @@ void *map_put(struct map *map, struct bytes key, void *value)
     uint32_t hash = hash_of(key);
     const uint32_t *place = find_place(map, key, hash);
     if (place != NULL) {
-        void *before = map->entries[*place - 1].value;
+        void *old_value = map->entries[*place - 1].value;
         map->entries[*place - 1].value = value;
-        return before;
+        return old_value;
     }
 
     if (map->len == map->capacity)

@@ -32,20 +32,20 @@ size_t ranges_first_ending_from(const struct ranges *ranges, uint64_t value)
     return low;
 }
 
-/* Replaces `replaced` items, starting at position `at`, with one item. If `replaced` is 0, this inserts the item. */
-static void splice_one(struct ranges *ranges, size_t at, size_t replaced, struct range item)
+/* Replaces replaced_count items, from position `at` on, with one item. A count of 0 inserts the item. */
+static void splice_one(struct ranges *ranges, size_t at, size_t replaced_count, struct range item)
 {
-    if (replaced == 0 && ranges->count == ranges->capacity) {
+    if (replaced_count == 0 && ranges->count == ranges->capacity) {
         ranges->capacity = ranges->capacity == 0 ? 8 : ranges->capacity * 2;
         ranges->items = alloc_resize(ranges->items, ranges->capacity, sizeof(struct range));
     }
 
-    size_t items_after = ranges->count - at - replaced;
-    if (replaced != 1 && items_after > 0)
-        memmove(&ranges->items[at + 1], &ranges->items[at + replaced], items_after * sizeof(struct range));
+    size_t items_after = ranges->count - at - replaced_count;
+    if (replaced_count != 1 && items_after > 0)
+        memmove(&ranges->items[at + 1], &ranges->items[at + replaced_count], items_after * sizeof(struct range));
 
     ranges->items[at] = item;
-    ranges->count = ranges->count + 1 - replaced;
+    ranges->count = ranges->count + 1 - replaced_count;
 }
 
 void ranges_add(struct ranges *ranges, uint64_t start, uint64_t end)

@@ -85,6 +85,7 @@ void retention_rules_encode(const struct retention_rules *rules, struct buf *out
 
 bool retention_rules_decode(struct bytes encoded, struct arena *arena, struct retention_rules *ret)
 {
+    /* The decoded strings point into the input, so that is copied to the arena first. */
     struct codec codec = codec_reader(arena_copy(arena, encoded), arena);
     *ret = (struct retention_rules){0};
     retention_rules_fields(&codec, ret);

@@ -94,7 +94,7 @@ bool selection_has_user(struct bytes users, struct bytes name)
         while (start > 0 && users.data[start - 1] != SELECTION_SEPARATOR)
             start--;
         struct bytes later = bytes_of(users.data + start, users.len - start), middle = BYTES_NONE;
-        selection_next_user(&later, &middle);
+        selection_next_user(&later, &middle); /* moves the first name of `later` to `middle` */
 
         int order = bytes_compare(name, middle);
         if (order == 0)
