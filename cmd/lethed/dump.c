@@ -32,7 +32,7 @@ struct dump {
     struct store *store; /* owned */
     struct msg *msg;     /* owned */
     struct buf line;
-    uint64_t slots_used, unapplied; /* unapplied: Raft log entries that are not applied yet */
+    uint64_t slots_used, unapplied_entries; /* the entries are those of the Raft logs */
     bool is_inconsistent;
 };
 
@@ -110,8 +110,8 @@ static enum err dump_messages(struct dump *dump, uint32_t slot, struct why *why)
         put_fields(line, message_fields(&row->body));
         put_totals(line, "total_bytes", "total_digest", &row->totals);
 
-        /* An edited message: the excess is what its edits have changed in its size and hash. The totals leave that
-         * out. */
+        /* The totals keep the size and hash that a message had before any edit. So an edited message also stores the
+         * difference, its excess. */
         if (row->edit.log_index != 0) {
             put_u64(line, "edit_index", row->edit.log_index);
             put_totals(line, "excess_bytes", "excess_digest", &row->edit.excess);
@@ -331,7 +331,7 @@ static enum err dump_slot(struct dump *dump, uint32_t slot, bool with_rows, stru
     /* Add the slot to what the end of the dump reports. */
     dump->slots_used++;
     if (last_index > check.applied_index)
-        dump->unapplied += last_index - check.applied_index;
+        dump->unapplied_entries += last_index - check.applied_index;
     dump->is_inconsistent = dump->is_inconsistent || !fits;
 
     struct buf *line = &dump->line;
@@ -422,11 +422,11 @@ int lethed_dump(int argc, char **argv)
 
     if (err != OK)
         fprintf(stderr, "lethed dump: %s\n", why.text[0] != '\0' ? why.text : err_sentence(err));
-    else if (dump.unapplied > 0)
+    else if (dump.unapplied_entries > 0)
         fprintf(stderr,
                 "lethed dump: %" PRIu64 " entries of the Raft log are not applied yet, and missing "
                 "here: start and stop the node first\n",
-                dump.unapplied);
+                dump.unapplied_entries);
 
     msg_free(dump.msg);
     store_close(dump.store);

@@ -49,15 +49,16 @@ static void limit_allocator(void)
     if (process_get_limits(/* root */ "").memory_bytes >= LITTLE_MEMORY_BYTES)
         return;
 
-    /* mallctl is a weak symbol. It is NULL if the program runs without jemalloc. The C library's allocator is then
-     * told to map large blocks singly, so that free() unmaps them. jemalloc is told to keep freed pages for 0 ms,
-     * both in future arenas and in the one that exists. */
     bool is_set;
-    if (mallctl == NULL)
-        is_set = mallopt(M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES) == 1 && mallopt(M_ARENA_MAX, ARENAS_MAX) == 1;
-    else
+    bool has_jemalloc = mallctl != NULL; /* a weak symbol */
+    if (has_jemalloc) {
+        /* Keep freed pages for 0 ms, both in future arenas and in the one that exists. */
         is_set = mallctl("arenas.dirty_decay_ms", NULL, NULL, &decay_ms, sizeof(decay_ms)) == 0 &&
                  mallctl("arena.0.dirty_decay_ms", NULL, NULL, &decay_ms, sizeof(decay_ms)) == 0;
+    } else {
+        /* Make the C library map large blocks singly, so that free() unmaps them, and let it use few arenas. */
+        is_set = mallopt(M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES) == 1 && mallopt(M_ARENA_MAX, ARENAS_MAX) == 1;
+    }
     if (!is_set)
         fprintf(stderr, "lethed: the allocator may keep freed memory\n");
 }
@@ -104,16 +105,16 @@ static int run_printing_action(const struct config *config, enum config_action a
  * stays the same, so a service manager does not notice. Returns only if that fails. */
 static void restart_process(char **argv)
 {
-    log_report_repeats(/* at_exit */ true);
-    execv("/proc/self/exe", argv); /* no descriptors leak: all files are opened with O_CLOEXEC */
+    log_report_repeats(/* at_exit */ true); /* the counts of suppressed log lines would be lost */
+    execv("/proc/self/exe", argv);          /* no descriptors leak: all files are opened with O_CLOEXEC */
     log_error("lethed", "cannot start again", "detail=%s", strerror(errno));
 }
 
 /* The node calls this when it cannot continue. Ends the process, or restarts it. arg is argv. May run on any thread. */
 static void on_fatal(enum err err, const char *text, void *arg)
 {
-    /* ERR_REPLACED: after a restore, this node has met the other cluster, and must give way to it. Only an operator
-     * can help, so exit with the code after which systemd does not restart the node. */
+    /* ERR_REPLACED: a restored cluster and its old one both run, and this node is of the one that must stop. Only an
+     * operator can help, so exit with the code after which systemd does not restart the node. */
     if (err == ERR_REPLACED)
         _exit(LETHED_BAD_CONFIG);
 
@@ -178,7 +179,7 @@ struct stop_watchdog {
     bool has_stopped;
     /* Remaining time. It is counted down, not compared with a clock, so that a pause of the process does not use it
      * up. */
-    uint32_t seconds;
+    uint32_t seconds_left;
 };
 
 /* The watchdog's thread: waits until the shutdown has finished, and ends the process if its seconds run out first.
@@ -187,7 +188,7 @@ static void watchdog_run(void *arg)
 {
     struct stop_watchdog *watchdog = arg;
     mutex_lock(&watchdog->lock);
-    for (; !watchdog->has_stopped && watchdog->seconds > 0; watchdog->seconds--)
+    for (; !watchdog->has_stopped && watchdog->seconds_left > 0; watchdog->seconds_left--)
         cond_wait_for(&watchdog->stopped, &watchdog->lock, 1000);
 
     if (!watchdog->has_stopped) {
@@ -203,7 +204,7 @@ static void watchdog_run(void *arg)
 static void stop_http_and_node(struct running *running)
 {
     uint32_t timeout_ms = (uint32_t)running->config->node_stop_timeout_ms;
-    struct stop_watchdog watchdog = {.seconds = (timeout_ms + STOP_GRACE_MS) / 1000};
+    struct stop_watchdog watchdog = {.seconds_left = (timeout_ms + STOP_GRACE_MS) / 1000};
     mutex_init(&watchdog.lock);
     cond_init(&watchdog.stopped);
     if (thread_start(&watchdog.thread, "lethe-stop", watchdog_run, &watchdog) != OK)

@@ -4,8 +4,7 @@
  *
  * Terms: A set is files that are valid only together: the tokens file, the TLS files of HTTP, or the TLS files of
  * the cluster. Its stamp is a hash of their inodes, sizes and change times, so a new stamp means that a file has
- * changed. The sets are polled every second. A struct file_watch has the stamps of a set: of the files in use, of
- * those seen at the last poll, and of the last ones whose failure was logged. */
+ * changed. The sets are polled every second. */
 #include "reload.h"
 
 #include "base/alloc.h"
@@ -57,7 +56,7 @@ void config_view_free(struct config_view *config_view)
  * `configured` has the values that a restart would give to the other options. */
 static void log_changes(const struct config *before, const struct config *after, const struct config *configured)
 {
-    unsigned changed = 0, not_reloadable = 0;
+    unsigned changed_count = 0, not_reloadable_count = 0;
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         enum config_option option = (enum config_option)i;
         struct buf value = BUF_INIT;
@@ -65,17 +64,17 @@ static void log_changes(const struct config *before, const struct config *after,
             config_value_text(after, option, &value);
             log_info("lethed", "option changed", "option=%s value=%s", config_key(option),
                      LOG_QUOTED(buf_string(&value)));
-            changed++;
+            changed_count++;
         } else if (!config_is_reloadable(option) && !config_is_equal(after, configured, option)) {
             log_warn("lethed", "option not changed: it cannot be reloaded", "option=%s", config_key(option));
-            not_reloadable++;
+            not_reloadable_count++;
         }
         buf_done(&value);
     }
 
     for (size_t i = 0; i < configured->warnings.count; i++)
         log_warn("config", "suspicious configuration", "detail=%s", LOG_QUOTED(configured->warnings.items[i]));
-    log_info("lethed", "configuration reloaded", "changed=%u not_reloadable=%u", changed, not_reloadable);
+    log_info("lethed", "configuration reloaded", "changed=%u not_reloadable=%u", changed_count, not_reloadable_count);
 }
 
 /* ---- tokens and TLS certificates ------------------------------------------------------------------ */
@@ -124,7 +123,8 @@ static enum err load_and_stamp_set(struct running *running, enum file_set set, s
     uint64_t stamp = stamp_of(running->config, set);
     enum err err = load_set(running, set, why);
     if (err == OK)
-        running->watches[set] = (struct file_watch){.in_use = stamp, .seen = stamp, .reported = stamp};
+        running->watches[set] =
+            (struct file_watch){.loaded_stamp = stamp, .polled_stamp = stamp, .failed_stamp = stamp};
     return err;
 }
 
@@ -132,7 +132,8 @@ void reload_watch_files(struct running *running)
 {
     for (enum file_set set = 0; set < FILE_SETS; set++) {
         uint64_t stamp = stamp_of(running->config, set);
-        running->watches[set] = (struct file_watch){.in_use = stamp, .seen = stamp, .reported = stamp};
+        running->watches[set] =
+            (struct file_watch){.loaded_stamp = stamp, .polled_stamp = stamp, .failed_stamp = stamp};
     }
 }
 
@@ -142,19 +143,19 @@ static enum err poll_set(struct running *running, enum file_set set, struct why 
     enum { CHANGES_MAX = 5 };
     struct file_watch *watch = &running->watches[set];
     uint64_t stamp = stamp_of(running->config, set);
-    watch->changes = stamp == watch->seen ? 0 : watch->changes + 1;
-    watch->seen = stamp;
+    watch->changes_in_a_row = stamp == watch->polled_stamp ? 0 : watch->changes_in_a_row + 1;
+    watch->polled_stamp = stamp;
 
-    if (stamp == watch->in_use)
+    if (stamp == watch->loaded_stamp)
         return OK;
     /* Load the files only if they are unchanged since the last poll: a half-written token file may look valid. */
-    if (watch->changes == 0)
+    if (watch->changes_in_a_row == 0)
         return load_and_stamp_set(running, set, why);
 
     /* The files are still changing. That is an error only if the previous version was invalid (its failure was
      * reported), or if they have changed at more than CHANGES_MAX polls in a row. */
-    bool has_failed = watch->reported != watch->in_use;
-    if (has_failed || watch->changes > CHANGES_MAX)
+    bool has_failed = watch->failed_stamp != watch->loaded_stamp;
+    if (has_failed || watch->changes_in_a_row > CHANGES_MAX)
         return why_set(why, ERR_BUSY, "the files are still changing");
     return OK;
 }
@@ -173,9 +174,9 @@ void reload_changed_files(struct running *running)
                    detail.len > 0 ? "; " : "", option_names[set], why.text);
 
         /* Log each version of the files once, and only when it has stopped changing. */
-        if (watch->changes > 0 || watch->seen == watch->reported)
+        if (watch->changes_in_a_row > 0 || watch->polled_stamp == watch->failed_stamp)
             continue;
-        watch->reported = watch->seen;
+        watch->failed_stamp = watch->polled_stamp;
         log_error("lethed", "cannot use the changed files, the old ones stay in use", "option=%s detail=%s",
                   option_names[set], LOG_QUOTED(why.text));
     }
@@ -247,7 +248,7 @@ void reload(struct running *running)
     setup_log(running->config);
 
     /* `fresh` has the old values of the reloadable options, and the newly configured values of the others. */
-    log_changes(&fresh, running->config, &fresh);
+    log_changes(/* before */ &fresh, /* after */ running->config, /* configured */ &fresh);
     update_config_view(running, &fresh);
     config_done(&fresh);
 }

@@ -37,8 +37,8 @@ static enum err check_data_dir(const struct config *now, const struct config *ne
     if (access(next->data_dir, R_OK | W_OK | X_OK) != 0)
         return why_set(why, ERR_BAD_CONFIG, "'node.data_dir' is %s, which this user may not change", next->data_dir);
 
-    /* A node without members may change its name, and takes the cluster's name and slot count from its data
-     * directory. */
+    /* A node that runs alone need not be compared: it may change its name, and at a start takes the cluster's name and
+     * slot count from its data directory. */
     if (now->members_count == 0)
         return OK;
     if (next->members_count == 0)

@@ -54,7 +54,7 @@ void setup_members(const struct config *config, struct node_member *members)
         bool is_self = strcmp(from->name, config->name) == 0;
         bool is_advertised = is_self && config->cluster_advertise[0] != '\0';
 
-        /* The configuration has the HTTP address and an advertised address only of this node. */
+        /* Of the other nodes, the configuration has only the name and the address in 'cluster.members'. */
         memcpy(members[i].name, from->name, sizeof(members[i].name));
         snprintf(members[i].address, sizeof(members[i].address), "%s",
                  is_advertised ? config->cluster_advertise : from->address);
@@ -106,7 +106,7 @@ struct node_options setup_node(const struct config *config, const struct node_me
     snprintf(options.listen, sizeof(options.listen), "%s", config->members_count > 0 ? config->cluster_listen : "");
     snprintf(options.http_address, sizeof(options.http_address), "%s", http_address_of(config));
 
-    /* The hard limit of free disk space is at most half of the soft limit. */
+    /* As the disk fills, the free space must reach the soft limit well before the hard one. */
     if (options.disk_hard_free_bytes > options.disk_soft_free_bytes / 2)
         options.disk_hard_free_bytes = options.disk_soft_free_bytes / 2;
     return options;

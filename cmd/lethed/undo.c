@@ -85,7 +85,7 @@ enum err undo_ids_add_file(struct undo_ids *ids, const char *path, struct why *w
 
     char *line = NULL;
     size_t capacity = 0;
-    uint64_t line_number = 0, added = 0;
+    uint64_t line_number = 0, id_count = 0;
     enum err err = OK;
     for (ssize_t len; err == OK && (len = getline(&line, &capacity, file)) >= 0;) {
         while (len > 0 && (line[len - 1] == '\n' || line[len - 1] == '\r' || line[len - 1] == ' '))
@@ -94,16 +94,15 @@ enum err undo_ids_add_file(struct undo_ids *ids, const char *path, struct why *w
         if (len == 0)
             continue;
 
-        added++;
+        id_count++;
         err = add_line(ids, bytes_of(line, (size_t)len), why);
     }
 
-    /* A file without ids must not turn the undo into a plain restore. */
     if (err != OK)
         why_wrap(why, "line %" PRIu64 " of '%s'", line_number, path);
     else if (ferror(file))
         err = why_set(why, ERR_BAD_PARAMETER, "cannot read '%s': %s", path, strerror(errno));
-    else if (added == 0)
+    else if (id_count == 0) /* an empty file must not turn the undo into a plain restore */
         err = why_set(why, ERR_BAD_PARAMETER, "'%s' has no id to undo", path);
     free(line);
     (void)fclose(file);
