@@ -58,8 +58,9 @@ static void check_configs(const struct raft *raft)
         }
         assert(at->config.voters_count == 0 || member_is_valid(&at->config));
     }
-    /* A leader has at most one uncommitted configuration (R15). A follower can have more, because its commit index
-     * lags. */
+
+    /* A leader runs one change at a time (R15), so the configuration before its last one is committed. A follower may
+     * not know of that commit yet. */
     if (raft->role == RAFT_LEADER && raft->configs_count > 1)
         assert(raft->configs[raft->configs_count - 2].pos.index <= raft->commit);
 }

@@ -23,8 +23,8 @@
 #include "raft/internal.h"
 
 /* Whether the configuration allows this node to campaign. A voter may campaign. So may a former voter whose removal
- * is not committed yet: it may be the only node that has the entry of the removal, and then no other node may be
- * able to win (thesis 4.2.2). */
+ * is not committed yet (thesis 4.2.2). For example, A and B are the voters, and only A has the entry that removes A.
+ * B still needs A's vote, but A refuses B's shorter log. So only A can win. */
 static bool is_eligible(const struct raft *raft)
 {
     if (member_is_voter(member_config(raft), raft->self))
@@ -37,10 +37,12 @@ static bool is_eligible(const struct raft *raft)
     return current->pos.index > raft->commit && member_is_voter(&previous->config, raft->self);
 }
 
-/* Whether this replica must campaign although it is quarantined. If only quarantined replicas have the newest
- * entries, they refuse every healthy candidate, and no one wins. So after refusing REFUSALS pre-votes, this replica
- * campaigns. As leader it sends its log to the healthy candidate, and hands the leadership over. That is safe: only
- * its rows are damaged, not its log. */
+/* Whether this quarantined replica must campaign, which it normally does not.
+ *
+ * A voter refuses a candidate whose log is older than its own. So if only quarantined replicas have the newest
+ * entries, no healthy candidate can win. After refusing REFUSALS such pre-votes, this replica campaigns itself. As
+ * leader it sends its log to the healthy candidate, and hands the leadership over. That is safe: only its rows are
+ * damaged, not its log. */
 static bool must_campaign_quarantined(const struct raft *raft)
 {
     enum { REFUSALS = 5 };
@@ -140,7 +142,8 @@ void election_own_vote(struct raft *raft)
 
 void election_count(struct raft *raft, node_id voter, bool yes)
 {
-    if (!member_is_voter(member_config(raft), voter) || ballot_of(raft, voter) != 0)
+    bool has_answered = ballot_of(raft, voter) != 0;
+    if (!member_is_voter(member_config(raft), voter) || has_answered)
         return;
 
     assert(raft->ballots_count < RAFT_BALLOTS_MAX);

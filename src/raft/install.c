@@ -32,10 +32,13 @@ void install_list_needs(struct raft *raft)
         struct progress *p = &raft->peers[i];
         if (!p->needs_install || p->offered || raft->tick < p->retry_tick)
             continue;
+
+        /* A delta starts at the peer's applied index. That index is unknown until the peer's first reply, which sets
+         * p->boot. And while the peer is still applying its own log, waiting makes the delta smaller. */
         if (p->boot == 0)
-            continue; /* the peer has not replied to this leader yet, so its applied index is unknown */
+            continue;
         if (p->is_applying && !p->ordered)
-            continue; /* wait until the peer has applied its own log: it then needs far fewer rows */
+            continue;
 
         p->retry_tick = raft->tick + raft->options.heartbeat_ticks;
         out_install_need(raft, p);
@@ -86,7 +89,7 @@ void install_succeed(struct raft *raft, struct progress *p, raft_index target_in
     p->settled = p->install.session;
     p->ordered = false;
     p->failures = 0;
-    p->marker = 0;
+    p->marker = 0; /* the peer has no unfinished install */
 
     p->match = target_index;
     p->next = target_index + 1;
@@ -105,10 +108,12 @@ void install_fail(struct raft *raft, struct progress *p)
     p->retry_tick = raft->tick + ((uint64_t)raft->options.heartbeat_ticks << shift);
 
     end_install(p);
+
+    /* An ordered install must be repeated. Otherwise the next probe shows whether the peer still needs one. */
     if (p->ordered)
         replicate_need_install(raft, p, /* ordered */ true);
     else
-        p->probe_sent = true; /* send no APPEND until the peer answers a heartbeat */
+        p->probe_sent = true; /* delays that probe until the peer answers a heartbeat */
 }
 
 void raft_install_failed(struct raft *raft, node_id to, uint64_t session)

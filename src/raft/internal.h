@@ -237,8 +237,8 @@ void read_free_arrays(struct raft *raft); /* frees the arrays of raft->reads */
 /* ---- transfer.c ---------------------------------------------------------------------------------- */
 /* Sends TAKE_OVER if a transfer is running and its target has the whole log. */
 void transfer_advance(struct raft *raft);
-/* Repeats TAKE_OVER, and gives the transfer up after an election timeout. Starts a transfer if this node leads only
- * as a last resort. */
+/* Called on each tick of a leader. During a transfer, repeats TAKE_OVER once per heartbeat interval, and gives up
+ * after an election timeout. Otherwise starts a transfer if this node leads only as a last resort. */
 void transfer_tick(struct raft *raft);
 /* Gives up the transfer, so that this node accepts proposals again. Does nothing if this node is leaving. */
 void transfer_cancel(struct raft *raft);

@@ -34,8 +34,8 @@ static uint64_t *sum_at(const struct raft_log *log, raft_index index)
     return &log->sums[index & (log->sums_capacity - 1)];
 }
 
-/* Returns the running total of the payload sizes up to the entry at index. Without the ring log->sums, the floor is
- * the last entry, and floor_sum has its total. */
+/* Returns the running total of the payload sizes up to the entry at index. The ring log->sums may be NULL while no
+ * entry is above the floor. index can then only be the floor, whose total is floor_sum. */
 static uint64_t sum_get(const struct raft_log *log, raft_index index)
 {
     assert(index >= log->floor && index <= log->last);
@@ -151,8 +151,8 @@ struct raft_pos raft_log_find_hint(const struct raft_log *log, raft_index index,
     if (index <= log->base.index)
         return log->base;
 
-    /* Go back one run (the entries of one term) at a time. `index` is the last entry of the run that can still
-     * match. */
+    /* Start at the run that contains index, and go back while the run's term is too high. For example, if the entries
+     * 1 to 5 have the terms 1 1 3 3 4, then index 5 and term 2 give entry 2. */
     for (uint32_t run = run_of(log, index) + 1; run-- > 0;) {
         if (log->trail[run].term <= term)
             return (struct raft_pos){log->trail[run].term, index};
@@ -164,11 +164,11 @@ struct raft_pos raft_log_find_hint(const struct raft_log *log, raft_index index,
 /* Adds an entry after the last one. It does not count as durable yet. */
 void raft_log_append(struct raft_log *log, raft_term term, uint32_t size_bytes)
 {
-    raft_term before = raft_log_term(log, log->last);
-    assert(term >= before);
+    raft_term last_term = raft_log_term(log, log->last);
+    assert(term >= last_term);
 
     push_sum(log, size_bytes);
-    if (log->trail_count == 0 || term != before)
+    if (log->trail_count == 0 || term != last_term)
         push_run(log, term, log->last + 1);
     log->last++;
 }
@@ -203,11 +203,11 @@ static raft_index run_end(const struct raft_log *log, uint32_t run)
  * above it. */
 static void compact_trail(struct raft_log *log, raft_index to)
 {
-    uint32_t gone = 0;
-    while (gone < log->trail_count && run_end(log, gone) <= to)
-        gone++;
-    log->trail_count -= gone;
-    memmove(log->trail, log->trail + gone, log->trail_count * sizeof(*log->trail));
+    uint32_t removed_count = 0;
+    while (removed_count < log->trail_count && run_end(log, removed_count) <= to)
+        removed_count++;
+    log->trail_count -= removed_count;
+    memmove(log->trail, log->trail + removed_count, log->trail_count * sizeof(*log->trail));
 
     if (log->trail_count > 0 && log->trail[0].first <= to)
         log->trail[0].first = to + 1;
@@ -229,7 +229,8 @@ void raft_log_compact(struct raft_log *log, raft_index to)
 
 bool raft_log_survives(const struct raft_log *log, struct raft_pos target)
 {
-    return target.index >= log->floor && raft_log_term(log, target.index) == target.term;
+    bool has_applied_beyond = log->floor > target.index;
+    return !has_applied_beyond && raft_log_term(log, target.index) == target.term;
 }
 
 /* Makes the target of a finished install the base of the log. The entries after it stay only if raft_log_survives. */
@@ -307,8 +308,9 @@ void raft_log_raise_floor(struct raft_log *log, raft_index to)
     log->floor = to;
     log->floor_sum = sum;
 
+    /* With no entry above the floor, floor_sum is the only total needed. Free the ring if a burst has made it large. */
     if (log->floor == log->last && log->sums_capacity > SUMS_KEEP) {
-        free(log->sums); /* release the memory of a burst */
+        free(log->sums);
         log->sums = NULL;
         log->sums_capacity = 0;
     }
@@ -322,14 +324,15 @@ uint64_t raft_log_bytes(const struct raft_log *log, raft_index from, raft_index 
 raft_index raft_log_fit(const struct raft_log *log, raft_index first, raft_index last, uint64_t max_bytes)
 {
     assert(first > log->floor && first <= last && last <= log->last);
-    uint64_t start = sum_get(log, first - 1);
-    if (sum_get(log, last) - start <= max_bytes)
+    uint64_t sum_before = sum_get(log, first - 1);
+    if (sum_get(log, last) - sum_before <= max_bytes)
         return last;
 
-    raft_index low = first, high = last; /* the range fits if it ends at low, but not if it ends at high */
+    /* Binary search. The range may end at `low`, and is too large if it ends at `high`. */
+    raft_index low = first, high = last;
     while (high - low > 1) {
         raft_index middle = low + (high - low) / 2;
-        if (sum_get(log, middle) - start <= max_bytes)
+        if (sum_get(log, middle) - sum_before <= max_bytes)
             low = middle;
         else
             high = middle;

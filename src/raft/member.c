@@ -143,16 +143,18 @@ void member_enter(const struct raft_config *from, const struct raft_config *targ
     struct raft_config next;
     copy_voters_and_learners(&next, target);
 
-    /* If more than one voter changes, the old and the new majorities may not overlap (thesis 4.3). */
+    /* If more than one voter changes, the old and the new majorities may not overlap (thesis 4.3). So make the
+     * configuration joint. */
     if (count_changed_voters(from, target) > 1) {
         memcpy(next.voters_old, from->voters, sizeof(next.voters_old));
         next.voters_old_count = from->voters_count;
 
+        /* Split the target's learners into two lists. One that is a voter now keeps its vote while the configuration
+         * is joint, and so waits in learners_next. */
         memset(next.learners, 0, sizeof(next.learners));
         next.learners_count = 0;
         for (uint8_t i = 0; i < target->learners_count; i++) {
             node_id id = target->learners[i];
-            /* A demoted voter keeps its vote while the configuration is joint. */
             if (contains(from->voters, from->voters_count, id))
                 insert_sorted(next.learners_next, &next.learners_next_count, id);
             else
@@ -187,10 +189,10 @@ void member_push(struct raft *raft, struct raft_pos pos, const struct raft_confi
 
 void member_truncate(struct raft *raft, raft_index from)
 {
-    uint32_t count = raft->configs_count;
+    uint32_t old_count = raft->configs_count;
     while (raft->configs_count > 1 && raft->configs[raft->configs_count - 1].pos.index >= from)
         raft->configs_count--;
-    if (count != raft->configs_count)
+    if (old_count != raft->configs_count)
         raft->config_changed = true;
 }
 
@@ -198,16 +200,17 @@ void member_truncate(struct raft *raft, raft_index from)
  * which is still in effect at `to`. */
 void member_compact(struct raft *raft, raft_index to)
 {
-    uint32_t gone = 0;
-    while (gone + 1 < raft->configs_count && raft->configs[gone + 1].pos.index <= to)
-        gone++;
-    if (gone == 0)
+    uint32_t removed_count = 0;
+    while (removed_count + 1 < raft->configs_count && raft->configs[removed_count + 1].pos.index <= to)
+        removed_count++;
+    if (removed_count == 0)
         return;
-    raft->configs_count -= gone;
-    memmove(raft->configs, raft->configs + gone, raft->configs_count * sizeof(*raft->configs));
+    raft->configs_count -= removed_count;
+    memmove(raft->configs, raft->configs + removed_count, raft->configs_count * sizeof(*raft->configs));
 }
 
-/* After an install, replaces the configurations up to the install's target with the one that the install carries. */
+/* After an install, replaces the configurations up to the install's target with the one that the install carries.
+ * Call it after raft_log_install, which decides whether the log keeps its entries above the target. */
 void member_install(struct raft *raft, const struct raft_install *install)
 {
     uint32_t later_count = 0; /* number of configurations above the target */
@@ -267,18 +270,18 @@ void member_rebuild_peers(struct raft *raft)
 {
     const struct raft_config *config = member_config(raft);
     uint32_t count = 0;
-    struct progress *next = alloc_array(4 * RAFT_MEMBERS_MAX, sizeof(*next)); /* a configuration has four lists */
+    struct progress *records = alloc_array(4 * RAFT_MEMBERS_MAX, sizeof(*records)); /* enough for all; shrunk below */
     for (uint8_t i = 0; i < config->voters_count; i++)
-        add_peer_record(raft, next, &count, config->voters[i]);
+        add_peer_record(raft, records, &count, config->voters[i]);
     for (uint8_t i = 0; i < config->voters_old_count; i++)
-        add_peer_record(raft, next, &count, config->voters_old[i]);
+        add_peer_record(raft, records, &count, config->voters_old[i]);
     for (uint8_t i = 0; i < config->learners_count; i++)
-        add_peer_record(raft, next, &count, config->learners[i]);
+        add_peer_record(raft, records, &count, config->learners[i]);
 
     for (uint32_t i = 0; i < raft->peers_count; i++)
         progress_done(&raft->peers[i]);
     free(raft->peers);
-    raft->peers = alloc_resize(next, MAX(count, 1), sizeof(*next)); /* never NULL on a leader */
+    raft->peers = alloc_resize(records, MAX(count, 1), sizeof(*records)); /* never NULL on a leader */
     raft->peers_count = count;
     raft->replicate_wanted = true;
 
@@ -291,8 +294,8 @@ void member_rebuild_peers(struct raft *raft)
 /* Appends a CONFIG entry to the leader's log. */
 static void propose_config(struct raft *raft, const struct raft_config *config)
 {
-    /* The entry only points to its configuration. So store a copy in the outbox, which holds the entry until the
-     * caller of raft_take_update has used it. */
+    /* The entry only points to its configuration, and is written to disk after this call has returned. So store a
+     * copy in the outbox, where the entry waits for that write. */
     struct outbox *out = &raft->out[raft->filling];
     out->own_config = *config;
     struct raft_entry entry = {.kind = RAFT_ENTRY_CONFIG, .config = &out->own_config};

@@ -53,11 +53,11 @@ static uint64_t ticket_of_hard_state(const struct raft *raft)
 
 uint64_t out_ticket_of(const struct raft *raft, raft_index index)
 {
-    uint64_t hard = ticket_of_hard_state(raft);
-    uint64_t entries = raft_log_ticket_of(&raft->log, index);
-    if (entries == UINT64_MAX)
-        entries = raft->seq + 1; /* no ticket covers the entry yet, so the next update writes it */
-    return MAX(entries, hard);
+    uint64_t hard_state_ticket = ticket_of_hard_state(raft);
+    uint64_t entry_ticket = raft_log_ticket_of(&raft->log, index);
+    if (entry_ticket == UINT64_MAX)
+        entry_ticket = raft->seq + 1; /* no ticket covers the entry yet, so the next update writes it */
+    return MAX(entry_ticket, hard_state_ticket);
 }
 
 struct raft_packet *out_packet(struct raft *raft, uint8_t kind, node_id to)
@@ -119,16 +119,18 @@ void out_truncate(struct raft *raft, raft_index from)
 {
     struct outbox *out = filling(raft);
 
-    /* If the outbox keeps some of its entries, then the removed ones have never left it. */
+    /* The outbox has the newest entries of the log. If `from` is after the first of them, the driver has seen none of
+     * the removed entries, and shortening the outbox is enough. */
     if (out->entries_count > 0 && out->entries[0].pos.index < from) {
         out->entries_count = (uint32_t)(from - out->entries[0].pos.index);
         return;
     }
 
-    /* Otherwise an earlier update has listed the entry at `from`, unless it is the first one in the outbox. */
-    bool is_listed = out->entries_count == 0 || out->entries[0].pos.index > from;
+    /* Otherwise the whole outbox goes. If `from` is before its entries, the driver must truncate too. Of several
+     * truncations in one update, the lowest index counts. */
+    bool driver_has_entry = out->entries_count == 0 || out->entries[0].pos.index > from;
     out->entries_count = 0;
-    if (is_listed && (out->truncate_from == 0 || from < out->truncate_from))
+    if (driver_has_entry && (out->truncate_from == 0 || from < out->truncate_from))
         out->truncate_from = from;
 }
 
@@ -194,10 +196,11 @@ static raft_index apply_limit(const struct raft *raft)
     if (raft->installing || raft->suspect || limit <= raft->handed)
         return raft->handed;
 
-    /* Limit the bytes that the driver is applying. If it is applying nothing, it gets one entry of any size. */
-    uint64_t applying = raft_log_bytes(&raft->log, raft->applied, raft->handed);
-    uint64_t next_entry = raft_log_bytes(&raft->log, raft->handed, raft->handed + 1);
-    if (raft->handed > raft->applied && applying + next_entry > raft->options.apply_max_bytes)
+    /* Hand out nothing if even the next entry would take the driver beyond apply_max_bytes. An idle driver is exempt,
+     * or an entry above that size would never be applied. hand_out_entries cuts the range to the bytes that fit. */
+    uint64_t applying_bytes = raft_log_bytes(&raft->log, raft->applied, raft->handed);
+    uint64_t next_entry_bytes = raft_log_bytes(&raft->log, raft->handed, raft->handed + 1);
+    if (raft->handed > raft->applied && applying_bytes + next_entry_bytes > raft->options.apply_max_bytes)
         return raft->handed;
     return limit;
 }
@@ -207,14 +210,14 @@ static void hand_out_entries(struct raft *raft, struct raft_update *update)
 {
     raft_index limit = apply_limit(raft);
     update->apply_from = raft->handed + 1;
-    update->apply_to = raft->handed;
+    update->apply_to = raft->handed; /* an empty range so far */
     if (limit == raft->handed)
         return;
 
-    uint64_t applying = raft_log_bytes(&raft->log, raft->applied, raft->handed);
-    uint64_t max = raft->options.apply_max_bytes;
-    uint64_t room = applying < max ? max - applying : 0;
-    update->apply_to = raft_log_fit(&raft->log, raft->handed + 1, limit, room);
+    uint64_t applying_bytes = raft_log_bytes(&raft->log, raft->applied, raft->handed);
+    uint64_t max_bytes = raft->options.apply_max_bytes;
+    uint64_t room_bytes = applying_bytes < max_bytes ? max_bytes - applying_bytes : 0;
+    update->apply_to = raft_log_fit(&raft->log, raft->handed + 1, limit, room_bytes);
     raft->handed = update->apply_to;
 }
 

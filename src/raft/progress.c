@@ -90,6 +90,7 @@ static void drop_acknowledged(struct progress *p, raft_index index)
         p->inflight_count--;
     }
 
+    /* With nothing in flight, there is no APPEND whose size the leader must wait for. */
     if (p->inflight_count == 0)
         p->unfilled = false;
 }
@@ -106,30 +107,36 @@ bool progress_ack(struct progress *p, raft_index index)
     return true;
 }
 
-bool progress_refuse(struct progress *p, raft_index at, raft_index hint, raft_index base)
+bool progress_refuse(struct progress *p, raft_index refused_index, raft_index hint, raft_index base)
 {
-    /* While streaming, a refusal means that an APPEND was lost or the logs differ. It is outdated if the peer has
-     * acknowledged the entry `at`. */
+    /* In REPLICATE, a refusal means that an APPEND was lost or the logs differ. */
     if (p->state == RAFT_REPLICATE) {
-        if (at <= p->match)
-            return false;
-        p->next = p->match + 1; /* repeat everything after match */
-        if (p->match < base && hint > p->match && hint < at)
-            p->next = hint + 1; /* the entries after match are compacted, so continue after the peer's hint */
+        if (refused_index <= p->match)
+            return false; /* the peer has acknowledged that entry since */
+
+        /* Normally repeat everything after match. If those entries are compacted, that would take an install. The
+         * hint may show that the peer has more than it has acknowledged, so try there first. */
+        p->next = p->match + 1;
+        bool is_next_compacted = p->match < base;
+        if (is_next_compacted && hint > p->match && hint < refused_index)
+            p->next = hint + 1;
         progress_probe(p);
         return true;
     }
 
-    if (p->state != RAFT_PROBE || at != p->next - 1)
+    if (p->state != RAFT_PROBE || refused_index != p->next - 1)
         return false; /* not a reply to the last probe */
 
     /* Continue after the hint, but go back by at least one entry, and never to entries that the peer has
      * acknowledged. */
     raft_index old_next = p->next;
-    raft_index before_refused = at > 0 ? at - 1 : 0;
+    raft_index before_refused = refused_index > 0 ? refused_index - 1 : 0;
     raft_index next = MIN(hint, before_refused) + 1;
     p->next = MAX(next, p->match + 1);
-    p->probe_sent = p->next == old_next; /* if `next` has not moved, probe again only after a heartbeat reply */
+
+    /* If `next` has not moved, the same probe would be refused again at once. Count it as sent, which delays it until
+     * the next heartbeat reply. */
+    p->probe_sent = p->next == old_next;
     p->unfilled = false;
     return true;
 }
@@ -175,7 +182,7 @@ void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32
 {
     p->unfilled = false;
     if (p->state != RAFT_REPLICATE)
-        return;
+        return; /* only this state records APPENDs in flight */
 
     /* Find the APPEND by its first entry, and replace the planned range and size with the real ones. */
     raft_index first = last + 1 - count;
@@ -184,7 +191,7 @@ void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32
         if (append->first != first)
             continue;
         if (last > append->last)
-            return; /* this call describes an earlier APPEND that had the same first entry */
+            return; /* the driver never adds more than planned, so it reports an earlier APPEND */
 
         bool is_short = last < append->last;
         p->inflight_bytes += bytes;
@@ -194,8 +201,8 @@ void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32
 
         /* The driver has sent fewer entries than planned, so the rest must be sent again. */
         if (is_short) {
-            uint32_t kept = count == 0 ? i : i + 1; /* an APPEND without entries is not in flight either */
-            drop_window_from(p, kept);
+            uint32_t kept_count = count == 0 ? i : i + 1; /* an APPEND without entries is not in flight either */
+            drop_window_from(p, kept_count);
             p->next = MAX(last, p->match) + 1;
         }
         return;

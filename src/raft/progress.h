@@ -70,9 +70,10 @@ void progress_replicate(struct progress *p);
 
 /* Handles an acknowledgement up to index. Returns whether match has increased. */
 bool progress_ack(struct progress *p, raft_index index);
-/* Moves `next` back after the peer has refused the APPEND whose previous entry is `at`. hint is the last index at
- * which the two logs can match, and base is the base of the leader's log. Returns false if the refusal is outdated. */
-bool progress_refuse(struct progress *p, raft_index at, raft_index hint, raft_index base);
+/* Moves `next` back after the peer has refused the APPEND whose previous entry is refused_index. hint is the last
+ * index at which the two logs can match, and base is the base of the leader's log. Returns false if the refusal is
+ * outdated. */
+bool progress_refuse(struct progress *p, raft_index refused_index, raft_index hint, raft_index base);
 
 /* Whether the limit of packets or bytes in flight is reached, so that no more APPENDs may be sent. */
 bool progress_window_full(const struct progress *p, const struct raft_options *options);

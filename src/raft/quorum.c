@@ -24,7 +24,8 @@ uint64_t quorum_majority_index(const node_id *voters, uint8_t count, quorum_inde
         sorted[at] = index;
     }
 
-    /* The elements 0 to count / 2 are a majority, and this one is the lowest of them. */
+    /* The elements 0 to count / 2 are a majority, and this one is the lowest of them. For example, of the indexes 9,
+     * 7 and 4, a majority has reached 7. */
     return sorted[count / 2];
 }
 
@@ -54,9 +55,9 @@ uint64_t quorum_index(const struct raft_config *config, quorum_index_of *index_o
         return 0;
 
     /* Without old voters, `old` is UINT64_MAX, so only the current voters count. */
-    uint64_t now = quorum_majority_index(config->voters, config->voters_count, index_of, arg);
+    uint64_t current = quorum_majority_index(config->voters, config->voters_count, index_of, arg);
     uint64_t old = quorum_majority_index(config->voters_old, config->voters_old_count, index_of, arg);
-    return old < now ? old : now;
+    return old < current ? old : current;
 }
 
 enum quorum_vote quorum_vote(const struct raft_config *config, quorum_ballot_of *ballot_of, const void *arg)
@@ -65,9 +66,9 @@ enum quorum_vote quorum_vote(const struct raft_config *config, quorum_ballot_of 
         return QUORUM_PENDING;
 
     /* Without old voters, `old` is QUORUM_WON, so only the current voters count. */
-    enum quorum_vote now = quorum_majority_vote(config->voters, config->voters_count, ballot_of, arg);
+    enum quorum_vote current = quorum_majority_vote(config->voters, config->voters_count, ballot_of, arg);
     enum quorum_vote old = quorum_majority_vote(config->voters_old, config->voters_old_count, ballot_of, arg);
-    if (now == QUORUM_LOST || old == QUORUM_LOST)
+    if (current == QUORUM_LOST || old == QUORUM_LOST)
         return QUORUM_LOST;
-    return now == QUORUM_WON && old == QUORUM_WON ? QUORUM_WON : QUORUM_PENDING;
+    return current == QUORUM_WON && old == QUORUM_WON ? QUORUM_WON : QUORUM_PENDING;
 }

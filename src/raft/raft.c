@@ -50,15 +50,14 @@ void raft_options_init(struct raft_options *options, slot_id slot, node_id self,
                                      .disk_low_mb = 1024};
 }
 
-/* Loads the configurations (lists of members) that were on disk when the node started. That is no change which the
- * driver must be told of. */
+/* Loads the configurations (lists of members) that were on disk when the node started. */
 static void load_configs(struct raft *raft, const struct raft_boot *boot)
 {
     assert(boot->configs_count > 0);
     for (uint32_t i = 0; i < boot->configs_count; i++)
         member_push(raft, boot->configs[i].pos, &boot->configs[i].config);
     member_compact(raft, raft->log.base.index);
-    raft->config_changed = false;
+    raft->config_changed = false; /* member_push has set it, but the driver knows these configurations already */
 }
 
 /* At the start, compares term, vote and log with the promise file, in which the driver records what this node has
@@ -190,9 +189,9 @@ void raft_forget_leader(struct raft *raft)
 
     /* Shorten the timeout to a few ticks. Their number is random, so that the followers do not all campaign at once
      * (thesis 3.4). */
-    uint32_t soon = 1 + (uint32_t)rng_below(&raft->rng, raft->options.election_ticks / 3);
-    if (raft->election_timeout > raft->election_elapsed + soon)
-        raft->election_timeout = raft->election_elapsed + soon;
+    uint32_t soon_ticks = 1 + (uint32_t)rng_below(&raft->rng, raft->options.election_ticks / 3);
+    if (raft->election_timeout > raft->election_elapsed + soon_ticks)
+        raft->election_timeout = raft->election_elapsed + soon_ticks;
 }
 
 void raft_pin_timeout(struct raft *raft, uint32_t ticks)
@@ -221,7 +220,8 @@ void raft_persisted(struct raft *raft, uint64_t seq)
 
 void raft_applied(struct raft *raft, raft_index index)
 {
-    /* Ignore the report during an install, which replaces the applied state. */
+    /* An install replaces the applied state, and resets `handed`. So ignore a report during an install, and a late
+     * one for entries that no longer count as handed out. */
     if (raft->installing || index > raft->handed)
         return;
     if (index > raft->applied) {
@@ -233,7 +233,9 @@ void raft_applied(struct raft *raft, raft_index index)
 
 void raft_compacted(struct raft *raft, raft_index to)
 {
-    assert(to <= raft->applied); /* only the driver knows whether their effects are on disk too (R12) */
+    /* Entries may be removed only if they are applied, and the changed rows are on disk (R12). This module can check
+     * only the first condition. */
+    assert(to <= raft->applied);
     if (to <= raft->log.base.index)
         return;
     raft_log_compact(&raft->log, to);
@@ -295,9 +297,8 @@ static enum err answer_old_term(struct raft *raft, const struct raft_packet *pac
     return OK;
 }
 
-/* Makes this node a follower in the packet's term, if that term is higher. Returns whether the packet is to be
- * handled. That is false only for a vote or pre-vote request, if this node is in amnesia, or if it has an active
- * leader that has not asked for the election (RAFT_TRANSFER). */
+/* Makes this node a follower in the packet's term, if that term is higher. The caller has excluded lower terms.
+ * Returns false, and changes nothing, for a vote or pre-vote request that must be ignored. */
 static bool adopt_term(struct raft *raft, const struct raft_packet *packet)
 {
     bool is_vote = packet->kind == RAFT_PREVOTE || packet->kind == RAFT_VOTE;
@@ -305,11 +306,12 @@ static bool adopt_term(struct raft *raft, const struct raft_packet *packet)
         return false;
 
     /* A node that has lost contact with the leader must not depose it while the others still hear from it (thesis
-     * 4.2.3). */
+     * 4.2.3). RAFT_TRANSFER means that the leader itself has asked for the election. */
     if (is_vote && state_leader_is_fresh(raft) && !(packet->flags & RAFT_TRANSFER))
         return false;
 
-    /* A pre-vote request and its grant name the term of an election that has not begun yet (R7). */
+    /* An equal term changes nothing. Nor does the higher term of a pre-vote request or of its grant: it belongs to an
+     * election that has not begun yet (R7). */
     if (packet->term == raft->term || packet->kind == RAFT_PREVOTE)
         return true;
     if (packet->kind == RAFT_PREVOTE_REPLY && !(packet->flags & RAFT_REFUSED))

@@ -82,10 +82,13 @@ static void start_round(struct raft *raft)
 
     reads->round_number = ++reads->number;
     reads->round_index = raft->commit;
-    if (!is_round_confirmed(raft)) /* send the round's heartbeats now, not at the next tick */
-        replicate_heartbeats(raft);
-    else /* the only voter needs no heartbeats, but a learner cannot serve its read until it knows the commit index */
-        raft_send_commit(raft);
+
+    /* No peer has answered the new round yet. If it is confirmed all the same, this node alone is a majority. */
+    bool is_only_voter = is_round_confirmed(raft);
+    if (is_only_voter)
+        raft_send_commit(raft); /* a non-voting peer needs the commit index to apply entries and serve its read */
+    else
+        replicate_heartbeats(raft); /* now, so that the reads do not wait for the heartbeat timer */
 }
 
 void read_advance(struct raft *raft)
@@ -166,13 +169,13 @@ static uint64_t is_in_pair(const void *arg, node_id voter)
     return voter == request->from || voter == request->to;
 }
 
-/* Whether this leader and the sender of a READ request are a majority. A sender in amnesia does not count (R19), nor
- * does one that has lost entries without knowing it yet (`forgot`). */
+/* Whether a READ request alone confirms the leadership, because its sender and this leader are a majority. A sender
+ * that has lost entries (`amnesia` or `forgot`) does not count (R19). */
 static bool is_confirmed_by(const struct raft *raft, const struct raft_packet *request)
 {
     const struct progress *p = member_peer(raft, request->from);
     if (p == NULL || p->boot != request->from_boot)
-        return false; /* the flags of this peer may be from before a restart */
+        return false; /* the sender's current process has not reported yet whether it has lost entries */
     if (p->amnesia || p->forgot)
         return false;
     return quorum_index(member_config(raft), is_in_pair, request) > 0;
@@ -245,16 +248,17 @@ void read_refuse_forwards(struct raft *raft)
 void read_tick(struct raft *raft)
 {
     struct raft_reads *reads = &raft->reads;
-    uint32_t gone = 0;
-    while (gone < reads->forwards_count && raft->tick - reads->forwards[gone].tick >= raft->options.election_ticks) {
-        out_read(raft, reads->forwards[gone].tag, 0, ERR_NO_LEADER);
-        gone++;
+    uint32_t expired_count = 0;
+    while (expired_count < reads->forwards_count &&
+           raft->tick - reads->forwards[expired_count].tick >= raft->options.election_ticks) {
+        out_read(raft, reads->forwards[expired_count].tag, 0, ERR_NO_LEADER);
+        expired_count++;
     }
 
-    if (gone == 0)
+    if (expired_count == 0)
         return;
-    reads->forwards_count -= gone;
-    memmove(reads->forwards, reads->forwards + gone, reads->forwards_count * sizeof(*reads->forwards));
+    reads->forwards_count -= expired_count;
+    memmove(reads->forwards, reads->forwards + expired_count, reads->forwards_count * sizeof(*reads->forwards));
 }
 
 void read_free_arrays(struct raft *raft)

@@ -48,8 +48,9 @@ static bool has_valid_entries(const struct raft_packet *packet)
     return packet->pos.term <= packet->term;
 }
 
-/* Returns the last entry that this node can apply and has not applied yet, or 0. Replies carry this index, so that
- * the leader delays an install until the node has applied its own log, and so needs fewer rows (install.c). */
+/* Returns the last entry that this node can apply and has not applied yet, or 0. Replies carry this index. A delta
+ * install sends the rows changed since this node's applied index, so the leader delays it while that index can still
+ * grow (install.c). */
 static raft_index last_to_apply(const struct raft *raft)
 {
     raft_index last = MIN(raft->commit, raft->log.durable);
@@ -87,8 +88,8 @@ bool raft_has_backlog(const struct raft *raft)
  * towards the limit: uncommitted entries cannot be applied, and may need later entries to become committed. */
 static bool is_overloaded(const struct raft *raft)
 {
-    raft_index unapplied = raft->commit - raft->log.floor; /* log.floor is the last applied entry */
-    return unapplied >= raft->options.unapplied_max_entries || raft_has_backlog(raft);
+    raft_index unapplied_count = raft->commit - raft->log.floor; /* log.floor is the last applied entry */
+    return unapplied_count >= raft->options.unapplied_max_entries || raft_has_backlog(raft);
 }
 
 /* Removes the uncommitted entries from `from` on, because they conflict with the leader's log: from the disk, from
@@ -118,26 +119,26 @@ static void append_entry(struct raft *raft, const struct raft_entry *entry)
  * matches the leader's log. */
 static raft_index merge_entries(struct raft *raft, const struct raft_packet *packet)
 {
-    raft_index end = packet->pos.index;
-    bool busy = is_overloaded(raft);
+    raft_index matched_index = packet->pos.index;
+    bool overloaded = is_overloaded(raft);
 
     for (uint32_t i = 0; i < packet->entries_count; i++) {
         const struct raft_entry *entry = &packet->entries[i];
 
         /* Keep an entry that the log already has. A late APPEND must not remove the entries that follow it. */
         if (entry->pos.index <= raft->log.last && raft_log_term(&raft->log, entry->pos.index) == entry->pos.term) {
-            end = entry->pos.index;
+            matched_index = entry->pos.index;
             continue;
         }
 
-        if (busy)
-            return end;
+        if (overloaded)
+            return matched_index;
         if (entry->pos.index <= raft->log.last)
             truncate(raft, entry->pos.index);
         append_entry(raft, entry);
-        end = entry->pos.index;
+        matched_index = entry->pos.index;
     }
-    return end;
+    return matched_index;
 }
 
 /* Adopts the leader's commit index, but only as far as this log is known to equal the leader's (R17F). */
@@ -192,8 +193,8 @@ enum err recv_append(struct raft *raft, const struct raft_packet *packet)
         return OK;
     }
 
-    /* Committed entries are the same in the leader's log, and are never changed (R17C). The reply tells the leader
-     * to continue after them. */
+    /* If the APPEND begins among this node's committed entries, skip it: those equal the leader's, and never change
+     * (R17C). The reply tells the leader to continue after them. */
     raft_index before = packet->pos.index;
     if (before < raft->commit) {
         acknowledge(raft, packet, raft->commit);
@@ -208,13 +209,13 @@ enum err recv_append(struct raft *raft, const struct raft_packet *packet)
     if (before > raft->log.last || before < raft->log.floor)
         return ERR_IGNORED; /* a safeguard: the checks above exclude this case */
 
-    raft_index end = merge_entries(raft, packet);
-    if (end > raft->verified)
-        raft->verified = end;
+    raft_index matched_index = merge_entries(raft, packet);
+    if (matched_index > raft->verified)
+        raft->verified = matched_index;
     follow_commit(raft, packet->commit);
     state_check_amnesia(raft);
     /* Send no reply if entries were left out because of overload. The leader tries again after a heartbeat. */
-    if (end == before + packet->entries_count)
+    if (matched_index == before + packet->entries_count)
         acknowledge(raft, packet, raft->verified);
     return OK;
 }
@@ -246,16 +247,16 @@ static void note_peer_start(struct raft *raft, struct progress *p, const struct 
     if (p->boot == packet->from_boot)
         return;
 
-    bool restarted = p->boot != 0;
+    bool restarted = p->boot != 0; /* 0: this leader has had no reply from the peer before */
     p->boot = packet->from_boot;
     p->accepted = false; /* the peer may have lost its record of the install: offer it again */
     p->settled = 0;      /* an install that the new process reports is unfinished, even if it had succeeded */
     p->applied = packet->applied;
-    p->peer_tick = 0;
+    p->peer_tick = 0; /* the peer's clock restarts with its process */
 
     if (restarted && (p->state == RAFT_REPLICATE || p->state == RAFT_PROBE)) {
-        /* Resume after match, unless those entries are compacted. The peer's log may be longer than match, so a
-         * probe at `next` can still avoid an install. */
+        /* Normally resume after match. If the entries there are compacted, that would take an install. Then leave
+         * `next` as it is: the peer may have stored more entries than it has acknowledged. */
         if (p->match >= raft->log.base.index)
             p->next = p->match + 1;
         progress_probe(p);
@@ -263,9 +264,39 @@ static void note_peer_start(struct raft *raft, struct progress *p, const struct 
     }
 }
 
-/* Updates the peer's progress record from the flags of its reply. Asks the driver for an install if the peer
- * requests one, or reports an unfinished one that this leader did not offer. p->marker is the id (session) of the
- * install that the peer reports, and p->settled that of its last successful one. */
+/* Handles a reply in which the peer reports no install. Only a reply to a heartbeat changes the leader's plans. */
+static void note_no_install(struct raft *raft, struct progress *p, const struct raft_packet *packet)
+{
+    p->marker = 0;
+    if (packet->kind != RAFT_HEARTBEAT_REPLY)
+        return;
+
+    /* If an install is on offer, the reply that ended it may be lost. This makes the leader repeat the offer. */
+    p->accepted = false;
+
+    /* The leader also plans an install when the peer reports an unfinished one. That one has ended now. So go
+     * back to sending entries if the log has them, unless a full install is required (`ordered`). */
+    bool has_next_entry = p->next - 1 >= raft->log.base.index;
+    if (p->needs_install && !p->ordered && has_next_entry) {
+        p->needs_install = false;
+        progress_probe(p);
+    }
+}
+
+/* Handles a reply with RAFT_INSTALLING. It carries the id (session) of the peer's unfinished install, or 0 to ask for
+ * a full one. Such a peer accepts no entries, so this asks the driver for an install, unless one is planned or
+ * offered. */
+static void note_install(struct raft *raft, struct progress *p, const struct raft_packet *packet)
+{
+    p->marker = packet->install.session;
+
+    /* A late reply can still report the install that has just succeeded, whose id is p->settled. */
+    bool is_settled = p->marker != 0 && p->marker == p->settled;
+    if (!p->offered && !p->needs_install && !is_settled)
+        replicate_need_install(raft, p, /* ordered: a full install */ p->marker == 0);
+}
+
+/* Records what the flags of a reply say about the peer's health and its install. */
 static void note_reply_flags(struct raft *raft, struct progress *p, const struct raft_packet *packet)
 {
     p->amnesia = packet->flags & RAFT_AMNESIA;
@@ -274,25 +305,10 @@ static void note_reply_flags(struct raft *raft, struct progress *p, const struct
     if (p->amnesia)
         p->forgot = false; /* the peer now knows that it has lost entries */
 
-    /* The peer reports no install. Only a reply to a heartbeat also changes the leader's plans for one. */
-    if (!(packet->flags & RAFT_INSTALLING)) {
-        p->marker = 0;
-        if (packet->kind != RAFT_HEARTBEAT_REPLY)
-            return;
-        p->accepted = false; /* the peer is not installing: repeat a pending offer, since a reply may be lost */
-        if (p->needs_install && !p->ordered && p->next - 1 >= raft->log.base.index) {
-            p->needs_install = false; /* the peer has ended an earlier install, so log entries are enough */
-            progress_probe(p);
-        }
-        return;
-    }
-
-    /* A late reply can still report the install that has just succeeded. Without a session, the flag asks for a full
-     * install. */
-    p->marker = packet->install.session;
-    bool is_settled = p->marker != 0 && p->marker == p->settled;
-    if (!p->offered && !p->needs_install && !is_settled)
-        replicate_need_install(raft, p, /* ordered: a full install */ p->marker == 0);
+    if (packet->flags & RAFT_INSTALLING)
+        note_install(raft, p, packet);
+    else
+        note_no_install(raft, p, packet);
 }
 
 struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *packet)
@@ -321,8 +337,11 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
     bool has_recovered = had_lost_entries && !p->amnesia && !p->forgot;
     if (!has_recovered)
         return p;
-    replicate_advance_commit(raft);         /* the peer's acknowledged entries count again */
-    return member_peer(raft, packet->from); /* the commit may have reallocated raft->peers */
+
+    /* The peer's entries count towards a majority again, which may commit some. A commit can change the members and
+     * reallocate raft->peers, so look the record up again. */
+    replicate_advance_commit(raft);
+    return member_peer(raft, packet->from);
 }
 
 /* On the leader, handles a refused APPEND: moves `next` back to where the two logs can match. packet->hint is the
@@ -335,7 +354,7 @@ static void handle_refusal(struct raft *raft, struct progress *p, const struct r
     bool was_acknowledged = packet->pos.index <= p->match && p->match > 0;
     bool has_restarted = p->boot > p->match_boot;
     if (answers_probe && was_acknowledged && has_restarted) {
-        p->forgot = !p->amnesia;
+        p->forgot = !p->amnesia; /* a peer in amnesia knows of the loss already */
         p->forgot_to = p->match;
         p->match = 0;
     }
@@ -343,8 +362,8 @@ static void handle_refusal(struct raft *raft, struct progress *p, const struct r
     /* Find the last entry of this log that can match the peer's hint. If the hint is below the base, use it as it
      * is: `next` then falls below the base too, and replicate_peer starts an install. */
     struct raft_pos hint = raft_log_find_hint(&raft->log, packet->hint.index, packet->hint.term);
-    raft_index may_match = packet->hint.index < raft->log.base.index ? packet->hint.index : hint.index;
-    if (progress_refuse(p, packet->pos.index, may_match, raft->log.base.index))
+    raft_index may_match_index = packet->hint.index < raft->log.base.index ? packet->hint.index : hint.index;
+    if (progress_refuse(p, packet->pos.index, may_match_index, raft->log.base.index))
         raft->replicate_wanted = true;
 }
 
@@ -386,7 +405,7 @@ enum err recv_append_reply(struct raft *raft, const struct raft_packet *packet)
     if (p == NULL || packet->number != p->session)
         return ERR_IGNORED;
 
-    /* A peer that refuses because of an install says nothing about its log. note_reply_flags has handled that case. */
+    /* A peer that waits for an install refuses every APPEND, so its refusal says nothing about its log. */
     if (packet->flags & RAFT_REFUSED) {
         if (!(packet->flags & RAFT_INSTALLING))
             handle_refusal(raft, p, packet);
@@ -399,8 +418,20 @@ enum err recv_append_reply(struct raft *raft, const struct raft_packet *packet)
     return OK;
 }
 
-/* Restarts replication to a peer that has answered a heartbeat, in case APPENDs or their replies were lost. If
- * entries are unacknowledged, sends an empty APPEND after the last of them, which the peer acknowledges or refuses. */
+/* Sends an APPEND without entries that follows the last entry sent. The peer acknowledges it if all entries have
+ * arrived, and refuses it if some were lost. */
+static void ask_for_acknowledgement(struct raft *raft, const struct progress *p)
+{
+    raft_index last_sent = p->next - 1;
+    struct raft_packet *packet = out_packet(raft, RAFT_APPEND, p->peer);
+    packet->number = p->session;
+    packet->pos = (struct raft_pos){raft_log_term(&raft->log, last_sent), last_sent};
+    packet->commit = raft->commit;
+    packet->first = p->next;
+    packet->last = last_sent; /* first > last: no entries */
+}
+
+/* Restarts replication to a peer that has answered a heartbeat, in case APPENDs or their replies were lost. */
 static void resume_replication(struct raft *raft, struct progress *p)
 {
     if (p->state == RAFT_REPLICATE && p->unfilled) {
@@ -416,18 +447,14 @@ static void resume_replication(struct raft *raft, struct progress *p)
 
     p->unfilled_beats = 0;
     if (p->state == RAFT_PROBE) {
-        p->probe_sent = false;
+        p->probe_sent = false; /* allows another probe */
         raft->replicate_wanted = true;
     } else if (p->state == RAFT_REPLICATE && p->next - 1 < raft->log.base.index) {
-        /* The lost entries were compacted: replicate_peer starts an install. */
+        /* The next entry to send is compacted: replicate_peer starts an install. */
         raft->replicate_wanted = true;
     } else if (p->state == RAFT_REPLICATE && p->match + 1 < p->next) {
-        struct raft_packet *packet = out_packet(raft, RAFT_APPEND, p->peer);
-        packet->number = p->session;
-        packet->pos = (struct raft_pos){raft_log_term(&raft->log, p->next - 1), p->next - 1};
-        packet->commit = raft->commit;
-        packet->first = p->next;
-        packet->last = p->next - 1;
+        /* Some entries were sent, and are not acknowledged. */
+        ask_for_acknowledgement(raft, p);
         raft->replicate_wanted = true;
     }
 }
@@ -440,16 +467,17 @@ enum err recv_heartbeat_reply(struct raft *raft, const struct raft_packet *packe
     if (p == NULL)
         return ERR_IGNORED;
 
+    p->peer_tick = packet->tick; /* the next heartbeat echoes it */
+
     /* The echo is the tick at which this leader sent the heartbeat. The reply proves the leadership only for that
      * time, however late it arrives. */
-    p->peer_tick = packet->tick;
     if (packet->echo > p->confirmed_tick && packet->echo <= raft->tick)
         p->confirmed_tick = packet->echo;
 
     resume_replication(raft, p);
 
-    /* The reply also counts for the round of heartbeats that confirms reads (read.c), unless the peer has lost
-     * entries (R19). */
+    /* Reads wait until a majority has answered a numbered round of heartbeats (read.c). Count this reply for its
+     * round, unless the peer has lost entries (R19). */
     bool is_new_round = packet->number > p->read_number && packet->number <= raft->reads.number;
     if (is_new_round && !(p->amnesia || p->forgot)) {
         p->read_number = packet->number;

@@ -31,8 +31,9 @@
 /* Whether the log is known to contain the leader's entry at target, so that no install is needed. */
 static bool has_target(const struct raft *raft, struct raft_pos target)
 {
-    return target.index <= raft->commit ||
-           (target.index <= raft->verified && raft_log_term(&raft->log, target.index) == target.term);
+    if (target.index <= raft->commit)
+        return true; /* committed entries are the same on all nodes */
+    return target.index <= raft->verified && raft_log_term(&raft->log, target.index) == target.term;
 }
 
 /* Adds an INSTALL_REPLY about this session to the next update. */
@@ -57,8 +58,9 @@ static void refuse_offer(struct raft *raft, const struct raft_packet *packet)
     struct raft_packet *reply = add_install_reply(raft, packet, packet->install.session);
     reply->flags |= RAFT_REFUSED;
 
-    /* Tell the leader how far the log is committed. This node acknowledges nothing during an install, so a new leader
-     * may have no other way to advance its commit index, which it needs to offer a later target. */
+    /* The offer may be refused because its target is too old. A later target must be committed on the leader. But a
+     * new leader may be unable to commit without this node, which acknowledges nothing during an install. So tell it
+     * what this node knows to be committed. */
     reply->commit = raft->amnesia ? 0 : raft->commit;
 }
 
@@ -131,9 +133,10 @@ enum err recv_install(struct raft *raft, const struct raft_packet *packet)
 
     state_hear_leader(raft, packet);
 
-    /* The leader repeats its offer until it gets a reply. */
+    /* The leader has repeated the offer of the running install. Normally only the reply is repeated. But after a
+     * restart of this node, the driver must also be told to continue after the last stored row. */
     if (raft->installing && raft->install.session == offer->session) {
-        if (!raft->install_is_reported) { /* after a restart: the driver continues after the last stored row */
+        if (!raft->install_is_reported) {
             accept_offer(raft, packet);
             return OK;
         }
@@ -210,7 +213,7 @@ void raft_install_received(struct raft *raft, uint64_t session, bool ok)
 
     if (!ok) {
         reply->flags |= RAFT_REFUSED | RAFT_INSTALLING;
-        reply->hint = raft->install.target; /* tells the leader that the rows did not match the digest */
+        reply->hint = raft->install.target; /* the target that was not reached */
         return;
     }
 

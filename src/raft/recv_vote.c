@@ -31,8 +31,11 @@ static void send_vote_reply(struct raft *raft, const struct raft_packet *packet,
     struct raft_packet *reply = out_reply(raft, pre ? RAFT_PREVOTE_REPLY : RAFT_VOTE_REPLY, packet);
     if (!yes)
         reply->flags |= RAFT_REFUSED;
+
+    /* A granted pre-vote repeats the term that the candidate plans to use. It changes no state here, so it need not
+     * wait for a write to disk (R7). */
     if (pre && yes) {
-        reply->term = packet->term; /* a granted pre-vote changes no state, so it need not wait for the disk (R7) */
+        reply->term = packet->term;
         reply->wait_seq = 0;
     }
 }
@@ -53,8 +56,8 @@ static enum err recv_prevote(struct raft *raft, const struct raft_packet *packet
 {
     bool yes = packet->term > raft->term && is_log_up_to_date(raft, packet->pos);
 
-    /* A quarantined node normally does not campaign. It counts the pre-votes that it refuses for older logs,
-     * because it must campaign if no other node can win (must_campaign_quarantined in election.c). */
+    /* A quarantined node normally does not campaign. But if its log is newer than that of every healthy candidate,
+     * none of them may be able to win. So it counts such refusals, and campaigns after several (election.c). */
     if (raft->quarantined && !is_log_up_to_date(raft, packet->pos)) {
         raft->refusals++;
         raft->refused = packet->from;

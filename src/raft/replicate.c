@@ -154,8 +154,8 @@ static raft_index plan_append(const struct raft *raft, raft_index first, uint32_
 /* Returns the most payload bytes that the peer's next APPEND may have. */
 static uint32_t budget_of(const struct raft *raft, const struct progress *p)
 {
-    uint64_t left = raft->options.inflight_max_bytes - p->inflight_bytes;
-    return (uint32_t)MIN(left, raft->options.append_max_bytes);
+    uint64_t left_bytes = raft->options.inflight_max_bytes - p->inflight_bytes;
+    return (uint32_t)MIN(left_bytes, raft->options.append_max_bytes);
 }
 
 /* Sends one APPEND to find out where the peer's log matches, unless such a probe is unanswered. */
@@ -166,11 +166,11 @@ static void send_probe(struct raft *raft, struct progress *p)
     p->probe_sent = true;
 
     uint64_t bytes;
-    bool known;
+    bool is_size_known;
     uint32_t budget = raft->options.append_max_bytes;
     raft_index last = raft->log.last;
-    if (p->next <= last)
-        last = plan_append(raft, p->next, budget, &bytes, &known);
+    if (p->next <= last) /* otherwise the probe has no entries, and only tests the leader's last one */
+        last = plan_append(raft, p->next, budget, &bytes, &is_size_known);
     send_append(raft, p, p->next, last, budget);
 }
 
@@ -180,12 +180,12 @@ static void stream_entries(struct raft *raft, struct progress *p)
 {
     while (p->next <= raft->log.last && !p->unfilled && !progress_window_full(p, &raft->options)) {
         uint64_t bytes;
-        bool known;
+        bool is_size_known;
         uint32_t budget = budget_of(raft, p);
-        raft_index first = p->next, last = plan_append(raft, first, budget, &bytes, &known);
+        raft_index first = p->next, last = plan_append(raft, first, budget, &bytes, &is_size_known);
         send_append(raft, p, first, last, budget);
         progress_sent(p, first, last, bytes);
-        p->unfilled = !known;
+        p->unfilled = !is_size_known;
     }
 
     if (p->sent_commit >= raft->commit || p->unfilled || progress_window_full(p, &raft->options))
@@ -214,8 +214,10 @@ static void replicate_peer(struct raft *raft, struct progress *p)
         stream_entries(raft, p);
 }
 
-/* Creates the APPENDs that are due for all peers. Called when the driver takes an update. owes_commit is set again
- * if a peer still lacks the commit index afterwards. */
+/* Creates the APPENDs that are due for all peers. Called when the driver takes an update.
+ *
+ * With the option lazy_commit, a new commit index gets a packet of its own only on request (sends_commit). This call
+ * uses that request up. Without one, stream_entries sets owes_commit for a peer that lacks the index. */
 void replicate_all(struct raft *raft)
 {
     raft->replicate_wanted = raft->owes_commit = false;
@@ -255,9 +257,10 @@ void replicate_heartbeats(struct raft *raft)
 {
     raft->heartbeat_elapsed = 0;
 
-    /* RAFT_UNCONFIRMED warns that the commit index may be out of date. That is so if this leader has not yet
-     * committed an entry of its own term, if no majority has replied lately, or if it has told another node to take
-     * over, which needs no election timeout. */
+    /* Followers use the commit index to measure how stale they are. RAFT_UNCONFIRMED warns them that a higher one may
+     * exist:
+     * - from an earlier leader, until this one has committed an entry of its own term;
+     * - from a later leader, if no majority has replied lately, or another node was told to take over. */
     bool is_confirmed =
         replicate_has_own_term_commit(raft) && replicate_confirmed_tick(raft) == raft->tick && !raft->take_over_sent;
 
@@ -318,8 +321,8 @@ enum err raft_propose(struct raft *raft, struct raft_entry *entries, uint32_t co
     }
     /* The limit does not apply while nothing is uncommitted. Otherwise a proposal larger than the limit could never
      * succeed. */
-    uint64_t uncommitted = raft_log_bytes(&raft->log, raft->commit, raft->log.last);
-    if (bytes > 0 && uncommitted > 0 && uncommitted + bytes > raft->options.uncommitted_max_bytes)
+    uint64_t uncommitted_bytes = raft_log_bytes(&raft->log, raft->commit, raft->log.last);
+    if (bytes > 0 && uncommitted_bytes > 0 && uncommitted_bytes + bytes > raft->options.uncommitted_max_bytes)
         return ERR_BUSY;
 
     replicate_append(raft, entries, count);
@@ -336,7 +339,8 @@ void raft_filled(struct raft *raft, node_id to, raft_index last, uint32_t count,
     bool was_paused = p->unfilled;
     progress_filled(p, last, count, bytes);
 
-    /* The real size may have made room in the window, or have left entries that must still be sent. */
+    /* Continue if sending was waiting for this report, or if entries remain, as far as the limit of data in flight
+     * (the window) allows. */
     bool has_more = was_paused || p->next <= raft->log.last;
     if (has_more && !progress_window_full(p, &raft->options))
         raft->replicate_wanted = true;
@@ -345,13 +349,17 @@ void raft_filled(struct raft *raft, node_id to, raft_index last, uint32_t count,
 void raft_unreachable(struct raft *raft, node_id peer)
 {
     struct progress *p = member_peer(raft, peer);
-    if (raft->transfer_to == peer) /* otherwise proposals stay blocked until the transfer times out */
+
+    /* A transfer of the leadership blocks proposals. Do not let them wait for a peer that cannot be reached. */
+    if (raft->transfer_to == peer)
         transfer_cancel(raft);
 
     if (p == NULL || p->state != RAFT_REPLICATE)
         return;
+
+    /* The unacknowledged APPENDs may be lost. Start again after `match`, one packet at a time. */
     p->next = p->match + 1;
-    progress_probe(p); /* one packet now, the next ones after replies to heartbeats */
+    progress_probe(p);
 }
 
 void raft_reachable(struct raft *raft, node_id peer)

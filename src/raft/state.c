@@ -93,7 +93,7 @@ static void drop_leadership(struct raft *raft)
  * campaign or leadership. */
 void state_become_follower(struct raft *raft, raft_term term, node_id leader)
 {
-    bool led = raft->role == RAFT_LEADER;
+    bool was_leader = raft->role == RAFT_LEADER;
 
     /* Save this value first: state_current_tick can compute it only while this node still leads. */
     raft->current_tick = state_current_tick(raft);
@@ -103,7 +103,7 @@ void state_become_follower(struct raft *raft, raft_term term, node_id leader)
     set_role(raft, RAFT_FOLLOWER);
     raft->ballots_count = 0;
     raft->campaign_transfer = false;
-    if (led)
+    if (was_leader)
         drop_leadership(raft);
     state_set_leader(raft, leader);
 }
@@ -171,8 +171,9 @@ bool state_leader_is_fresh(const struct raft *raft)
     return raft->leader != 0 && raft->tick - raft->leader_tick < raft->options.election_ticks;
 }
 
-/* A leader's state counts as up to date only once it has applied an entry of its own term. Until then it may lack
- * entries that earlier leaders have committed. */
+/* A follower returns the value that heartbeats have given it. So does a new leader, which may lack entries that
+ * earlier leaders have committed, until it has applied an entry of its own term. From then on it counts as up to date
+ * whenever a majority confirms its leadership. */
 uint64_t state_current_tick(const struct raft *raft)
 {
     if (raft->role != RAFT_LEADER || raft_log_term(&raft->log, raft->applied) != raft->term)
@@ -190,10 +191,10 @@ void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat)
     if (heartbeat->flags & RAFT_UNCONFIRMED)
         return; /* the sender is not sure that its commit index is the latest */
     if (tick <= raft->current_tick || tick > raft->tick)
-        return;
+        return; /* the tick is no news, or lies in the future */
 
-    /* Wait for only one index at a time. If each heartbeat replaced it, a replica that lags a little would never
-     * reach it. */
+    /* If the commit index is not applied yet, note it with its tick for state_applied. Keep an earlier note
+     * (awaited_tick is not 0): if each heartbeat replaced it, a replica that lags a little would never reach it. */
     if (raft->applied >= heartbeat->commit) {
         raft->current_tick = tick;
         raft->awaited_tick = 0;
@@ -230,7 +231,8 @@ void state_check_amnesia(struct raft *raft)
     if (!raft->amnesia || raft->suspect || raft->leader == 0)
         return;
 
-    /* An entry of the current term must be committed, and durable on this node. */
+    /* An entry of the current term must be committed, and durable on this node. The log before that entry then has
+     * everything that earlier leaders have committed. */
     if (raft_log_term(&raft->log, raft->commit) != raft->term || raft->log.durable < raft->commit)
         return;
 

@@ -88,7 +88,7 @@ raft_index raft_shared(const struct raft *raft)
 /* Copies a peer's progress into the form that raft_status reports. */
 static void fill_peer(const struct raft *raft, const struct progress *p, struct raft_progress_status *ret)
 {
-    uint64_t silent = raft->tick - p->heard_tick;
+    uint64_t silent_ticks = raft->tick - p->heard_tick;
     *ret = (struct raft_progress_status){.peer = p->peer,
                                          .state = p->state,
                                          .active = is_active(raft, p),
@@ -99,7 +99,7 @@ static void fill_peer(const struct raft *raft, const struct progress *p, struct 
                                          .applied = p->applied,
                                          .inflight_packets = p->inflight_count,
                                          .inflight_bytes = p->inflight_bytes,
-                                         .silent_ticks = (uint32_t)MIN(silent, UINT32_MAX),
+                                         .silent_ticks = (uint32_t)MIN(silent_ticks, UINT32_MAX),
                                          .has_reported_disk = p->has_reported_disk,
                                          .disk_free_mb = p->disk_free_mb,
                                          .round_ticks = p->round_ticks,
