@@ -137,14 +137,14 @@ static void count_tombstones_and_flush(struct store *store, const struct store_b
     if (batch->tombstones == 0)
         return;
 
-    uint_fast32_t before = atomic_fetch_add(&store->tombstones, batch->tombstones);
-    if (before + batch->tombstones < TOMBSTONES_MAX)
+    uint_fast32_t count_before = atomic_fetch_add(&store->tombstones, batch->tombstones);
+    if (count_before + batch->tombstones < TOMBSTONES_MAX)
         return;
 
     atomic_store(&store->tombstones, 0);
     enum err err = store->engine->ops->flush(store->engine, /* wait */ false, NULL);
-    if (err != OK && err != ERR_DISK_FULL) /* on a full disk, reads just stay slower until the next flush */
-        atomic_store(&store->flush_failed, true);
+    if (err != OK && err != ERR_DISK_FULL)        /* on a full disk, reads just stay slower until the next flush */
+        atomic_store(&store->flush_failed, true); /* store_poll reports it */
 }
 
 /* Copies the applied positions of a written batch to the store's memory, for store_last_applied. */
@@ -189,11 +189,12 @@ enum err store_write(struct store *store, struct store_batch *batch, bool sync, 
 
     /* If the batch also changes the Raft log, its rows must be durable first. Otherwise a crash could lose the rows,
      * while the entries from which they could be rebuilt are already removed from the log. */
-    bool is_synced = sync || has_log;
+    bool syncs_rows = sync || has_log;
     enum err err = OK;
     if (has_rows || sync)
-        err = write_rows(store, batch, is_synced, why);
+        err = write_rows(store, batch, syncs_rows, why);
 
+    /* `sync` also covers earlier writes, so it reaches both parts even if this batch has nothing for them. */
     if (err == OK && (has_log || sync))
         err = raftlog_write(store->log, &batch->log, sync, why);
 
@@ -268,7 +269,7 @@ void store_remove_messages(struct store_batch *batch, uint32_t slot, struct chan
     assert(start <= end);
 
     /* A range tombstone slows down reads, so only many messages get one. */
-    if (end - start >= POINT_DELETES_MAX - 1) {
+    if (end - start >= POINT_DELETES_MAX - 1) { /* the range has end - start + 1 seqs */
         remove_seqs_as_range(batch, STORE_MESSAGES, slot, channel, start, end);
         return;
     }

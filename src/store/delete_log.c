@@ -51,7 +51,8 @@ static bool is_same_request(const struct row_delete_record *a, const struct row_
 /* Returns the level of the largest block that begins at `start` and has at most `count` seqs. count is not 0. */
 static int largest_level(uint64_t start, uint64_t count)
 {
-    /* A block of level n begins at a multiple of 2^n. The added bit limits the level to LEVEL_MAX. */
+    /* A block of level n begins at a multiple of 2^n, so `start` needs n trailing zero bits. The added bit limits
+     * their count to LEVEL_MAX. */
     int aligned_level = __builtin_ctzll(start | UINT64_C(1) << LEVEL_MAX);
     int fitting_level = 63 - __builtin_clzll(count); /* log2(count), rounded down */
     return MIN(aligned_level, fitting_level);
@@ -62,7 +63,8 @@ static int largest_level(uint64_t start, uint64_t count)
 static uint64_t visit_blocks(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row,
                              void (*visit)(struct store_batch *, enum store_family, const struct store_key *))
 {
-    /* The keys contain the channel's name. The record of a forgotten channel has lost that name. */
+    /* The keys need the channel's name. When a channel is removed with its name (forgotten), its records lose that
+     * name, and so have no rows here. */
     bool is_forgotten = row->channel.id.len == 0;
     if (is_forgotten)
         return 0;
@@ -80,18 +82,19 @@ static uint64_t visit_blocks(struct store_batch *batch, uint32_t slot, const str
     if (row->deleted_count == 0)
         return 0;
 
+    /* Divide each range into the largest possible blocks. For example, 3-9 becomes 3, 4-7 and 8-9. */
     uint64_t count = 0;
     for (uint32_t i = 0; i < row->ranges_count; i++) {
         uint64_t start = row->ranges[i].start;
-        for (uint64_t left = row->ranges[i].end - start + 1; left > 0; count++) {
-            int level = largest_level(start, left);
+        for (uint64_t seqs_left = row->ranges[i].end - start + 1; seqs_left > 0; count++) {
+            int level = largest_level(start, seqs_left);
             if (visit != NULL) {
                 struct store_key key;
                 key_delete_block(&key, slot, row->channel, (uint8_t)level, start, row->log_index);
                 visit(batch, STORE_DELETE_LOG, &key);
             }
             start += UINT64_C(1) << level;
-            left -= UINT64_C(1) << level;
+            seqs_left -= UINT64_C(1) << level;
         }
     }
     return count;
@@ -150,8 +153,8 @@ static enum err read_first_log_index(struct store *store, const struct store_sna
             err = ERR_CORRUPT;
     }
 
-    enum err closed = ops->iter_close(iter);
-    return err == OK ? closed : err;
+    enum err close_err = ops->iter_close(iter);
+    return err == OK ? close_err : err;
 }
 
 enum err store_has_same_request(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -197,8 +200,9 @@ static enum err read_is_first_delete(struct store *store, const struct store_sna
 enum err store_find_delete_of(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                               struct channel channel, uint64_t seq, struct range deleted_range, uint64_t *ret_log_index)
 {
-    /* Look at the block around seq in each level, smallest first. `found` is the lowest log index so far. */
-    uint64_t found = UINT64_MAX;
+    /* Several records can contain seq, each in a block of any level. So look at the block around seq in each level,
+     * and keep the lowest log index; UINT64_MAX: none yet. Stop early at a record that is known to be the first. */
+    uint64_t earliest_index = UINT64_MAX;
     bool is_first = false;
     enum err err = OK;
     for (uint8_t level = 0; err == OK && !is_first && level <= LEVEL_MAX; level++) {
@@ -207,16 +211,16 @@ enum err store_find_delete_of(struct store *store, const struct store_snapshot *
         if (block.start < deleted_range.start || block.end > deleted_range.end)
             break; /* this block and all larger ones contain a seq that is not deleted, so no record has them */
 
-        /* `found` is the upper bound, so only an earlier record can replace it. */
+        /* `earliest_index` is the upper bound, so only an earlier record can replace it. */
         struct store_key lower, upper;
         key_delete_block(&lower, slot, channel, level, block.start, 0);
-        key_delete_block(&upper, slot, channel, level, block.start, found);
-        uint64_t previous_found = found;
-        err = read_first_log_index(store, snapshot, &lower, &upper, &found);
-        if (err == OK && found != previous_found)
-            err = read_is_first_delete(store, snapshot, slot, found, &is_first);
+        key_delete_block(&upper, slot, channel, level, block.start, earliest_index);
+        uint64_t earliest_before = earliest_index;
+        err = read_first_log_index(store, snapshot, &lower, &upper, &earliest_index);
+        if (err == OK && earliest_index != earliest_before)
+            err = read_is_first_delete(store, snapshot, slot, earliest_index, &is_first);
     }
 
-    *ret_log_index = found;
-    return err == OK && found == UINT64_MAX ? ERR_NOT_FOUND : err;
+    *ret_log_index = earliest_index;
+    return err == OK && earliest_index == UINT64_MAX ? ERR_NOT_FOUND : err;
 }

@@ -13,8 +13,8 @@
 
 struct channel pseudonym_of(struct channel channel, uint64_t key, struct pseudonym *space)
 {
-    /* Reuse the SHA-256 hash of dedup rows, with the little-endian key in place of the sender. The result is the id
-     * of no dedup row, because those never have an empty client_msg_no. */
+    /* row_dedup_id is a SHA-256 hash of a channel, a sender and a client's message number. Reuse it, with the
+     * little-endian key as the sender. No dedup row has an empty number, so no such row has the same hash. */
     uint8_t encoded[sizeof(key)];
     for (size_t i = 0; i < sizeof(key); i++)
         encoded[i] = (uint8_t)(key >> 8 * i);
@@ -29,7 +29,8 @@ struct channel pseudonym_of(struct channel channel, uint64_t key, struct pseudon
 struct forgotten forgotten_sealed(struct forgotten forgotten, struct delete_demand demand)
 {
     bool is_all_sealed = forgotten.sealed_seq >= forgotten.last_seq;
-    if (is_all_sealed || demand.last_seq == 0)
+    bool demands_nothing = demand.last_seq == 0;
+    if (is_all_sealed || demands_nothing)
         return forgotten;
 
     /* A demand without a time seals seqs. One with a time seals the messages from before that time, rounded up to an

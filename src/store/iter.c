@@ -366,8 +366,8 @@ static void key_of_seq(const struct store_iter *iter, uint64_t seq, struct store
 {
     struct channel channel;
     uint32_t slot;
-    uint64_t bound;
-    bool parsed = key_channel_seq_parse(bytes_of(iter->upper.data, iter->upper.len - 1), &slot, &channel, &bound);
+    uint64_t unused_seq;
+    bool parsed = key_channel_seq_parse(bytes_of(iter->upper.data, iter->upper.len - 1), &slot, &channel, &unused_seq);
     assert(parsed);
     key_channel_seq(ret, slot, channel, seq);
 }
@@ -383,7 +383,8 @@ static void seek_to(struct store_iter *iter, uint64_t seq)
 void store_iter_expect_deleted_range(struct store_iter *iter, struct range deleted_range)
 {
     assert(iter->kind == KIND_DELETED && !iter->is_started);
-    /* Few ranges can have been merged into a short one, so a jump over their removed rows would not pay off. */
+
+    /* Ignore a short range. It has only a few removed rows inside it, so a jump over them would not pay off. */
     if (deleted_range.end - deleted_range.start >= POINT_DELETES_MAX)
         iter->known_range = deleted_range;
 }
@@ -392,6 +393,7 @@ void store_iter_expect_deleted_range(struct store_iter *iter, struct range delet
  * engine's iterator. */
 static uint64_t find_start_after_known(struct store_iter *iter)
 {
+    /* The key of a range has its start, so a seek to the end of this long range finds the next one. */
     seek_to(iter, iter->known_range.end);
     if (!iter->engine_iter->valid)
         return UINT64_MAX;
@@ -410,6 +412,7 @@ static bool is_known_last(struct store_iter *iter, uint64_t seq)
     if (seq <= iter->known_range.end)
         return true;
 
+    /* seq is beyond the known range, so the answer depends on where the next range starts. Look that up once. */
     if (iter->start_after_known == 0)
         iter->start_after_known = find_start_after_known(iter);
     return seq < iter->start_after_known;
@@ -501,25 +504,25 @@ static void move_to_next_row(struct store_iter *iter)
 /* Decodes a row of the index by channel, and reads the delete record that it points to into the iterator. */
 static enum err read_record_of_index_row(struct store_iter *iter, struct bytes key, struct bytes value)
 {
-    struct bytes nothing;
-    struct store_key record;
+    struct bytes empty_value;
+    struct store_key record_key;
     struct engine *engine = iter->store->engine;
-    enum err err = record_opaque_decode(STORE_DELETE_LOG, key, value, &nothing);
+    enum err err = record_opaque_decode(STORE_DELETE_LOG, key, value, &empty_value);
     if (err != OK)
         return err;
     if (!key_delete_index_parse(key, &iter->seq))
         return ERR_CORRUPT;
 
-    key_delete_record(&record, iter->slot, iter->seq);
-    err = engine->ops->get(engine, store_engine_snapshot(iter->snapshot), STORE_DELETE_LOG, key_bytes(&record),
+    key_delete_record(&record_key, iter->slot, iter->seq);
+    err = engine->ops->get(engine, store_engine_snapshot(iter->snapshot), STORE_DELETE_LOG, key_bytes(&record_key),
                            &iter->raw);
     if (err == ERR_NOT_FOUND)
         return ERR_CORRUPT; /* a record and its index row are written and removed in one batch */
     if (err != OK)
         return err;
 
-    err =
-        record_delete_record_decode(key_bytes(&record), buf_bytes(&iter->raw), &iter->extra, &iter->row.delete_record);
+    err = record_delete_record_decode(key_bytes(&record_key), buf_bytes(&iter->raw), &iter->extra,
+                                      &iter->row.delete_record);
     iter->channel = iter->row.delete_record.channel;
     return err;
 }
@@ -528,7 +531,7 @@ static enum err read_record_of_index_row(struct store_iter *iter, struct bytes k
 static enum err decode_current_row(struct store_iter *iter)
 {
     struct bytes key = iter->engine_iter->key, value = iter->engine_iter->value;
-    bool parsed = true;
+    bool is_key_valid = true;
     enum err err = OK;
 
     switch (iter->kind) {
@@ -536,21 +539,21 @@ static enum err decode_current_row(struct store_iter *iter)
         break;
     case KIND_CONFIGS:
         err = record_config_decode(key, value, &iter->term, &iter->opaque);
-        parsed = key_config_parse(key, &iter->seq);
+        is_key_valid = key_config_parse(key, &iter->seq);
         break;
     case KIND_MESSAGES:
     case KIND_SLOT_MESSAGES:
         err = record_message_decode(key, value, &iter->row.message);
-        parsed = key_channel_seq_parse(key, &iter->slot, &iter->channel, &iter->seq);
+        is_key_valid = key_channel_seq_parse(key, &iter->slot, &iter->channel, &iter->seq);
         break;
     case KIND_CHANNELS:
         err = record_channel_decode(key, value, &iter->row.channel);
-        parsed = key_channel_parse(key, &iter->slot, &iter->channel);
+        is_key_valid = key_channel_parse(key, &iter->slot, &iter->channel);
         break;
     case KIND_DELETED:
     case KIND_SLOT_DELETED:
         err = record_deleted_decode(key, value, &iter->row.deleted);
-        parsed = key_channel_seq_parse(key, &iter->slot, &iter->channel, &iter->seq);
+        is_key_valid = key_channel_seq_parse(key, &iter->slot, &iter->channel, &iter->seq);
         break;
     case KIND_DELETE_LOG:
         err = record_delete_record_decode(key, value, &iter->extra, &iter->row.delete_record);
@@ -565,16 +568,16 @@ static enum err decode_current_row(struct store_iter *iter)
         break;
     case KIND_EDITS:
         err = record_edit_decode(key, value, &iter->row.edit);
-        parsed = key_edit_parse(key, &(struct channel){0}, &iter->seq);
+        is_key_valid = key_edit_parse(key, &(struct channel){0}, &iter->seq);
         break;
     case KIND_DEDUP:
         err = record_dedup_decode(key, value, &iter->row.dedup);
-        parsed = key_dedup_parse(key, &iter->generation, &iter->channel, &iter->dedup_id);
+        is_key_valid = key_dedup_parse(key, &iter->generation, &iter->channel, &iter->dedup_id);
         iter->seq = iter->row.dedup.seq;
         break;
     case KIND_USER_CHANNELS:
         err = record_user_channel_decode(key, value, &iter->row.user_channel);
-        parsed = key_user_channel_parse(key, &iter->from_uid, &iter->channel);
+        is_key_valid = key_user_channel_parse(key, &iter->from_uid, &iter->channel);
         break;
     case KIND_DELETE_JOBS:
         err = record_delete_job_decode(key, value, &iter->row.delete_job);
@@ -582,7 +585,7 @@ static enum err decode_current_row(struct store_iter *iter)
         break;
     }
 
-    return err == OK && !parsed ? ERR_CORRUPT : err;
+    return err == OK && !is_key_valid ? ERR_CORRUPT : err;
 }
 
 /* Returns whether the id of the current channel has the requested prefix. If not, seeks to the next key that could
@@ -638,7 +641,7 @@ static bool next_row(struct store_iter *iter)
     if (iter->has_ended)
         return false;
 
-    /* match_prefix_or_seek moves the iterator on when it returns false. */
+    /* Skip the channels that lack the requested prefix. Each failed match moves the iterator on. */
     while (iter->err == OK && iter->engine_iter->valid && !match_prefix_or_seek(iter))
         if (iter->has_ended)
             return false;
@@ -649,11 +652,13 @@ static bool next_row(struct store_iter *iter)
     if (iter->err != OK)
         return false;
 
-    /* An iterator of deleted ranges has the beginning of the channel as its lower bound, not `from`. So a descending
-     * one must stop at `from` by itself, and return the current range only if that reaches `from`. */
     if (iter->kind != KIND_DELETED || !iter->descending)
         return true;
-    iter->has_ended = iter->row.deleted.start <= iter->from; /* a further step could leave the channel */
+
+    /* A deleted range can start before `from` and still reach it, so the lower bound of this iterator is the
+     * beginning of the channel. Going backwards, it must therefore stop by itself: the first range that starts at or
+     * before `from` is the last candidate, and counts only if it reaches `from`. */
+    iter->has_ended = iter->row.deleted.start <= iter->from;
     return iter->row.deleted.end >= iter->from;
 }
 
@@ -770,9 +775,9 @@ enum err store_iter_done(struct store_iter *iter)
      * rows. */
     enum err err = iter->err;
     if (iter->engine_iter != NULL) {
-        enum err status = iter->store->engine->ops->iter_close(iter->engine_iter);
+        enum err close_err = iter->store->engine->ops->iter_close(iter->engine_iter);
         if (err == OK)
-            err = status;
+            err = close_err;
     }
     if (err == OK && iter->has_skipped)
         err = ERR_CORRUPT;

@@ -26,7 +26,7 @@ static bool is_listed_in(const struct row_delete_job *row, enum job_index index)
         return row->is_partial;
     case JOB_INDEX_HELD:
         return row->state == DELETE_JOB_HELD;
-    case JOB_INDEX_ID:
+    case JOB_INDEX_ID: /* lists every job */
         break;
     }
     return true;
@@ -92,8 +92,8 @@ void store_put_delete_job(struct store_batch *batch, uint32_t slot, const struct
     store_batch_put(batch, STORE_USERS, &key);
     replace_entries(batch, slot, old, row);
 
-    /* The job has stopped blocking a user. Its removed entry in JOB_INDEX_BLOCKING had the user's name in its key,
-     * so ask for a purge. */
+    /* While a job blocks a user, the key of its entry in JOB_INDEX_BLOCKING has the user's name. When the block ends,
+     * that entry is removed, but its bytes stay in the files. So ask for a purge. */
     if (old != NULL && old->blocks && !row->blocks)
         store_put_purge_marker(batch, slot, STORE_SLOT_NAMES_REMOVED,
                                (struct row_purge_marker){row->changed_index, row->changed_ms});
@@ -167,8 +167,8 @@ enum err store_visit_jobs(struct store *store, const struct store_snapshot *snap
             break;
     }
 
-    enum err closed = ops->iter_close(iter);
-    return err == OK ? closed : err;
+    enum err close_err = ops->iter_close(iter);
+    return err == OK ? close_err : err;
 }
 
 /* The jobs of a slot that store_purge_add_jobs has found. Up to SINGLE_JOBS_MAX jobs get a range of keys each. More
@@ -211,11 +211,11 @@ static void add_to_purge_through_index(struct store_purge *purge, uint32_t slot,
     store_purge_add_range(purge, STORE_USERS, start, &end);
 }
 
-enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, uint32_t slot, uint64_t purged)
+enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, uint32_t slot, uint64_t purged_index)
 {
-    struct changed_jobs jobs = {.all = {UINT64_MAX, 0}};
-    enum err err =
-        store_visit_jobs(store, /* snapshot */ NULL, slot, jobs_changed_after(purged), collect_changed_job, &jobs);
+    struct changed_jobs jobs = {.all = {UINT64_MAX, 0}}; /* an empty range, which each job widens */
+    enum err err = store_visit_jobs(store, /* snapshot */ NULL, slot, jobs_changed_after(purged_index),
+                                    collect_changed_job, &jobs);
     if (err != OK)
         return err;
 
@@ -228,9 +228,9 @@ enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, ui
 
     add_rows_to_purge(purge, slot, jobs.all);
     /* So many jobs have also left many removed entries in the indexes, which slow down scans until they are purged. */
-    struct store_key indexes;
-    key_job_index(&indexes, slot, JOB_INDEX_BLOCKING);
-    add_to_purge_through_index(purge, slot, &indexes, JOB_INDEX_LAST);
+    struct store_key indexes_start;
+    key_job_index(&indexes_start, slot, JOB_INDEX_BLOCKING);
+    add_to_purge_through_index(purge, slot, &indexes_start, JOB_INDEX_LAST);
     return OK;
 }
 

@@ -83,10 +83,12 @@ struct store_iter *store_iter_delete_jobs(struct store *store, const struct stor
 struct store_iter *store_iter_delete_jobs_before(struct store *store, const struct store_snapshot *snapshot,
                                                  uint32_t slot, uint64_t log_index);
 
-/* Adds to a purge the rows of the ended jobs that have changed after the log index `purged`. The versions of these
- * rows from before the end still have the names of users and channels.
+/* When a job ends, its row is written again without the names of users and channels, but the old version stays in the
+ * files. This adds such rows to a purge: those of the ended jobs that have changed after purged_index, the log index
+ * that earlier purges have reached.
  * Errors: as store_visit_jobs */
-MUST_USE enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, uint32_t slot, uint64_t purged);
+MUST_USE enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, uint32_t slot,
+                                       uint64_t purged_index);
 /* Adds to a purge the keys that have the names of users: the index of users, and JOB_INDEX_BLOCKING. A purge needs
  * them after the marker STORE_SLOT_NAMES_REMOVED. The marker cannot say which keys were removed, because it must not
  * contain a name itself. */

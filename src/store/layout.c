@@ -372,7 +372,7 @@ void key_user(struct store_key *ret, uint32_t slot, struct bytes from_uid)
     add_u8(ret, USERS_CHANNEL);
 
     if (from_uid.len == 0)
-        return;
+        return; /* the prefix of all users */
     add_be16(ret, (uint32_t)from_uid.len);
     add_bytes(ret, from_uid);
 }
@@ -394,7 +394,7 @@ bool key_user_channel_parse(struct bytes key, struct bytes *ret_from_uid, struct
 
     *ret_from_uid = reader_bytes(&reader, reader_be16(&reader));
     ret_channel->type = reader_u8(&reader);
-    if (reader.failed || ret_from_uid->len == 0 || reader_left(&reader) < 2)
+    if (reader.failed || ret_from_uid->len == 0 || reader_left(&reader) < 2) /* 2: the shortest id, and 0x00 */
         return false;
 
     /* The rest is the channel id, and the 0x00 that ends it. */
@@ -442,7 +442,7 @@ void key_just_after(struct store_key *key)
 
 void key_end_of_prefix(struct store_key *key)
 {
-    /* A byte 0xff cannot be incremented, so drop it and increment the one before. */
+    /* Increment the last byte. 0xff cannot be incremented, so drop such bytes first: 01 02 ff becomes 01 03. */
     while (key->len > 0 && key->data[key->len - 1] == 0xff)
         key->len--;
     assert(key->len > 0);

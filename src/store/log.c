@@ -101,12 +101,12 @@ enum err store_log_bounds(struct store *store, uint32_t slot, uint64_t *ret_base
     *ret_base_term = bounds.base_term;
 
     /* The usable log ends before the first lost entry that is not applied yet. Lost entries that are applied do no
-     * harm. */
+     * harm. lost_index is 0 if there is no such entry. */
     mutex_lock(&store->applied_lock);
-    uint64_t applied = store->applied[slot].index;
+    uint64_t applied_index = store->applied[slot].index;
     mutex_unlock(&store->applied_lock);
-    uint64_t lost = store->log == NULL ? 0 : raftlog_find_lost(store->log, slot, applied);
-    *ret_last = lost == 0 ? bounds.last : lost - 1;
+    uint64_t lost_index = store->log == NULL ? 0 : raftlog_find_lost(store->log, slot, applied_index);
+    *ret_last = lost_index == 0 ? bounds.last : lost_index - 1;
     return OK;
 }
 
@@ -163,7 +163,7 @@ bool store_has_damaged_log(const struct store *store)
     struct raftlog_places places = {0};
     if (store->log != NULL)
         raftlog_get_places(store->log, &places);
-    return places.damaged_to != 0;
+    return places.damaged_to != 0; /* where the damage ends; 0: there is none */
 }
 
 /* ---- opening -------------------------------------------------------------------------------------- */
@@ -213,15 +213,16 @@ static enum err fit_slot(struct store *store, uint32_t slot, bool accepts_loss, 
     enum fit fit = FIT_OK;
 
     raftlog_get_bounds(store->log, slot, &bounds);
-    uint64_t lost = raftlog_find_lost(store->log, slot, applied->index);
-    if (lost != 0 && !accepts_loss)
+    uint64_t lost_index = raftlog_find_lost(store->log, slot, applied->index);
+    if (lost_index != 0 && !accepts_loss)
         return why_set(why, ERR_LOG_TOO_SHORT, "slot %u: entry %" PRIu64 " of the Raft log is damaged; " STORE_RESYNC,
-                       slot, lost);
+                       slot, lost_index);
 
     if (applied->index < bounds.base || applied->index == 0) {
-        /* There is nothing to compare: the slot is empty, or a full install is in progress. Reset the log only if the
-         * record of its base (the position before its first entry) was lost, which leaves base_term 0. */
-        fit = bounds.base > 0 && bounds.base_term == 0 ? FIT_NEEDS_RESET : FIT_OK;
+        /* The log has no entry to compare with: the slot has applied nothing, or a full install is in progress. Keep
+         * the log, unless the record of its base was lost. A real base always has a term. */
+        bool has_lost_base = bounds.base > 0 && bounds.base_term == 0;
+        fit = has_lost_base ? FIT_NEEDS_RESET : FIT_OK;
     } else {
         enum err err = compare_with_applied(store, slot, &bounds, &fit);
         if (err != OK)
@@ -277,8 +278,8 @@ enum err store_open_log(struct store *store, const struct store_options *options
     if (err == ERR_NOT_FOUND)
         return why_set(why, ERR_LOG_TOO_SHORT, "the Raft log of '%s' is missing; " STORE_RESYNC, engine->name);
 
-    /* The database was just created. If the Raft log belongs to another data directory or has been used, then the
-     * database that went with it is lost. */
+    /* A database that was just created should find no Raft log, or an unused one. Any other log was written together
+     * with an earlier database, which is now lost. */
     if (store->identity.created) {
         bool was_used = err == ERR_WRONG_IDENTITY || (err == OK && was_log_used(store));
         if (was_used)

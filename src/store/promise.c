@@ -171,9 +171,9 @@ static enum err decode_head(struct bytes file, struct promise_head *ret, struct 
                        "the promise file has format %u, this version knows %d: run the version "
                        "that wrote it",
                        version, FILE_VERSION);
-    bool is_count_valid = ret->slot_count > 0 && ret->slot_count <= SLOTS_MAX;
 
-    /* A page after the last one would begin where the file must end. */
+    bool is_count_valid = ret->slot_count > 0 && ret->slot_count <= SLOTS_MAX;
+    /* The file must reach the offset at which one more page would begin. */
     bool has_all_pages = is_count_valid && file.len >= place_offset(pages_of(ret->slot_count), 0);
     if (!has_all_pages)
         return why_set(why, ERR_LOG_TOO_SHORT, "the promise file is truncated to %zu bytes; " STORE_RESYNC, file.len);
@@ -222,6 +222,7 @@ static enum err load_page(struct promise *promise, struct bytes file, uint32_t p
         return why_set(why, ERR_LOG_TOO_SHORT, "the promise file is damaged for slots %u to %u; " STORE_RESYNC,
                        page_index * PAGE_SLOTS, page_index * PAGE_SLOTS + PAGE_SLOTS - 1);
 
+    /* The loop has read only the numbers. Now read the rows of the newest record. */
     (void)decode_record(bytes_of(file.data + place_offset(page_index, page->newest), PLACE_BYTES), promise->incarnation,
                         page_index, &promise->rows[page_index * PAGE_SLOTS]);
 
@@ -474,7 +475,8 @@ enum err promise_sync(struct promise *promise, struct why *why)
     mutex_lock(&promise->lock);
     for (uint32_t i = 0; err == OK && i < promise->pages_count; i++) {
         uint8_t place = before[i].newest;
-        if (promise->pages[i].numbers[place] == before[i].numbers[place])
+        bool is_unchanged = promise->pages[i].numbers[place] == before[i].numbers[place];
+        if (is_unchanged)
             promise->pages[i].synced = place;
     }
     mutex_unlock(&promise->lock);

@@ -22,13 +22,14 @@ void store_remove_proof(struct store_batch *batch, uint32_t slot, const struct r
 }
 
 enum err store_visit_proofs(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                            enum purge_scope scope, uint64_t from, store_proof_visitor *visit, void *arg)
+                            enum purge_scope scope, uint64_t log_index, store_proof_visitor *visit, void *arg)
 {
     const struct engine_ops *ops = store->engine->ops;
 
-    /* A proof's key ends with the log index up to which the slot was purged, so those from `from` on cover `from`. */
+    /* A proof's key ends with the index up to which the slot was purged. The proof covers log_index if that index is
+     * at least as high. */
     struct store_key lower, upper;
-    key_proof(&lower, slot, (uint8_t)scope, from);
+    key_proof(&lower, slot, (uint8_t)scope, log_index);
     key_proof(&upper, slot, (uint8_t)scope, UINT64_MAX);
     key_just_after(&upper);
 
@@ -42,6 +43,6 @@ enum err store_visit_proofs(struct store *store, const struct store_snapshot *sn
             break;
     }
 
-    enum err closed = ops->iter_close(iter);
-    return err == OK ? closed : err;
+    enum err close_err = ops->iter_close(iter);
+    return err == OK ? close_err : err;
 }

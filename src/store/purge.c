@@ -32,9 +32,12 @@ void store_put_purge_marker(struct store_batch *batch, uint32_t slot, enum store
                             struct row_purge_marker marker)
 {
     struct buf buf = BUF_INIT;
-    store_put_slot_value(batch, slot, STORE_SLOT_REMAINS, encode_marker(marker, &buf));
+    struct bytes encoded = encode_marker(marker, &buf);
+
+    /* STORE_SLOT_REMAINS has the latest marker of any kind. */
+    store_put_slot_value(batch, slot, STORE_SLOT_REMAINS, encoded);
     if (kind != STORE_SLOT_REMAINS)
-        store_put_slot_value(batch, slot, kind, buf_bytes(&buf));
+        store_put_slot_value(batch, slot, kind, encoded);
     buf_done(&buf);
 }
 
@@ -132,9 +135,8 @@ void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store
 {
     assert(family < STORE_FAMILIES);
     if (family < STORE_MESSAGES) {
-        /* Take the whole family, up to where the next one begins. The keys of the families before STORE_MESSAGES do
-         * not begin with the slot, and these families are small. Besides, each slot has a copy of the retention
-         * rules and legal holds, which name channels of all slots. */
+        /* The keys of these families do not begin with the slot, so take the whole family, which is small. That also
+         * covers the names of this slot's channels in the retention rules, of which every slot has a copy. */
         append_range(purge, make_engine_key((uint8_t)family, BYTES_NONE),
                      make_engine_key((uint8_t)(family + 1), BYTES_NONE));
         return;

@@ -106,7 +106,8 @@ static enum err decode_users_family_row(struct bytes key, struct bytes value, st
  * from these names relies on the limits. */
 static bool has_valid_names(const struct store_row *row)
 {
-    /* Slot values, jobs and proofs have no channel, and neither has the delete record of a forgotten channel. */
+    /* Three families have rows without a channel: STORE_SLOTS, STORE_USERS (jobs and proofs), and STORE_DELETE_LOG
+     * (the records of a channel whose name was erased). */
     bool needs_channel = row->family != STORE_SLOTS && row->family != STORE_USERS && row->family != STORE_DELETE_LOG;
     if (needs_channel && row->channel.id.len == 0)
         return false;
@@ -117,29 +118,29 @@ enum err store_row_decode(enum store_family family, struct bytes key, struct byt
                           struct store_row *ret)
 {
     struct store_row row = {.family = family};
-    bool parsed = true;
+    bool is_key_valid = true;
     enum err err;
     switch (family) {
     case STORE_SLOTS:
         err = decode_slot_value(key, value, &row);
         break;
     case STORE_MESSAGES:
-        parsed = key_channel_seq_parse(key, &row.slot, &row.channel, &row.number);
+        is_key_valid = key_channel_seq_parse(key, &row.slot, &row.channel, &row.number);
         err = record_message_decode(key, value, &row.message);
         break;
     case STORE_CHANNELS:
-        parsed = key_channel_parse(key, &row.slot, &row.channel);
+        is_key_valid = key_channel_parse(key, &row.slot, &row.channel);
         err = record_channel_decode(key, value, &row.channel_row);
         break;
     case STORE_DELETED:
-        parsed = key_channel_seq_parse(key, &row.slot, &row.channel, &row.number);
+        is_key_valid = key_channel_seq_parse(key, &row.slot, &row.channel, &row.number);
         err = record_deleted_decode(key, value, &row.deleted);
         break;
     case STORE_DELETE_LOG:
         err = decode_delete_record(key, value, extra, &row);
         break;
     case STORE_DEDUP:
-        parsed = key_dedup_parse(key, &row.number, &row.channel, &row.dedup_id);
+        is_key_valid = key_dedup_parse(key, &row.number, &row.channel, &row.dedup_id);
         err = record_dedup_decode(key, value, &row.dedup);
         row.slot = slot_of_key(key);
         break;
@@ -153,7 +154,7 @@ enum err store_row_decode(enum store_family family, struct bytes key, struct byt
         return ERR_CORRUPT;
     }
 
-    if (err == OK && (!parsed || !has_valid_names(&row)))
+    if (err == OK && (!is_key_valid || !has_valid_names(&row)))
         err = ERR_CORRUPT;
     if (err == OK)
         *ret = row;
@@ -163,7 +164,10 @@ enum err store_row_decode(enum store_family family, struct bytes key, struct byt
 enum err store_edit_decode(uint32_t slot, struct bytes key, struct bytes value, struct store_row *ret)
 {
     *ret = (struct store_row){.family = STORE_MESSAGES, .slot = slot};
-    ret->message.body.edits = 1; /* must be nonzero, or store_row_encode would omit `edit` */
+
+    /* store_row_encode writes `edit` only for a message that counts as edited. The index does not have the number of
+     * edits, so use 1. */
+    ret->message.body.edits = 1;
     if (!key_edit_parse(key, &ret->channel, &ret->number) || !has_valid_names(ret))
         return ERR_CORRUPT;
     return record_edit_decode(key, value, &ret->message.edit);
@@ -383,8 +387,8 @@ enum err store_raw_done(struct store_raw *raw)
 
     /* The engine reports a failed read only when its iterator is closed. */
     if (raw->rows != NULL) {
-        enum err status = raw->store->engine->ops->iter_close(raw->rows);
-        err = err == OK ? status : err;
+        enum err close_err = raw->store->engine->ops->iter_close(raw->rows);
+        err = err == OK ? close_err : err;
     }
 
     atomic_fetch_sub(&raw->store->open_iters, 1);

@@ -263,8 +263,9 @@ static enum err find_before(struct store *store, const struct store_snapshot *sn
     key_just_after(&upper);
     struct engine_iter *iter = ops->iter_new(store->engine, store_engine_snapshot(snapshot), family, key_bytes(&lower),
                                              key_bytes(&upper), /* is_scan */ false);
-    /* In a search for a message, check first that the range has one. Otherwise RocksDB would search backwards
-     * through the removed rows of all earlier channels. */
+
+    /* If the range is empty, RocksDB's backward search runs on through the removed rows of all earlier channels.
+     * Removed messages can be many, so for messages check first, with a forward search, that the range has a row. */
     bool may_have_row = true;
     if (family == STORE_MESSAGES) {
         ops->iter_first(iter);
@@ -283,8 +284,8 @@ static enum err find_before(struct store *store, const struct store_snapshot *sn
         err = OK;
     }
 
-    enum err status = ops->iter_close(iter);
-    return status == OK ? err : status;
+    enum err close_err = ops->iter_close(iter);
+    return close_err == OK ? err : close_err;
 }
 
 enum err store_find_message_before(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,

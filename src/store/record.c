@@ -109,8 +109,8 @@ void record_identity_encode(struct buf *value, struct bytes key, const struct st
 
 enum err record_identity_decode(struct bytes key, struct bytes value, struct store_identity *ret)
 {
-    /* The format is the first field. So it is known even if the other fields of another format cannot be decoded. It
-     * is preset, so that a value that is rejected before any field is read keeps its own error. */
+    /* The format is the first field, so it is read even if another format makes the rest undecodable. If decoding
+     * fails before that field, as with a wrong checksum, this preset value stays, and the real error is returned. */
     ret->format = STORE_FORMAT;
     enum err err = decode_row(STORE_DEFAULT, key, value, identity_fields, ret);
     return ret->format == STORE_FORMAT ? err : ERR_WRONG_FORMAT;
@@ -245,7 +245,7 @@ enum err record_edit_decode(struct bytes key, struct bytes value, struct row_edi
 {
     enum err err = decode_row(STORE_INDEXES, key, value, edit_fields, ret);
 
-    /* The index of edits lists only messages that were edited in this cluster, and these have a log index. */
+    /* The log index 0 stands for an edit from before the message was imported. The index never lists those. */
     return err == OK && ret->log_index == 0 ? ERR_CORRUPT : err;
 }
 
@@ -263,7 +263,9 @@ static void message_row_fields(struct codec *codec, void *row)
 void record_message_encode(struct buf *value, struct bytes key, uint32_t slot, const struct row_message *row)
 {
     struct row_message stored = *row;
-    stored.message_id ^= message_id_of(slot, 0, 0); /* clears the slot bits, which the key already has */
+
+    /* Some bits of a message id are its slot. The key has the slot already, so clear them for a shorter varint. */
+    stored.message_id ^= message_id_of(slot, 0, 0);
     encode_row(value, STORE_MESSAGES, key, message_row_fields, &stored);
 }
 
@@ -357,7 +359,7 @@ struct delete_record {
 };
 
 /* Encodes or decodes a range as two numbers: its distance from the end of the previous range, and its
- * length minus one. */
+ * length minus one. For example, 10-12 after a range that ends at 7 is stored as 3 and 2. */
 static void range_fields(struct codec *codec, struct range *range, uint64_t previous_end)
 {
     uint64_t gap = range->start - previous_end, length_minus_one = range->end - range->start;
@@ -435,7 +437,7 @@ static void user_channel_fields(struct codec *codec, void *row)
     struct row_user_channel *channel = row;
     CODEC_NUMBERS(codec, &channel->log_index, &channel->first_seq);
 
-    /* Most rows have never been idle, and end here. */
+    /* The two fields about idleness are stored only if the row has ever been idle (idle_index is not 0). */
     if (codec_is_reading(codec)) {
         channel->idle_index = 0;
         channel->is_idle = false;

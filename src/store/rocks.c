@@ -63,10 +63,10 @@ enum { SAMPLE_EVERY = 61 };
  * to a fifth of the time of adding a row. */
 static void disable_perf_counters(void)
 {
-    static _Thread_local bool is_set;
-    if (!is_set) {
+    static _Thread_local bool is_disabled;
+    if (!is_disabled) {
         rocksdb_set_perf_level(ROCKS_PERF_DISABLE);
-        is_set = true;
+        is_disabled = true;
     }
 }
 
@@ -105,14 +105,14 @@ static void sample_end(struct rocks *rocks, struct sample sample)
         return;
 
     rocksdb_set_perf_level(ROCKS_PERF_DISABLE);
-    uint64_t misses = rocksdb_perfcontext_metric(sample.counters, rocksdb_block_read_count);
+    uint64_t file_blocks = rocksdb_perfcontext_metric(sample.counters, rocksdb_block_read_count);
 
     if (sample.is_timed)
-        rocks_end_timed_read(rocks, misses);
+        rocks_end_timed_read(rocks, file_blocks);
     if (sample.is_sampled) {
         atomic_fetch_add(&rocks->block_hits,
                          SAMPLE_EVERY * rocksdb_perfcontext_metric(sample.counters, rocksdb_block_cache_hit_count));
-        atomic_fetch_add(&rocks->block_misses, SAMPLE_EVERY * misses);
+        atomic_fetch_add(&rocks->block_misses, SAMPLE_EVERY * file_blocks);
     }
 
     rocksdb_perfcontext_destroy(sample.counters);
@@ -326,7 +326,7 @@ static enum err rocks_write(struct engine *engine, struct engine_batch *batch, b
     mutex_lock(&rocks->write_lock);
     if (!atomic_load(&rocks->has_failed_write))
         write_next_batch(rocks, writebatch_of(batch), sync);
-    enum err err = check_no_failed_write(rocks, why);
+    enum err err = check_no_failed_write(rocks, why); /* the error of this write, or of an earlier one */
     mutex_unlock(&rocks->write_lock);
     return err;
 }
@@ -515,9 +515,9 @@ static void move_rows(rocksdb_iterator_t *rows, enum move move, const struct roc
         rocksdb_iter_prev(rows);
 }
 
-/* Calls rocks_time_reads, which detects slow file reads (rocks_wait.c). It does so after every seek, but when stepping
- * only after about half a block of rows, which rarely needs more than one file read. Reading the clock after every row
- * would make the scan of a page of messages a tenth slower. */
+/* Called after each move of an iterator, to notice a slow disk. rocks_time_reads does that by reading the clock,
+ * which would make a scan a tenth slower if it ran for every row. So it runs after each seek, but for steps only once
+ * per TIMED_BYTES. That is half a block of a table, so it rarely spans more than one file read. */
 static void time_move(struct rocks_iter *it, enum move move)
 {
     enum { TIMED_BYTES = 4096, ROW_BYTES = 128 }; /* ROW_BYTES: counted for each row, besides its value */
@@ -600,9 +600,10 @@ static enum err rocks_iter_close(struct engine_iter *iter)
 {
     struct rocks_iter *it = iter_of(iter);
 
-    /* Fetch RocksDB's status, and time the last steps if time_move has not done so. */
-    copy_position(it);
+    copy_position(it); /* sets it->err if the last move has failed */
     enum err err = it->err;
+
+    /* Steps are checked for a slow disk only in groups (time_move). Check the last, incomplete group. */
     if (it->untimed_bytes > 0)
         rocks_time_reads();
 
@@ -646,13 +647,16 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
     if (!rocks_may_flush(rocks))
         return rocks_no_space(why);
 
-    rocks_switch_compactions(rocks); /* a new table can trigger a compaction, so recheck the free space */
+    /* A flush adds a table, and can trigger a compaction. So first update the settings that depend on the free space,
+     * on the amount written, and on the memory of open tables. */
+    rocks_switch_compactions(rocks);
     rocks_levels_follow_writes(rocks);
     set_cache_capacity(rocks);
 
-    /* A file of the write-ahead log stays until both column families are flushed. The delete log goes first because
-     * it is quick, so few batches come between the two flushes. The failpoints are meant for the real database, not
-     * for the scratch database of rocks_selftest.c. */
+    /* Flush both column families, or RocksDB could not delete the old files of the write-ahead log. The delete log
+     * goes first because it is quick, so few batches come between the two flushes.
+     *
+     * A FAILPOINT lets a test stop the process here. It must not fire in the scratch database of the self-test. */
     if (!rocks->is_scratch)
         FAILPOINT("store.flush");
     err = flush_column_family(rocks, ROCKS_DELETE_LOG, wait, why);
@@ -929,10 +933,10 @@ static enum err reopen_before_gap(struct rocks *rocks, struct why *why)
         rocksdb_options_set_wal_dir(rocks->options.db, preview.dir);
         err = open_db(rocks, /* read_only */ true, why);
     }
-    enum err removed = rocks_wal_preview_done(&preview, err == OK ? why : NULL);
+    enum err cleanup_err = rocks_wal_preview_done(&preview, err == OK ? why : NULL);
     if (err == ERR_IO || err == ERR_DISK_FAILED)
         (void)why_wrap(why, "cannot read the write-ahead log up to its gap, which needs /proc and a writable /dev/shm");
-    return err == OK ? removed : err;
+    return err == OK ? cleanup_err : err;
 }
 
 /* Runs the self-test of the purge (rocks_selftest.c). Call it before compactions are switched on: the test would
@@ -942,6 +946,15 @@ static enum err test_purge_at_start(struct rocks *rocks, struct why *why)
 {
     enum err err = rocks_test_purge(rocks, why);
     return err == ERR_DISK_FULL ? OK : err;
+}
+
+/* Finds out whether an earlier run has found a damaged table, so that compactions stay off after a restart. */
+static void load_damage_flag(struct rocks *rocks)
+{
+    char *damage_path = store_path_in(rocks->dir, "damage");
+    rocks->has_damage_file = rocks->was_damaged = file_is_there(damage_path);
+    atomic_store(&rocks->is_damaged, rocks->was_damaged);
+    free(damage_path);
 }
 
 /* Opens or creates the database. If it is writable, this also tests the purge if asked to, and starts the thread
@@ -957,14 +970,9 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
                                                     .memtable_bytes = options->memtable_bytes,
                                                     .max_background_jobs = options->max_background_jobs};
 
+    load_damage_flag(rocks);
+
     enum err err = create ? file_make_dirs(rocks->dir, 0700, why) : file_check_dir(rocks->path, why);
-
-    /* The file `damage` keeps compactions off after a restart. */
-    char *damage_path = store_path_in(rocks->dir, "damage");
-    rocks->has_damage_file = rocks->was_damaged = file_is_there(damage_path);
-    atomic_store(&rocks->is_damaged, rocks->was_damaged);
-    free(damage_path);
-
     if (err == OK)
         err = rocks_options_init(&rocks->options, options, why);
     if (err == OK && !create && !options->read_only)
@@ -972,8 +980,8 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
     if (err != OK)
         return err;
 
-    /* A crash can interrupt the creation of a database before it has its second column family. The promise file is
-     * created after that, and from then on a missing column family is lost data. */
+    /* A missing column family normally means lost data. But a crash can also interrupt the creation of a database.
+     * The promise file is created afterwards, so RocksDB may add a column family only while that file is absent. */
     rocksdb_options_set_create_if_missing(rocks->options.db, create);
     rocksdb_options_set_create_missing_column_families(rocks->options.db, !rocks_has_promise(engine));
     err = open_db(rocks, options->read_only, why);

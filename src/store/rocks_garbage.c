@@ -45,9 +45,9 @@ struct garbage_search {
     struct bytes table_first, table_last; /* the keys of the table that is being read */
 };
 
-/* Returns whether the range tombstone that begins at `start` can cover keys with different names. Only those in
- * STORE_DEDUP and STORE_USERS can. A tombstone of another family covers rows of one channel
- * (store_batch_remove_range), so cutting it gives it no name that it did not have. */
+/* Returns whether the range tombstone that begins at `start` can cover keys with different names. That matters
+ * because RocksDB may cut a tombstone at any key that it covers, and so copy that key's name into its bounds. Outside
+ * STORE_DEDUP and STORE_USERS, a tombstone covers only one channel, whose name it has already. */
 static bool can_span_names(struct bytes start)
 {
     return start.len > 0 && (start.data[0] == STORE_DEDUP || start.data[0] == STORE_USERS);
@@ -98,12 +98,12 @@ static enum err search_table(struct garbage_search *search, const rocksdb_livefi
 static enum err find_range_tombstones(struct garbage_search *search, struct why *why)
 {
     struct map *searched = map_new(); /* the numbers of the tables that were searched */
-    uint64_t missing = 0, missing_before;
+    uint64_t missing_number = 0, previous_missing_number;
     enum err err;
 
     do {
         const rocksdb_livefiles_t *files = rocksdb_livefiles(search->rocks->db);
-        missing_before = missing;
+        previous_missing_number = missing_number;
         err = OK;
         for (int i = 0; err == OK && i < rocksdb_livefiles_count(files); i++) {
             uint64_t number = rocks_table_number(rocksdb_livefiles_name(files, i));
@@ -113,11 +113,11 @@ static enum err find_range_tombstones(struct garbage_search *search, struct why 
             if (err == OK)
                 map_put_u64(searched, number, search); /* the map is a set: any value but NULL will do */
             else
-                missing = number;
+                missing_number = number;
         }
 
         rocksdb_livefiles_destroy(files);
-    } while (err == ERR_NOT_FOUND && missing != missing_before);
+    } while (err == ERR_NOT_FOUND && missing_number != previous_missing_number);
 
     map_free(searched, NULL);
     return err;
@@ -171,6 +171,7 @@ static enum err find_hidden_rows(struct garbage_search *search, struct why *why)
     const struct store_purge_range *range = search->range;
     char *error = NULL;
 
+    /* An iterator does not return garbage, but RocksDB's performance counters show when it steps over some. */
     rocksdb_readoptions_t *options = rocks_scan_options_new(search->purge->snapshot);
     rocksdb_readoptions_set_fill_cache(options, 0);
     rocksdb_readoptions_set_ignore_range_deletions(options, 1); /* or it would pass keys without counting them */
@@ -192,7 +193,7 @@ static enum err find_hidden_rows(struct garbage_search *search, struct why *why)
 
     if (error == NULL)
         return OK;
-    (void)why_set(why, ERR_DISK_FAILED, "%s", error);
+    (void)why_set(why, ERR_DISK_FAILED, "%s", error); /* saves the text, which the next call frees */
     return rocks_read_error(search->rocks, error);
 }
 

@@ -40,7 +40,8 @@ enum {
 
 uint64_t rocks_levels_table_bytes(uint64_t all_bytes)
 {
-    /* Find the power of two that is nearest to the best size, the square root of MANIFEST_WEIGHT * all_bytes. */
+    /* The best size is the square root of MANIFEST_WEIGHT * all_bytes; for example, 8 MiB for 64 GiB. Compare the
+     * squares. The factor 2 stops at the nearest power of two, instead of the next higher one. */
     uint64_t table_bytes = PURGE_TABLE_LEAST_BYTES;
     while (2 * table_bytes * table_bytes < MANIFEST_WEIGHT * all_bytes)
         table_bytes *= 2;
@@ -103,7 +104,8 @@ void rocks_levels_init(struct rocks *rocks)
 {
     rocks->levels = rocks->options.levels;
 
-    /* Level 0 may be full from the last run, so begin as if much had been written. */
+    /* The small sizes pay off only if level 0 has few rows, and the last run may have left many there. So begin as if
+     * much had been written. */
     atomic_store(&rocks->bytes_since_purge, FEW_WRITES_BYTES);
 }
 

@@ -119,11 +119,12 @@ static bool has_pseudonym(const char *key, size_t len)
            channel_is_pseudonym((struct channel){(uint8_t)key[TYPE_AT], bytes_of(key + ID_AT, len - ID_AT)});
 }
 
-/* Called by RocksDB to ask whether the bloom filters of tables and memtables include this key. They include the rows
- * with many lookups of missing keys: `dedup` (at each send), `channels`, `users` and forgotten names (at first use).
- * They also include `default`, `slots` and `messages`, so that a lookup reads only the level that has the row.
- * RocksDB can exclude keys from a filter only through a prefix extractor, so the store defines one whose prefix is
- * the whole key. */
+/* Called by RocksDB to ask whether this key goes into the bloom filters. A filter lets the lookup of a single key
+ * skip the tables that lack it, but does not help a scan. So it leaves out the families that are mostly scanned: the
+ * delete log, the indexes, and the deleted ranges. The rows of forgotten channels are stored among the deleted
+ * ranges, but are looked up singly, and so are included.
+ *
+ * This function is a part of a prefix extractor, because RocksDB has no other way to leave keys out. */
 static unsigned char is_in_bloom_filter(void *state, const char *key, size_t len)
 {
     (void)state;
@@ -258,8 +259,9 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
     rocksdb_options_set_max_background_flushes(ret->db, FLUSH_THREADS);
     rocksdb_options_set_max_background_compactions(ret->db, MAX((int)options->max_background_jobs - 1, 1));
 
-    /* A node flushes long before the write-ahead log has this size (store_is_flush_due), but a restore does not.
-     * Without a limit, a few rows of the delete log would keep all files of that log. */
+    /* A file of the write-ahead log stays until both column families have flushed its rows, and the small delete log
+     * rarely fills a memtable. This limit forces a flush then. It matters in a restore; a running node flushes much
+     * earlier by itself (store_is_flush_due). */
     rocksdb_options_set_max_total_wal_size(ret->db, options->memtable_bytes / 2);
     rocksdb_options_set_db_write_buffer_size(ret->db, options->memtable_bytes);
 

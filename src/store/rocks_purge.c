@@ -73,15 +73,15 @@ static bool can_merge(struct rocks *rocks, const struct store_purge_range *first
 /* Sorts the ranges, and merges those that are close together. With many deletes, a range can grow to a whole slot. */
 static void merge_ranges(struct rocks *rocks, struct store_purge *purge)
 {
-    uint32_t count = 1;
+    uint32_t merged_count = 1;
     if (purge->ranges_count == 0)
         return;
 
     qsort(purge->ranges, purge->ranges_count, sizeof(*purge->ranges), compare_ranges);
     for (uint32_t i = 1; i < purge->ranges_count; i++) {
-        struct store_purge_range *last = &purge->ranges[count - 1], next = purge->ranges[i];
+        struct store_purge_range *last = &purge->ranges[merged_count - 1], next = purge->ranges[i];
         if (!can_merge(rocks, last, &next)) {
-            purge->ranges[count++] = next;
+            purge->ranges[merged_count++] = next;
             continue;
         }
 
@@ -94,7 +94,7 @@ static void merge_ranges(struct rocks *rocks, struct store_purge *purge)
             free((void *)next.end.data);
         }
     }
-    purge->ranges_count = count;
+    purge->ranges_count = merged_count;
 }
 
 struct table_start {
@@ -122,17 +122,17 @@ static uint32_t append_parts(const struct store_purge_range *range, const struct
 {
     struct bytes from = range->start;
     uint64_t bytes = 0;
-    uint32_t inside = 0;
-    for (; inside < count && bytes_compare(starts[inside].key, range->end) < 0; inside++) {
+    uint32_t inside_count = 0;
+    for (; inside_count < count && bytes_compare(starts[inside_count].key, range->end) < 0; inside_count++) {
         if (bytes >= part_bytes) {
-            store_purge_add_engine_keys(parts, from, starts[inside].key);
-            from = starts[inside].key;
+            store_purge_add_engine_keys(parts, from, starts[inside_count].key);
+            from = starts[inside_count].key;
             bytes = 0;
         }
-        bytes += starts[inside].bytes;
+        bytes += starts[inside_count].bytes;
     }
     store_purge_add_engine_keys(parts, from, range->end);
-    return inside;
+    return inside_count;
 }
 
 /* Splits the purge's large ranges into parts. The ranges must be sorted and merged. A part without garbage is then
@@ -142,11 +142,12 @@ static void split_large_ranges(struct rocks *rocks, struct store_purge *purge)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
     struct table_start *starts = alloc_array((size_t)rocksdb_livefiles_count(files) + 1, sizeof(*starts));
-    uint32_t count = 0;
+    uint32_t starts_count = 0;
     for (int i = 0; i < rocksdb_livefiles_count(files); i++)
         if (is_in_last_level(rocks, files, i, ROCKS_DEFAULT))
-            starts[count++] = (struct table_start){rocks_table_first_key(files, i), rocksdb_livefiles_size(files, i)};
-    qsort(starts, count, sizeof(*starts), compare_starts);
+            starts[starts_count++] =
+                (struct table_start){rocks_table_first_key(files, i), rocksdb_livefiles_size(files, i)};
+    qsort(starts, starts_count, sizeof(*starts), compare_starts);
 
     /* Walk through the ranges and the sorted tables together. The ranges of the delete log come last. They get no
      * tables, and so stay whole. */
@@ -155,10 +156,10 @@ static void split_large_ranges(struct rocks *rocks, struct store_purge *purge)
     for (uint32_t i = 0, next_start = 0; i < purge->ranges_count; i++) {
         const struct store_purge_range *range = &purge->ranges[i];
         if (rocks_column_family_of_range(range) != ROCKS_DEFAULT)
-            next_start = count;
-        while (next_start < count && bytes_compare(starts[next_start].key, range->start) <= 0)
+            next_start = starts_count;
+        while (next_start < starts_count && bytes_compare(starts[next_start].key, range->start) <= 0)
             next_start++;
-        next_start += append_parts(range, starts + next_start, count - next_start, part_bytes, &parts);
+        next_start += append_parts(range, starts + next_start, starts_count - next_start, part_bytes, &parts);
     }
     free(starts);
     rocksdb_livefiles_destroy(files);
@@ -196,30 +197,34 @@ static enum err find_newest_file(struct rocks *rocks, const char *prefix, const 
     return err;
 }
 
-/* Widens a span of keys, so that its compaction reaches the last level. RocksDB 7 compacts a span only down to the
- * lowest level that has one of its keys, but keeps a tombstone while a table below has keys on both sides of it. So
- * the span is made to include the first key of a table in the last level: of the last table that begins before the
- * span ends, or else of the first table. */
+/* Widens a span of keys, so that its compaction reaches the last level.
+ *
+ * RocksDB 7 compacts a span only down to the lowest level that has one of its keys. Suppose that the span is a
+ * tombstone for "m", and a table in the last level has only "a" and "z". The compaction stops above that table, and
+ * keeps the tombstone, because the table might have "m". Adding "a" to the span solves that.
+ *
+ * So this adds the first key of a table in the last level: of the last table that begins before the span ends, or
+ * else of the first table. */
 static void widen_to_last_level(struct rocks *rocks, enum rocks_column_family cf, struct rocks_span *span)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
-    struct bytes before = BYTES_NONE, after = BYTES_NONE;
+    struct bytes last_start_before = BYTES_NONE, first_start_after = BYTES_NONE;
 
     for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
         if (!is_in_last_level(rocks, files, i, cf))
             continue;
         struct bytes key = rocks_table_first_key(files, i);
         bool is_before = bytes_compare(key, buf_bytes(&span->last)) <= 0;
-        if (is_before && bytes_compare(key, before) > 0)
-            before = key;
-        if (!is_before && (after.len == 0 || bytes_compare(key, after) < 0))
-            after = key;
+        if (is_before && bytes_compare(key, last_start_before) > 0)
+            last_start_before = key;
+        if (!is_before && (first_start_after.len == 0 || bytes_compare(key, first_start_after) < 0))
+            first_start_after = key;
     }
 
-    if (before.len > 0)
-        rocks_span_include(span, before);
-    else if (after.len > 0)
-        rocks_span_include(span, after);
+    if (last_start_before.len > 0)
+        rocks_span_include(span, last_start_before);
+    else if (first_start_after.len > 0)
+        rocks_span_include(span, first_start_after);
     rocksdb_livefiles_destroy(files);
 }
 
@@ -268,10 +273,12 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
 
     enum err err = rocks_find_garbage(rocks, purge, range, &found, why);
 
-    /* Renew the snapshot before compacting, because the search of a long range takes a while. The old snapshot would
-     * keep the tombstones that came meanwhile: they would reach the last level, and RocksDB would later rewrite each
-     * of those tables once more. A newer snapshot hides nothing from the next search that the old one has shown. But
-     * renew it only if nobody else has a snapshot, because the purge would have to wait for that one (stage 1). */
+    /* The search of a long range takes a while, and more rows are deleted meanwhile. A compaction must keep the
+     * tombstones that are newer than a snapshot, and RocksDB would later rewrite those tables again to drop them. So
+     * take a new snapshot; it still shows all garbage that the old one did.
+     *
+     * Do not do so if someone else has a snapshot. That one would then be older than the purge's, and the purge would
+     * have to wait for it (stage 1). */
     if (err == OK && purge->takes_steps && !rocks_span_is_empty(garbage) && has_no_other_snapshot(rocks))
         take_snapshot(rocks, purge);
 
@@ -306,7 +313,8 @@ static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enu
         purge->is_planned = true;
     }
 
-    /* Each step must first wait for the snapshots of others, so it takes several ranges if they are short. */
+    /* A step takes ranges until their estimated work reaches step_bytes. One range per step would be slow, because
+     * each step repeats stages 1 and 2. */
     uint64_t step_bytes = rocks_levels_step_bytes(rocks);
     *ret = CLEAN_AT_ONCE;
     for (uint64_t work_bytes = 0; purge->clean_count < purge->ranges_count; purge->clean_count++) {
@@ -331,8 +339,8 @@ static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enu
     return OK;
 }
 
-/* Forces a flush even if no rows are in memory, by first writing an empty batch, to which the engine adds rows with
- * the batch's number. RocksDB then also begins a new file of the write-ahead log. */
+/* Forces a flush, which also begins a new file of the write-ahead log. RocksDB skips a flush if no rows are in
+ * memory. So this first writes an empty batch: the engine adds rows to every batch, to number it. */
 static enum err force_flush(struct rocks *rocks, struct why *why)
 {
     const struct engine_ops *ops = rocks->engine.ops;
@@ -356,8 +364,8 @@ static enum err renew_manifest(struct rocks *rocks, struct store_purge *purge, s
  * forces a flush. To keep these flushes few, it does so only at the 1st, 2nd, 4th, 8th, ... call for a purge. */
 static enum err prompt_removal_of_unused_files(struct rocks *rocks, struct store_purge *purge, struct why *why)
 {
-    uint64_t seen = ++purge->unused_seen;
-    bool is_power_of_two = (seen & (seen - 1)) == 0;
+    uint64_t calls_count = ++purge->unused_seen;
+    bool is_power_of_two = (calls_count & (calls_count - 1)) == 0;
     return is_power_of_two ? force_flush(rocks, why) : OK;
 }
 
@@ -424,9 +432,10 @@ static const char *find_reason_for_old_files(const struct rocks *rocks, const st
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
     struct map *live = index_tables(files);
     const char *kept = NULL;
-    /* Any table from before the end of the compactions may have purged rows, if it is no longer live; an open
-     * iterator keeps such a table. purge->manifest was created after these tables, so their numbers are lower. A
-     * purge without ranges waits for no table. */
+
+    /* A table that was replaced is no longer live, but its file stays while an iterator uses it. It may have purged
+     * rows if it was created before the compactions ended. Files are numbered in order, and purge->manifest dates
+     * from that moment, so its number is the limit. A purge without ranges waits for no table. */
     uint64_t number, newest = purge->ranges_count > 0 ? purge->manifest : 0;
 
     for (size_t i = 0; i < names->count && kept == NULL; i++)
@@ -449,8 +458,8 @@ static enum err try_rewrite(struct rocks *rocks, struct store_purge *purge, cons
         take_snapshot(rocks, purge);
 
     /* A snapshot from before the purge began can still see the rows, so a compaction would keep them. */
-    uint64_t oldest = rocks_property(rocks, "rocksdb.oldest-snapshot-sequence");
-    if (oldest != 0 && oldest < purge->change) {
+    uint64_t oldest_sequence = rocks_property(rocks, "rocksdb.oldest-snapshot-sequence");
+    if (oldest_sequence != 0 && oldest_sequence < purge->change) {
         *ret_kept = "snapshot";
         return OK;
     }
@@ -458,8 +467,8 @@ static enum err try_rewrite(struct rocks *rocks, struct store_purge *purge, cons
     enum cleaning cleaning;
     enum err err = rewrite_tables(rocks, purge, &cleaning, why);
 
-    /* Keep the snapshot only while a range still has garbage. With a newer one, the next search of that range would
-     * also count later deletes as garbage. */
+    /* If a range still has garbage, the next call tries it again with the same snapshot. A new one would add the
+     * latest deletes to the garbage each time. In all other cases the next call, if any, takes a new snapshot. */
     if (cleaning != CLEAN_NOT_YET)
         store_purge_free_snapshot(purge);
     if (!purge->is_rewritten)
@@ -490,8 +499,8 @@ enum err rocks_purge(struct engine *engine, struct store_purge *purge, const cha
     if (err == OK && *ret_kept == NULL)
         err = file_sync_dir(rocks->path, why);
 
-    /* If no reader needs the old file, RocksDB has just not looked for it yet. (The reasons are compared as
-     * pointers.) */
+    /* An old file that no reader needs remains only because RocksDB has not looked for such files yet. Make it look.
+     * The kept_by_* reasons are unique constants, so comparing the pointers is enough. */
     bool is_unused = *ret_kept == kept_by_log || (*ret_kept == kept_by_iterator && !has_old_reader(rocks));
     if (err == OK && is_unused)
         err = prompt_removal_of_unused_files(rocks, purge, why);

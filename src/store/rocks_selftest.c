@@ -204,10 +204,10 @@ enum err rocks_test_purge(struct rocks *rocks, struct why *why)
     if (err == OK)
         err = rocks_has_space(rocks, SCRATCH_BYTES) ? run_test_in(rocks, dir, why) : rocks_no_space(why);
 
-    enum err removed = file_remove_tree(dir, err == OK ? why : NULL);
+    enum err cleanup_err = file_remove_tree(dir, err == OK ? why : NULL);
     free(dir);
     if (err == OK)
-        err = removed;
+        err = cleanup_err;
 
     rocks->has_tested_purge = err == OK;
     if (err == OK || err == ERR_NOT_SUPPORTED)

@@ -106,7 +106,7 @@ static bool may_compact(struct rocks *rocks)
     /* A compaction that meets a damaged block stops all writes. */
     if (atomic_load(&rocks->is_damaged))
         return false;
-    /* A compaction would remove the garbage that the test of the purge has to find. */
+    /* The self-test (rocks_selftest.c) plants removed rows in a scratch database. They must stay until it looks. */
     if (rocks->is_scratch)
         return false;
     return rocks_has_space(rocks, all_compaction_space_needed(rocks));
@@ -143,16 +143,16 @@ void rocks_switch_compactions(struct rocks *rocks)
 bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes)
 {
     struct rocks *rocks = rocks_of(engine);
-    uint64_t needed = rocks_flush_bytes(rocks) + 2 * bytes; /* rows are written to a log and a table */
-    if (rocks_has_space(rocks, needed + all_compaction_space_needed(rocks)))
+    uint64_t needed_bytes = rocks_flush_bytes(rocks) + 2 * bytes; /* rows are written to a log and a table */
+    if (rocks_has_space(rocks, needed_bytes + all_compaction_space_needed(rocks)))
         return true;
 
-    /* There is no space for both the rows and an automatic compaction, so they must not count on the same free
-     * space. The copy of a slot from another node fills the disk faster than the watching thread checks it. So
-     * decide at once whether a compaction may still begin, and leave the space to one that is running. */
+    /* The rows and an automatic compaction do not both fit. The rows alone may, but only if no compaction runs. The
+     * watching thread switches compactions off when space gets short, but a bulk write can fill the disk between two
+     * of its checks. So make that check now. */
     rocks_switch_compactions(rocks);
     bool is_compacting = rocks_property(rocks, "rocksdb.num-running-compactions") > 0;
-    return !is_compacting && rocks_has_space(rocks, needed);
+    return !is_compacting && rocks_has_space(rocks, needed_bytes);
 }
 
 /* ---- compactions that Lethe asks for ---------------------------------------------------------- */
@@ -220,7 +220,7 @@ enum err rocks_compact_keys(struct rocks *rocks, enum rocks_column_family cf, st
 
     run_manual_compaction(rocks, cf, start, end);
 
-    /* To abort the compaction, the thread has disabled all manual ones. Enable them again. */
+    /* If the thread has aborted the compaction, it has done so by disabling all manual ones. Enable them again. */
     mutex_lock(&space->lock);
     bool was_aborted = space->has_aborted;
     if (was_aborted) /* RocksDB counts disables and enables, so this does not undo store_stop_compacting */

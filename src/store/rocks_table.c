@@ -83,7 +83,8 @@ static bool next_entry(struct reader *entries, struct bytes *ret_key, struct byt
     *ret_key = reader_bytes(entries, key_len);
     *ret_value = reader_bytes(entries, value_len);
 
-    /* In these blocks, no key shares a prefix with the one before it. */
+    /* The format lets a key omit the first shared_len bytes, which equal those of the key before it. These blocks
+     * store whole keys, so any other length than 0 is an error. */
     entries->failed |= shared_len != 0;
     return !entries->failed;
 }
@@ -109,8 +110,8 @@ static enum err read_metaindex(struct table_file *file, struct reader *ret_entri
 /* Reads the block of range tombstones. Leaves *ret_entries empty if the table has none. */
 static enum err read_tombstones(struct table_file *file, struct reader *ret_entries, struct why *why)
 {
-    /* *ret_entries first reads the metaindex block. If that lists no range tombstones, the reader ends up at its
-     * end. */
+    /* Look the block up by its name in the metaindex block. *ret_entries serves as the reader of that list too, so it
+     * is used up, and thus empty, if the name is not there. */
     struct bytes name, handle;
     enum err err = read_metaindex(file, ret_entries, why);
     if (err != OK)

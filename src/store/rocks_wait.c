@@ -45,7 +45,7 @@ bool rocks_avoids_files(struct rocks *rocks)
     uint64_t paid_us = atomic_load_explicit(&rocks->slow_reads_paid_us, memory_order_relaxed);
     uint64_t now_us = paid_us == 0 ? 0 : clock_mono_us();
     if (paid_us > now_us + DEBT_ALLOWED_US) {
-        timer.section = 0;
+        timer.section = 0; /* stops the timer */
         return true;
     }
 
@@ -79,10 +79,10 @@ void rocks_time_reads(void)
         return;
 
     /* The reads were slow. If the thread has slept in them, time the next ones individually to find out why. */
-    uint64_t sleeps = thread_block_count(); /* preemption does not count as a sleep */
-    if (sleeps != timer.sleeps)
+    uint64_t sleeps_count = thread_block_count(); /* preemption does not count as a sleep */
+    if (sleeps_count != timer.sleeps)
         timer.timed_reads = TIMED_READS;
-    timer.sleeps = sleeps;
+    timer.sleeps = sleeps_count;
 }
 
 bool rocks_begin_timed_read(void)
@@ -98,8 +98,8 @@ bool rocks_begin_timed_read(void)
 
 void rocks_add_slow_read(struct rocks *rocks, uint64_t took_us, uint64_t now_us)
 {
-    /* Add the debt for this read, up to DEBT_MAX_US. The loop repeats if another thread has changed the debt
-     * meanwhile. */
+    /* Add the debt for this read, up to DEBT_MAX_US. For example, a read of 1 ms moves the time of payoff 100 ms
+     * ahead. The loop repeats if another thread has changed the debt meanwhile. */
     uint64_t old_us = atomic_load(&rocks->slow_reads_paid_us), paid_us;
     do {
         paid_us = MAX(old_us, now_us) + took_us * DEBT_FACTOR;

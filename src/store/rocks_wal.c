@@ -163,9 +163,9 @@ enum err rocks_accept_wal(struct engine *engine, uint64_t last_batch, bool *ret_
     if (rocks->has_gap)
         return rocks_make_cut(&rocks->gap_cut, why);
 
-    /* Without a gap, nothing needs to be cut: RocksDB skips a damaged end by itself. The cut is only planned, to see
-     * whether there is such an end. The log is not intact either if it has no file, because RocksDB always has one
-     * for the next batch. */
+    /* Without a gap, nothing needs to be cut: RocksDB skips a damaged end by itself. Plan a cut all the same, because
+     * it would remove bytes only if there is such an end. An intact log also has at least one file, for the next
+     * batch. */
     struct rocks_wal_cut cut;
     enum err err = rocks_plan_cut(rocks, last_batch, &cut, why);
     *ret_is_intact = cut.files.count > 0 && !cut.removes_bytes;

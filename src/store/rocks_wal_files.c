@@ -204,16 +204,17 @@ enum err rocks_plan_cut(const struct rocks *rocks, uint64_t last_batch, struct r
     *ret = (struct rocks_wal_cut){0};
     enum err err = list_files(rocks->path, &ret->files, why);
 
-    /* Go back from the newest file, until a file has a batch that stays. Older files are left alone: they may end
-     * with batches that an earlier start has skipped, whose numbers were used again. */
+    /* Go back from the newest file, until a file has a batch that stays; last_file_bytes is then no longer 0. A
+     * search from the oldest file could stop too early: an old file may end with batches that an earlier start has
+     * skipped, and whose numbers were then used again. */
     ret->last_file = ret->files.count;
     while (err == OK && ret->last_file > 0 && ret->last_file_bytes == 0) {
         const char *path = ret->files.items[--ret->last_file];
-        uint64_t bytes;
-        err = file_size(path, &bytes, why);
+        uint64_t file_bytes;
+        err = file_size(path, &file_bytes, why);
         if (err == OK)
             err = measure_kept_prefix(path, last_batch, &ret->last_file_bytes, why);
-        if (err == OK && ret->last_file_bytes < bytes)
+        if (err == OK && ret->last_file_bytes < file_bytes)
             ret->removes_bytes = true;
     }
     return err;

@@ -221,9 +221,10 @@ static inline bool job_has_users(const struct row_delete_job *row)
     return row->selection.from_uid.len > 0 || (row->selection.withheld & SELECTION_FROM_UID) != 0;
 }
 
-/* Returns whether a purge of erasures must include the channels of this ended job. That holds for erasures, and for
- * jobs that have removed rows of the index of users: a later erasure of the same user can no longer find those
- * channels. */
+/* Returns whether a purge of erasures must include the channels of this ended job. That holds if the job is an
+ * erasure itself, and in one more case. An erasure of a user finds the user's channels in the index of users. If this
+ * job has removed those index rows, a later erasure misses the channels, although their files may still have the
+ * user's bytes. */
 static inline bool job_concerns_erasures(const struct row_delete_job *row)
 {
     /* A job removes the rows of its users only if it has finished, and has selected their messages of any age. */

@@ -154,7 +154,7 @@ static enum err read_boot(struct store *store, struct why *why)
 /* Records a new start in `identity`: puts its nonce at the front of the list, and increments the start counter. */
 static void record_start_in(struct store_identity *identity, const uint8_t nonce[STORE_NONCE_BYTES])
 {
-    static const uint8_t none[STORE_NONCE_BYTES];
+    static const uint8_t zeros[STORE_NONCE_BYTES];
 
     /* A full list drops its oldest nonce. */
     if (identity->starts_count < STORE_STARTS_MAX)
@@ -163,7 +163,7 @@ static void record_start_in(struct store_identity *identity, const uint8_t nonce
 
     /* A nonce of zeros asks for a random one. */
     memcpy(identity->starts[0], nonce, STORE_NONCE_BYTES);
-    if (memcmp(nonce, none, sizeof(none)) == 0)
+    if (memcmp(nonce, zeros, sizeof(zeros)) == 0)
         random_fill(identity->starts[0], STORE_NONCE_BYTES);
 
     identity->boot++;
@@ -267,17 +267,19 @@ static enum err find_slot_behind(struct store *store, bool *ret, struct why *why
     return err == ERR_DISK_FAILED ? why_set(why, err, "%s", check_why.text) : OK;
 }
 
-/* Sets *ret to whether the slots are suspect: the Raft log may have lost acknowledged data without the promise file
- * showing it. That is possible if the Raft log or the promise file is missing. It is also possible if the Raft log
- * has lost data, and a power cut may also have removed the last second of writes to the promise file. */
+/* Sets *ret to whether the slots are suspect. Normally the promise file shows exactly what the Raft log has lost. It
+ * cannot do so in two cases:
+ * - One of the two is missing.
+ * - The Raft log has lost data, and a power cut may have taken the matching promises too, because they were not
+ *   synced yet. */
 static enum err find_suspect(struct store *store, uint64_t boot_id, bool *ret, struct why *why)
 {
     *ret = store->promise == NULL || store->log == NULL;
     if (*ret)
         return OK;
 
-    /* No write to the promise file is lost if the machine has not restarted since, or if the node has stopped
-     * cleanly. */
+    /* Unsynced promises survive in the page cache until the machine restarts, and a clean stop syncs them. In both
+     * cases the promise file is complete. */
     struct promise_cover cover = promise_get_cover(store->promise);
     bool is_same_boot = boot_id != 0 && cover.boot_id == boot_id;
     bool has_stopped_cleanly = cover.place == COVER_WHOLE_LOG;
@@ -307,7 +309,7 @@ enum err store_get_suspect(struct store *store, uint32_t slot, bool *ret)
     enum err err = store_get_slot_value(store, /* snapshot */ NULL, slot, STORE_SLOT_SUSPECT, &value, &bytes);
     store_value_done(&value);
 
-    /* A read-only store could not write the mark when it was opened, and has it only in memory. */
+    /* A slot is suspect if that value exists. A read-only store cannot write it, and has only is_suspect in memory. */
     *ret = err == OK || (store->read_only && store->is_suspect);
     return err == ERR_NOT_FOUND ? OK : err;
 }
@@ -364,31 +366,31 @@ static bool is_after_promise(const struct raftlog_entry *entry, const struct pro
  * follows a lost one. It never lowers the promise. */
 static enum err raise_promise(struct store *store, uint32_t slot, struct why *why)
 {
-    struct promise_row row;
+    struct promise_row promised;
     struct raftlog_state state;
     struct raftlog_entry last;
     struct store_value value;
 
-    promise_get(store->promise, slot, &row);
+    promise_get(store->promise, slot, &promised);
     raftlog_get_state(store->log, slot, &state);
 
     /* Take over a newer term with its vote, or a vote in the promised term if the promise has none. */
-    bool may_add_vote = state.term == row.term && row.vote == 0;
-    if (state.term > row.term || may_add_vote) {
-        row.term = state.term;
-        row.vote = state.vote;
+    bool may_add_vote = state.term == promised.term && promised.vote == 0;
+    if (state.term > promised.term || may_add_vote) {
+        promised.term = state.term;
+        promised.vote = state.vote;
     }
 
     /* If the last entry is missing or damaged, the promised entry stays. Only a failure of the disk is an error. */
     store_value_init(&value);
     enum err err = store_get_entry(store, slot, store_log_end(store, slot), &value, &last);
     store_value_done(&value);
-    if (err == OK && is_after_promise(&last, &row)) {
-        row.last_term = last.term;
-        row.last_index = last.index;
+    if (err == OK && is_after_promise(&last, &promised)) {
+        promised.last_term = last.term;
+        promised.last_index = last.index;
     }
 
-    promise_set(store->promise, slot, &row);
+    promise_set(store->promise, slot, &promised);
     return err == ERR_DISK_FAILED ? why_set(why, err, "cannot read the Raft log of slot %u", slot) : OK;
 }
 
@@ -450,11 +452,11 @@ static enum err check_batches(struct engine *engine, struct promise *promise, ui
     if (err != OK || promise == NULL)
         return err;
 
-    uint64_t last = *ret_last, synced = promise_get_synced_batch(promise);
-    if (last < synced)
+    uint64_t last_batch = *ret_last, synced_batch = promise_get_synced_batch(promise);
+    if (last_batch < synced_batch)
         return why_set(why, ERR_LOG_TOO_SHORT,
-                       STORE_LOST_WAL "it ends at batch %" PRIu64 ", but %" PRIu64 " was synced; " STORE_RESYNC, last,
-                       synced);
+                       STORE_LOST_WAL "it ends at batch %" PRIu64 ", but %" PRIu64 " was synced; " STORE_RESYNC,
+                       last_batch, synced_batch);
     return OK;
 }
 
@@ -469,30 +471,33 @@ static enum err check_wal(struct store *store, const struct store_options *optio
     read_only.read_only = true;
     bool has_promise = engine->ops->has_promise(engine);
 
-    /* The promise file is created after the database. Without that file, the database may be unfinished, so a
-     * failure to open it is not reported here: open_all deals with it. */
     enum err err = engine->ops->open(engine, &read_only, /* create */ false, has_promise ? why : NULL);
-    if (!has_promise && rocks_of(engine)->has_gap) /* only that file can show that no synced batch follows the gap */
+
+    /* The batches after a gap may be dropped only if none of them was synced, and only the promise file can tell. */
+    if (!has_promise && rocks_of(engine)->has_gap)
         return why_set(why, ERR_LOG_TOO_SHORT,
                        STORE_LOST_WAL "it has a gap, and the promise file is missing; " STORE_RESYNC);
+
+    /* The promise file is created after the database. Without that file, the database may just be unfinished, so
+     * leave a failure to the real open that follows. */
     if (err != OK)
         return has_promise ? err : OK;
 
-    /* The identity may be unreadable, because it too is only in the write-ahead log until the first flush.
-     * promise_open then does not check whose file it is. */
+    /* promise_open normally checks that the file belongs to this identity. But a new database has its identity only
+     * in the write-ahead log, which may be damaged. NULL then skips that check. */
     const struct store_identity *identity = read_identity(store, NULL) == OK ? &store->identity : NULL;
     if (has_promise)
         err = promise_open(engine, identity, &store->promise, why);
 
-    uint64_t last;
+    uint64_t last_batch;
     if (err == OK)
-        err = check_batches(engine, store->promise, &last, why);
-    return err == OK ? rocks_accept_wal(engine, last, ret_is_intact, why) : err;
+        err = check_batches(engine, store->promise, &last_batch, why);
+    return err == OK ? rocks_accept_wal(engine, last_batch, ret_is_intact, why) : err;
 }
 
-/* Examines the write-ahead log before the database is opened for writing. RocksDB then moves what is left of that log
- * to tables, and deletes it. It would be too late to put a missing file back, or to cut the log at a gap. open_all
- * repeats the check, and reports all other problems. */
+/* Runs check_wal, if there is a database. That must happen before the database is opened for writing: such an open
+ * moves the rows of the write-ahead log to data files, and deletes the log. It would then be too late to put a
+ * missing file back, or to cut the log at a gap. The caller presets *ret_is_intact to true. */
 static enum err prepare_wal(const struct store_options *options, bool *ret_is_intact, struct why *why)
 {
     /* The files must not change during the check, so take the lock. Other errors are ignored, because a copy of a
@@ -566,13 +571,13 @@ static bool has_row_in_default_family(struct store *store)
     struct engine_iter *iter = ops->iter_new(store->engine, /* snapshot */ NULL, STORE_DEFAULT, bytes_of_string(""),
                                              bytes_of(above_all_keys, sizeof(above_all_keys)), /* is_scan */ false);
 
+    /* Skip the batch markers: the engine adds these rows itself, to number its writes. */
     ops->iter_first(iter);
-    while (iter->valid &&
-           key_batch_marker_parse(iter->key, &(uint64_t){0})) /* the engine numbers its batches with these */
+    while (iter->valid && key_batch_marker_parse(iter->key, &(uint64_t){0}))
         ops->iter_next(iter);
 
-    bool has = iter->valid;
-    return ops->iter_close(iter) != OK || has;
+    bool has_row = iter->valid;
+    return ops->iter_close(iter) != OK || has_row;
 }
 
 /* Checks that a database without an identity may be created again. A promise file without promises is left from an
@@ -636,18 +641,19 @@ static enum err open_identity(struct store *store, struct store_options *options
         err = check_identity(&store->identity, options, why);
     if (err == OK)
         err = read_boot(store, why);
+    if (err != OK)
+        return err;
 
     /* A Raft log that has lost entries is acceptable only if other nodes have the data too. */
-    if (err == OK && options->has_peers != NULL)
+    if (options->has_peers != NULL)
         options->accept_short_log = options->has_peers(store, options->accept_short_log);
 
-    /* A database with an identity must have a promise file. */
-    if (err != OK || engine->ops->has_promise(engine))
-        return err;
-    if (!options->accept_short_log)
+    /* The promise file is created before the identity, so a missing one was lost. If losses are acceptable,
+     * record_start later marks all slots as suspect, and creates a new file. */
+    if (!engine->ops->has_promise(engine) && !options->accept_short_log)
         return why_set(why, ERR_LOG_TOO_SHORT, "the promise file of '%s' is missing: put it back, or, " STORE_RESYNC,
                        engine->name);
-    return OK; /* open_all creates a new promise file, after it has set STORE_SLOT_SUSPECT in all slots */
+    return OK;
 }
 
 /* Opens the database, or creates it if there is none and the options allow that. */
@@ -709,8 +715,8 @@ static enum err open_all(struct store *store, const struct store_options *given,
             err = OK;
     }
 
-    /* Only a writable store must have all its batches. A restore may read one that has lost some, because it
-     * verifies each slot with a hash of its rows. */
+    /* A store that will be written must have all its synced batches. A read-only one is exempt, so that a restore can
+     * read what is left; the restore verifies each slot by a hash of its rows. */
     if (err == OK && !options->read_only)
         err = check_batches(store->engine, store->promise, /* ret_last, unused */ &(uint64_t){0}, why);
 
@@ -763,18 +769,18 @@ enum err store_open_on(struct engine *engine, const struct store_options *option
     store->engine = engine;
 
     enum err err = open_all(store, options, why);
-    store->read_only = options->read_only;
-    /* A memtable has the rows that are in no table yet. Writing them out is due at 3/16 of the memory for memtables,
-     * shortly before RocksDB would do it by itself at 1/4. */
-    store->flush_bytes = options->memtable_bytes / 16 * 3;
-
     if (err != OK) {
         store_close(store);
         return err;
     }
+    store->read_only = options->read_only;
 
-    /* Count the write-ahead log as unflushed: after a start on a nearly full disk, it still has the rows of the last
-     * run. */
+    /* New rows collect in memory (in memtables) until a flush writes them to a data file. RocksDB flushes by itself
+     * at 1/4 of memtable_bytes. Make a flush due a little earlier, at 3/16. */
+    store->flush_bytes = options->memtable_bytes / 16 * 3;
+
+    /* RocksDB normally flushes the rows of the last run when it opens, which empties its write-ahead log. On a nearly
+     * full disk they stay in that log. So count its size towards the next flush. */
     struct store_stats stats = {0};
     engine->ops->stats(engine, /* visits_files */ true, &stats);
     atomic_store(&store->unflushed_bytes, stats.wal_bytes);
@@ -924,10 +930,12 @@ enum err store_poll(struct store *store, struct why *why)
     struct store_stats stats = {0};
     struct engine *engine = store->engine;
     engine->ops->stats(engine, /* visits_files */ false, &stats);
+
     /* background_errors counts since the store was opened. It need not be reset, because the first error stops the
      * process. */
     if (!atomic_load(&store->flush_failed) && stats.background_errors == 0)
         return OK;
+
     /* After a background error, any write fails with the text of that error. So an empty write fetches the text. */
     struct engine_batch *nothing = engine->ops->batch_new(engine);
     enum err err = engine->ops->write(engine, nothing, /* sync */ false, why);

@@ -68,17 +68,17 @@ static enum err visit_range(struct store *store, const struct store_snapshot *sn
     enum err err = OK;
     for (ops->iter_first(iter); iter->valid; ops->iter_next(iter)) {
         struct row_ttl row;
-        enum err decoded = decode_ttl(iter->key, iter->value, &row);
-        if (decoded != OK)
-            err = decoded;
-        if (decoded == ERR_CORRUPT)
+        enum err row_err = decode_ttl(iter->key, iter->value, &row);
+        if (row_err != OK)
+            err = row_err;
+        if (row_err == ERR_CORRUPT)
             continue;
-        if (decoded != OK || !visit(arg, &row))
+        if (row_err != OK || !visit(arg, &row))
             break;
     }
 
-    enum err closed = ops->iter_close(iter);
-    return err == OK ? closed : err;
+    enum err close_err = ops->iter_close(iter);
+    return err == OK ? close_err : err;
 }
 
 enum err store_visit_ttls(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -119,8 +119,8 @@ enum err store_next_ttl_channel(struct store *store, const struct store_snapshot
     if (err == OK) /* the id points into the iterator, which is about to be closed */
         ret->id = arena_copy(arena, ret->id);
 
-    enum err closed = ops->iter_close(iter);
-    return closed == OK ? err : closed;
+    enum err close_err = ops->iter_close(iter);
+    return close_err == OK ? err : close_err;
 }
 
 /* The visitor of store_find_ttl: sets the bool *arg at the first row, and stops. */
