@@ -42,11 +42,12 @@ static enum err dir_list(struct raftlog_files *files, struct buf *ret, struct wh
     struct file_names names = {0};
     enum err err = file_list(CONTAINER_OF(files, struct raftlog_dir, files)->path, &names, why);
 
-    /* Skip other files. sscanf sets `end` only if the suffix matches too. */
+    /* Take only names of the form NUMBER.log. %n stores the length matched, and is reached only if ".log" matches. */
     for (size_t i = 0; i < names.count; i++) {
         uint32_t number = 0;
-        int end = 0;
-        if (sscanf(names.items[i], "%9u.log%n", &number, &end) == 1 && end > 0 && names.items[i][end] == '\0')
+        int matched_len = 0;
+        bool has_number = sscanf(names.items[i], "%9u.log%n", &number, &matched_len) == 1;
+        if (has_number && matched_len > 0 && names.items[i][matched_len] == '\0')
             buf_append(ret, &number, sizeof(number));
     }
 

@@ -50,8 +50,8 @@ void record_put_moved(struct raftlog_batch *batch, uint32_t slot, const struct r
 void record_put_seal(struct raftlog_batch *batch);
 /* Appends the END record. The batch then has its final size. */
 void record_put_end(struct raftlog_batch *batch);
-/* Returns the checksum of a write so far (`all`), extended by the checksum of its next record (crc). */
-uint32_t record_sum(uint32_t all, uint32_t crc);
+/* Returns the checksum of a write so far (write_crc), extended by the checksum of its next record (crc). */
+uint32_t record_sum(uint32_t write_crc, uint32_t crc);
 /* Fills in the checksums and tags of a batch that will be written at `place`. A tag is the low half of the segment's
  * secret, a random number that keeps clients from forging records (see checksum in record.c). Call record_put_end
  * first. secret is the segment's secret, durable is the place up to which the log is synced, and chain is the

@@ -117,9 +117,10 @@ static size_t find_synced_offset(const struct load *load)
             continue;
 
         /* Only a place in this segment counts, and a write cannot know of a sync beyond its own start. */
-        uint64_t durable = synced_place_of(&record);
-        size_t offset = (uint32_t)durable;
-        if (durable >> 32 == load->generation && offset <= at)
+        uint64_t synced_place = synced_place_of(&record);
+        uint32_t generation = (uint32_t)(synced_place >> 32);
+        size_t offset = (uint32_t)synced_place;
+        if (generation == load->generation && offset <= at)
             ret = MAX(ret, offset);
     }
     return ret;
@@ -161,11 +162,11 @@ static bool load_records(struct load *load, bool is_last)
 
         /* A write is unreadable. Every segment but the last was synced completely, so there this is damage. In the
          * last segment it is the end of the log, unless a later write shows that it had been synced. */
-        size_t to = is_last ? find_synced_offset(load) : load->bytes.len;
-        if (to <= load->at)
+        size_t synced_offset = is_last ? find_synced_offset(load) : load->bytes.len;
+        if (synced_offset <= load->at)
             return false;
 
-        is_sealed = salvage(load, to);
+        is_sealed = salvage(load, synced_offset);
         if (!is_last)
             return is_sealed;
     }
@@ -182,20 +183,22 @@ static enum err load_segment(struct raftlog *log, uint32_t position, struct buf 
 
     buf_clear(buf);
     enum err err = log->files->ops->read(segment->file, buf_extend(buf, len), len, 0, why);
+    if (err != OK)
+        return err;
 
-    if (err == OK) {
-        struct load load = {.log = log,
-                            .generation = segment->generation,
-                            .secret = segment->secret,
-                            .bytes = buf_bytes(buf),
-                            .at = SEGMENT_HEAD_BYTES};
-        log->is_sealed = load_records(&load, is_last);
-        log->end = (uint32_t)load.at;
-        log->chain = load.chain;
-        /* The segment counts as not synced, because it may be only in the page cache. */
-        log->durable = place_of(segment->generation, 0);
-    }
-    return err;
+    struct load load = {.log = log,
+                        .generation = segment->generation,
+                        .secret = segment->secret,
+                        .bytes = buf_bytes(buf),
+                        .at = SEGMENT_HEAD_BYTES};
+    log->is_sealed = load_records(&load, is_last);
+    log->end = (uint32_t)load.at;
+    log->chain = load.chain;
+
+    /* After a kill of the process, what was just read may be only in the page cache. So the log counts as synced only
+     * up to the start of this segment. */
+    log->durable = place_of(segment->generation, 0);
+    return OK;
 }
 
 /* ---- files ---------------------------------------------------------------------------------- */
@@ -213,8 +216,8 @@ static void discard_file(struct raftlog *log, const struct segment *segment)
 }
 
 /* Opens the file with this number, and adds it to log->segments. If its header is damaged, discards the file and
- * sets *has_damaged instead. Notes in the log if the file has another owner. */
-static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_damaged, struct why *why)
+ * sets *has_damaged_header instead. Notes in the log if the file has another owner. */
+static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_damaged_header, struct why *why)
 {
     uint8_t head[SEGMENT_HEAD_BYTES] = {0};
     struct segment segment = {.number = number};
@@ -222,8 +225,9 @@ static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_dam
     if (err == OK && segment.bytes >= sizeof(head))
         err = log->files->ops->read(segment.file, head, sizeof(head), 0, why);
 
+    /* Refuse the file of a newer version here. Below, its header would count as damaged, and it would be deleted. */
     uint32_t version = record_get_version(head);
-    if (err == OK && version > RAFTLOG_VERSION) /* fail, or the file would be deleted as damaged */
+    if (err == OK && version > RAFTLOG_VERSION)
         err = why_set(why, ERR_WRONG_FORMAT,
                       "the Raft log has format %u, this version knows %d: run the version that wrote it", version,
                       RAFTLOG_VERSION);
@@ -236,7 +240,7 @@ static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_dam
     bool is_damaged;
     segment.generation = record_get_segment(head, &segment.secret, &is_damaged);
     if (is_damaged) {
-        *has_damaged = true;
+        *has_damaged_header = true;
         discard_file(log, &segment);
         return OK;
     }
@@ -258,16 +262,16 @@ static void discard_first_segments(struct raftlog *log, uint32_t count)
     memmove(log->segments, log->segments + count, log->segments_count * sizeof(*log->segments));
 }
 
-/* Opens all files of the log, in any order. Sets log->next_number above their numbers, and sets *ret_has_damaged if
- * a file has a damaged header. */
-static enum err open_segments(struct raftlog *log, bool *ret_has_damaged, struct why *why)
+/* Opens all files of the log, in any order. Sets log->next_number above their numbers, and sets
+ * *ret_has_damaged_header if a file has a damaged header. */
+static enum err open_segments(struct raftlog *log, bool *ret_has_damaged_header, struct why *why)
 {
     struct buf numbers = BUF_INIT;
     enum err err = log->files->ops->list(log->files, &numbers, why);
     for (size_t at = 0; err == OK && at < numbers.len; at += sizeof(uint32_t)) {
         uint32_t number;
         memcpy(&number, numbers.data + at, sizeof(number));
-        err = open_segment(log, number, ret_has_damaged, why);
+        err = open_segment(log, number, ret_has_damaged_header, why);
         if (number >= log->next_number)
             log->next_number = number + 1;
     }
@@ -275,8 +279,9 @@ static enum err open_segments(struct raftlog *log, bool *ret_has_damaged, struct
     return err;
 }
 
-/* Discards the last segment if not even its first write, with the states and bounds of all slots, is complete. Such
- * a segment was never used. */
+/* Discards the last segment if not even its first write, with the states and bounds of all slots, is complete. Such a
+ * segment was never used. Call it after the segments are loaded: log->end is then the offset after the last segment's
+ * last complete write. */
 static void discard_unused_last_segment(struct raftlog *log)
 {
     if (log->segments_count == 0 || log->end > SEGMENT_HEAD_BYTES)
@@ -299,29 +304,36 @@ static enum err handle_other_owner(struct raftlog *log, struct why *why)
     return OK;
 }
 
-/* Loads the newest segment and the older ones with consecutive generations. Other files are not part of the log. */
-enum err raftlog_load(struct raftlog *log, struct why *why)
+/* Sorts the segments by generation, and keeps only the newest one and those that precede it without a gap. For
+ * example, of the generations 0, 3, 5 and 6 it keeps 5 and 6. Generation 0 marks a file that is not in use. There
+ * must be at least one segment. */
+static void keep_consecutive_segments(struct raftlog *log)
 {
-    bool has_damaged = false; /* a file without a valid header */
-    enum err err = open_segments(log, &has_damaged, why);
-    log->damaged_to = has_damaged ? UINT64_MAX : 0; /* UINT64_MAX: damage at an unknown place */
-    if (err != OK || log->segments_count == 0)
-        return err;
-
-    /* Count back from the newest segment. Files that are not in use have generation 0, so they are sorted to the
-     * front. */
     qsort(log->segments, log->segments_count, sizeof(*log->segments), by_generation);
+
     uint32_t first = log->segments_count - 1;
     while (first > 0 && log->segments[first - 1].generation != 0 &&
            log->segments[first - 1].generation + 1 == log->segments[first].generation)
         first--;
-    if (log->segments[first].generation == 0)
+    if (log->segments[first].generation == 0) /* no file is in use */
         first++;
     discard_first_segments(log, first);
+}
 
-    /* Assume that a file with a damaged header was older than the remaining segments, so that the damage ends where
-     * they begin. If the last segment turns out to be sealed, this is corrected below. */
-    if (has_damaged && log->segments_count > 0)
+/* Loads the newest segment and the older ones with consecutive generations. Other files are not part of the log. */
+enum err raftlog_load(struct raftlog *log, struct why *why)
+{
+    bool has_damaged_header = false;
+    enum err err = open_segments(log, &has_damaged_header, why);
+    log->damaged_to = has_damaged_header ? UINT64_MAX : 0; /* UINT64_MAX: damage at an unknown place */
+    if (err != OK || log->segments_count == 0)
+        return err;
+
+    keep_consecutive_segments(log);
+
+    /* A file with a damaged header has no known position in the log. Assume for now that it was older than the
+     * remaining segments, so that the damage ends where they begin. */
+    if (has_damaged_header && log->segments_count > 0)
         log->damaged_to = place_of(log->segments[0].generation, 0);
 
     struct buf buf = BUF_INIT; /* shared by all segments, because page faults cost more than the reads */
@@ -331,7 +343,10 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
 
     if (err == OK)
         discard_unused_last_segment(log);
-    if (has_damaged && log->is_sealed) /* the damaged file may have been the newest segment */
+
+    /* A segment is sealed just before the next one begins. So if the last one is sealed, the damaged file may have
+     * been its successor. */
+    if (has_damaged_header && log->is_sealed)
         log->damaged_to = UINT64_MAX;
 
     if (err == OK && log->has_other_owner)

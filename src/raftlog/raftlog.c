@@ -84,8 +84,8 @@ static void set_place(struct raftlog *log, uint64_t *at, uint64_t place)
     *at = place;
 }
 
-/* Gives an existing entry a new place, after a move; or the place 0, if it is lost. The slot's places then no longer
- * ascend up to this entry, which unordered_to records. */
+/* Gives an existing entry a new place, after a move; or the place 0, if it is lost. Normally a later entry has a
+ * higher place, and searches rely on that above the index unordered_to. So that index is raised to this entry. */
 static void replace_place(struct raftlog *log, struct slot_log *slot, uint64_t index, uint64_t place)
 {
     set_place(log, place_at(slot, index), place);
@@ -110,7 +110,7 @@ static void append_place(struct raftlog *log, struct slot_log *slot, uint64_t pl
         fit_places(slot);
 
     uint64_t *at = &slot->places[slot->first + slot->count++];
-    *at = 0;
+    *at = 0; /* the new element has no old place for set_place to release */
     set_place(log, at, place);
     if (place == 0) /* raftlog_find_lost looks only at the entries up to unordered_to */
         slot->unordered_to = last_index_of(slot);
@@ -134,15 +134,15 @@ static void drop_all(struct raftlog *log, struct slot_log *slot, uint64_t base, 
 }
 
 /* Truncates or extends a slot's index so that it ends at the entry `last`. Added entries count as lost until a later
- * record supplies or removes them; that is normal when the segment with their first copy was deleted. If more than
- * gap_max entries would be added, or `last` is below the base, all entries are dropped, and the base becomes last -
- * 1. */
+ * record supplies or removes them. That is normal while the log is loaded: their segment may have been deleted after
+ * a move. gap_max is the most entries that can plausibly be missing. */
 static void set_last_index(struct raftlog *log, struct slot_log *slot, uint64_t last, uint64_t gap_max)
 {
-    /* In these cases the record that set the base was lost, so the term of the base is unknown. */
+    /* If `last` is below the base or too far ahead, a record that changed the base was lost. Start again with a base
+     * just before `last`, whose term is unknown. */
     uint64_t gap = last > last_index_of(slot) ? last - last_index_of(slot) : 0;
     if (last < slot->base || gap > gap_max)
-        drop_all(log, slot, last == 0 ? 0 : last - 1, 0);
+        drop_all(log, slot, /* base */ last == 0 ? 0 : last - 1, /* term */ 0);
 
     drop_after(log, slot, last);
     while (last_index_of(slot) < last)
@@ -235,8 +235,8 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
         if (index < slot->base)
             drop_all(log, slot, index, term);
         apply_base(log, slot, index, term);
-        set_last_index(log, slot, reader_le64(&reader),
-                       /* gap_max */ INT32_MAX); /* the third number is the last index */
+        /* The last index is the third number of the body. */
+        set_last_index(log, slot, reader_le64(&reader), /* gap_max */ INT32_MAX);
         break;
     case RECORD_START:
     case RECORD_SEAL:
@@ -256,7 +256,8 @@ void raftlog_apply(struct raftlog *log, struct bytes records, uint64_t place)
 }
 
 /* Before a batch is written, fills in the `cuts` field of each record: the number of the slot's earlier cuts, and in
- * the lowest bit whether the record is itself a cut. With it, detect_missing_cut detects a missing cut. */
+ * the lowest bit whether the record is itself a cut. If damage destroys the record of a cut, the next load can tell
+ * from the count in a later record. */
 static void fill_cut_counts(struct raftlog *log, struct buf *records)
 {
     /* Begin with the current values of each slot that the batch changes. */
@@ -371,9 +372,9 @@ static bool has_space(const struct raftlog *log, uint64_t segment_bytes)
            log->files->ops->has_space(log->files, segment_bytes - log->spare.bytes);
 }
 
-/* Prepares the next segment, with space for a write of `more` bytes: allocates the spare file, and builds the
+/* Prepares the next segment, with space for a write of write_bytes: allocates the spare file, and builds the
  * segment's first write in log->first_write. After ERR_DISK_FULL the log is unchanged. */
-static enum err prepare_segment(struct raftlog *log, size_t more, struct why *why)
+static enum err prepare_segment(struct raftlog *log, size_t write_bytes, struct why *why)
 {
     raftlog_batch_clear(&log->first_write);
     put_slot_summaries(log, &log->first_write);
@@ -384,27 +385,29 @@ static enum err prepare_segment(struct raftlog *log, size_t more, struct why *wh
 
     /* Begin with the normal size. Double it until the write fits, or halve it while the disk lacks the space. */
     uint64_t bytes = next_segment_bytes(log);
-    uint64_t needed = SEGMENT_HEAD_BYTES + log->first_write.records.len + more + SEAL_BYTES;
-    while (bytes < needed)
+    uint64_t needed_bytes = SEGMENT_HEAD_BYTES + log->first_write.records.len + write_bytes + SEAL_BYTES;
+    while (bytes < needed_bytes)
         bytes *= 2;
-    while (bytes / 2 >= needed && bytes / 2 % PAGE_BYTES == 0 && !has_space(log, bytes))
+    while (bytes / 2 >= needed_bytes && bytes / 2 % PAGE_BYTES == 0 && !has_space(log, bytes))
         bytes /= 2;
 
     enum err err = has_space(log, bytes) ? extend_spare(log, bytes, why) : ERR_DISK_FULL;
-    if (err == ERR_DISK_FULL) /* fall back to the smallest segment that fits */
-        err = extend_spare(log, (needed + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES, why);
+
+    /* has_space leaves a reserve free. As a last resort, ignore it, and try the fewest whole pages that fit. */
+    if (err == ERR_DISK_FULL)
+        err = extend_spare(log, (needed_bytes + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES, why);
     return err;
 }
 
-/* Seals the last segment, and begins the next one, with space for `more` bytes. */
-static enum err begin_segment(struct raftlog *log, size_t more, struct why *why)
+/* Seals the last segment, and begins the next one, with space for a write of write_bytes. */
+static enum err begin_segment(struct raftlog *log, size_t write_bytes, struct why *why)
 {
     struct segment *last = last_segment(log);
     struct buf start = BUF_INIT;
     uint32_t generation = last == NULL ? 1 : last->generation + 1;
 
     /* Allocate the new file before the seal, so that a full disk leaves the log unchanged. */
-    enum err err = prepare_segment(log, more, why);
+    enum err err = prepare_segment(log, write_bytes, why);
     if (err == OK)
         err = seal_last_segment(log, why);
     FAILPOINT("raftlog.sealed");
@@ -455,11 +458,13 @@ static bool take_unneeded(struct raftlog *log, struct segment *ret)
     if (is_unneeded) {
         *ret = log->segments[0];
 
-        /* `origin` is the first generation that the file has had. If the file is reused, bytes of that age can
-         * remain in it. */
+        /* A reused file keeps old bytes until they are overwritten, and raftlog_get_files must report their age. So
+         * note the file's first generation (`origin`), unless an earlier reuse has done so. */
         if (ret->origin == 0)
             ret->origin = ret->generation;
-        /* Set this under the same lock, so that raftlog_get_files never overlooks the old bytes of the file. */
+
+        /* If the caller will keep the file as the spare, publish that age before the lock is released. Otherwise
+         * raftlog_get_files would for a moment find the file nowhere. */
         if (is_reusable(log, ret))
             log->spare_origin = ret->origin;
 
@@ -515,10 +520,11 @@ static bool fits_in_last_segment(const struct raftlog *log, size_t bytes)
     return last != NULL && !log->is_sealed && log->end + bytes + SEAL_BYTES <= last->bytes;
 }
 
-/* Makes later syncs faster by writing zeros ahead of the log's end. The first write to a block also changes the
- * file's metadata, which a sync must then write too. So a short write that enters a new zone (ZONE_BLOCKS blocks)
- * fills the rest of the zone with zeros, and the next syncs write only data. Long writes skip this: they need few
- * syncs per zone, and would write each byte twice.
+/* Called before a write of `bytes` at the log's end. Makes later syncs faster by writing zeros ahead of it.
+ *
+ * The first write to a block also changes the file's metadata, which a sync must then write too. So a short write
+ * that enters a new zone (ZONE_BLOCKS blocks) fills the rest of the zone with zeros, and the next syncs write only
+ * data. Long writes skip this: they need few syncs per zone, and would write each byte twice.
  *
  * Each block is written separately. After a larger write, Linux can cache the zone as one large page, and some file
  * systems then write all of it with each sync. */
@@ -526,20 +532,23 @@ static enum err write_zeros_ahead(struct raftlog *log, size_t bytes, struct why 
 {
     static const uint8_t zeros[PAGE_BYTES];
     const struct segment *last = last_segment(log);
-    uint64_t block = log->files->block_bytes, zone = ZONE_BLOCKS * block, end = log->end + bytes;
-    bool is_short = bytes <= SHORT_WRITE_BLOCKS * block;
-    bool enters_zone = end / zone != log->end / zone;
+    uint64_t block_bytes = log->files->block_bytes, zone_bytes = ZONE_BLOCKS * block_bytes,
+             write_end = log->end + bytes;
+    bool is_short = bytes <= SHORT_WRITE_BLOCKS * block_bytes;
+    bool enters_zone = write_end / zone_bytes != log->end / zone_bytes;
     if (!is_short || !enters_zone)
         return OK;
     if (last->origin != 0)
         return OK; /* the file is reused, so its blocks have been written before */
 
-    assert(block <= sizeof(zeros));
+    assert(block_bytes <= sizeof(zeros));
 
     /* Write the blocks from the one after the coming write up to the end of the zone, or of the file. */
     enum err err = OK;
-    for (uint64_t at = (end / block + 1) * block; err == OK && at % zone != 0 && at + block <= last->bytes; at += block)
-        err = log->files->ops->write(last->file, bytes_of(zeros, block), at, /* sync */ false, why);
+    uint64_t next_block = (write_end / block_bytes + 1) * block_bytes;
+    for (uint64_t at = next_block; err == OK && at % zone_bytes != 0 && at + block_bytes <= last->bytes;
+         at += block_bytes)
+        err = log->files->ops->write(last->file, bytes_of(zeros, block_bytes), at, /* sync */ false, why);
     return err;
 }
 
@@ -680,49 +689,49 @@ static enum err parse_entry(struct bytes bytes, uint64_t place, uint64_t secret,
  * CHUNK_BYTES) in which it begins. Returns how many of these chunks had no entry before. */
 static size_t count_in_chunks(const struct raftlog *log, const struct slot_log *slot, struct segment_chunk *chunks)
 {
-    size_t added = 0;
+    size_t new_chunks_count = 0;
     uint64_t last = last_in_oldest(log, slot);
     for (uint64_t i = slot->base + 1; i <= last; i++) {
         if (!is_in_oldest(log, slot, i))
             continue;
         struct segment_chunk *chunk = &chunks[offset_of(*place_at(slot, i)) / CHUNK_BYTES];
         if (chunk->entries == 0)
-            added++;
+            new_chunks_count++;
         chunk->entries++;
     }
-    return added;
+    return new_chunks_count;
 }
 
-/* For a move: reads the parts of the oldest segment that have entries of the slots from `first` to before `end`, and
+/* For a move: reads the parts of the oldest segment that have entries of the slots in [first_slot, end_slot), and
  * sets move->chunks.
  *
  * The segment is divided into chunks of CHUNK_BYTES. A run is a sequence of adjacent chunks in each of which such an
  * entry begins. A move blocks all writes. A read for each entry would be slow if the segment is full of them, and a
  * read of the whole file if it has only a few. So this function reads each run at once, and skips the rest. */
-static void read_chunks(struct raftlog *log, uint32_t first, uint32_t end, struct move *move)
+static void read_chunks(struct raftlog *log, uint32_t first_slot, uint32_t end_slot, struct move *move)
 {
     const struct segment *oldest = &log->segments[0];
-    size_t count = (size_t)((oldest->bytes + CHUNK_BYTES - 1) / CHUNK_BYTES), used = 0;
+    size_t chunks_count = (size_t)((oldest->bytes + CHUNK_BYTES - 1) / CHUNK_BYTES), used_count = 0;
     free(move->chunks);
-    struct segment_chunk *chunks = move->chunks = alloc_array(count, sizeof(*chunks));
-    for (uint32_t i = first; i < end; i++)
-        used += count_in_chunks(log, &log->slots[i], chunks);
-    if (used == 0)
+    struct segment_chunk *chunks = move->chunks = alloc_array(chunks_count, sizeof(*chunks));
+    for (uint32_t i = first_slot; i < end_slot; i++)
+        used_count += count_in_chunks(log, &log->slots[i], chunks);
+    if (used_count == 0)
         return;
 
     buf_clear(&move->runs);
-    uint8_t *data = buf_extend(&move->runs, used * CHUNK_BYTES);
+    uint8_t *data = buf_extend(&move->runs, used_count * CHUNK_BYTES);
 
     /* Each pass handles the run of the chunks from `from` to before `to`, which can be empty. */
-    for (size_t from = 0, to; from < count; from = to + 1) {
-        uint64_t entries = 0;
-        for (to = from; to < count && chunks[to].entries > 0; to++)
-            entries += chunks[to].entries;
+    for (size_t from = 0, to; from < chunks_count; from = to + 1) {
+        uint64_t entries_count = 0;
+        for (to = from; to < chunks_count && chunks[to].entries > 0; to++)
+            entries_count += chunks[to].entries;
 
-        /* A lone entry is read by itself later. So are the entries of a run that cannot be read, because the fault may
-         * be in a part that none of them uses. */
+        /* If a run is not loaded here, read_in_oldest later reads its entries one by one. That is cheaper for a
+         * single entry. It also helps after a failed read, whose fault may be in a part that no entry uses. */
         size_t offset = from * CHUNK_BYTES, len = (size_t)MIN(to * CHUNK_BYTES, oldest->bytes) - offset;
-        if (entries <= 1 || log->files->ops->read(oldest->file, data, len, offset, NULL) != OK)
+        if (entries_count <= 1 || log->files->ops->read(oldest->file, data, len, offset, NULL) != OK)
             continue;
 
         /* Each chunk's data extends to the end of the run, because an entry can continue in the next chunk. */
@@ -741,7 +750,9 @@ static enum err read_in_oldest(struct raftlog *log, uint32_t slot_number, uint64
     struct bytes data = move->chunks[offset_of(place) / CHUNK_BYTES].data;
     size_t at = offset_of(place) % CHUNK_BYTES;
 
-    if (data.len < at + RECORD_HEAD_BYTES || data.len - at < record_size(data.data + at))
+    bool has_header = data.len >= at + RECORD_HEAD_BYTES;
+    bool has_record = has_header && data.len - at >= record_size(data.data + at);
+    if (!has_record)
         return raftlog_read(log, slot_number, index, &move->entry, ret);
     return parse_entry(bytes_of(data.data + at, data.len - at), place, log->segments[0].secret, slot_number, index,
                        ret);
@@ -762,7 +773,7 @@ static enum err reserve_segment(struct raftlog *log, struct move *move, size_t b
 /* Writes the copies in move->batch, without a sync. If the disk has no space, drops them and sets move->is_full. */
 static enum err write_moved(struct raftlog *log, struct move *move, struct why *why)
 {
-    size_t bytes = move->batch.records.len + SEAL_BYTES; /* SEAL_BYTES also covers the END record */
+    size_t bytes = move->batch.records.len + SEAL_BYTES; /* a generous allowance for the END record to come */
     enum err err = OK;
     if (move->batch.count > 0 && !fits_in_last_segment(log, bytes))
         err = reserve_segment(log, move, bytes, why);
@@ -806,20 +817,22 @@ static enum err move_slot(struct raftlog *log, uint32_t slot_number, struct move
     return err;
 }
 
-/* Moves the entries of the slots from `first` to before `end` out of the oldest segment. Deletes that segment if it
+/* Moves the entries of the slots in [first_slot, end_slot) out of the oldest segment. Deletes that segment if it
  * has no other entries. */
-static enum err move_oldest(struct raftlog *log, uint32_t first, uint32_t end, struct move *move, struct why *why)
+static enum err move_oldest(struct raftlog *log, uint32_t first_slot, uint32_t end_slot, struct move *move,
+                            struct why *why)
 {
     enum err err = OK;
-    read_chunks(log, first, end, move);
+    read_chunks(log, first_slot, end_slot, move);
 
-    for (uint32_t i = first; err == OK && i < end; i++)
+    for (uint32_t i = first_slot; err == OK && i < end_slot; i++)
         err = move_slot(log, i, move, why);
     if (err == OK)
         err = write_moved(log, move, why);
 
-    /* Sync the copies, with a write of the now empty batch, so that the old segment can be removed. Skip this if the
-     * last segment is full, because a new one might not fit on the disk. */
+    /* The old segment may go only when the copies are durable. Writing the now empty batch syncs them. But if the
+     * last segment is full, even that write would begin a new one, for which the disk may lack space. Then leave the
+     * sync and the removal to a later write. */
     if (err == OK && fits_in_last_segment(log, 0))
         err = write_locked(log, &move->batch, /* sync */ true, why);
     if (err == OK && fits_in_last_segment(log, 0))
@@ -859,23 +872,23 @@ static enum err renew_step(struct raftlog *log, struct why *why)
 {
     struct move move = {.bytes = log->renewed_bytes};
     uint64_t max_bytes = (uint64_t)RENEWED_FILES_MAX * log->files->most_bytes;
-    uint32_t last_emptied = 0, files = 0;
+    uint32_t emptied_generation = 0, files_count = 0;
     enum err err = OK;
 
     log->is_renewing = false;
     while (err == OK && !move.is_full && move.bytes < max_bytes) {
-        uint32_t oldest = log->segments[0].generation;
-        if (oldest > log->renew_through)
+        uint32_t oldest_generation = log->segments[0].generation;
+        if (oldest_generation > log->renew_through)
             break; /* all old segments are gone */
-        if (oldest == last_emptied)
+        if (oldest_generation == emptied_generation)
             break; /* a reader has kept the segment that was just emptied; a later write deletes it */
-        if (files == RENEWED_FILES_MAX) {
+        if (files_count == RENEWED_FILES_MAX) {
             log->is_renewing = true;
             break;
         }
 
-        files++;
-        last_emptied = oldest;
+        files_count++;
+        emptied_generation = oldest_generation;
         err = move_oldest(log, 0, log->slot_count, &move, why);
     }
 
@@ -888,7 +901,7 @@ static enum err renew_step(struct raftlog *log, struct why *why)
  * write_lock. */
 static enum err renew_locked(struct raftlog *log, struct why *why)
 {
-    struct move move = {0};
+    struct move move = {0}; /* only to learn from reserve_segment whether the disk is full */
     log->renew_through = last_segment(log)->generation;
     log->renewed_bytes = 0;
     log->is_renewing = false;
@@ -900,7 +913,7 @@ static enum err renew_locked(struct raftlog *log, struct why *why)
     if (err != OK || move.is_full)
         return err;
 
-    err = begin_segment(log, /* more */ 0, why);
+    err = begin_segment(log, /* write_bytes */ 0, why);
     return err == OK ? renew_step(log, why) : err;
 }
 
@@ -967,18 +980,19 @@ uint64_t raftlog_find_lost(struct raftlog *log, uint32_t slot_number, uint64_t a
 static enum err read_record(struct raftlog *log, struct raftlog_file *file, uint64_t bytes_left, uint64_t offset,
                             struct buf *buf, struct why *why)
 {
-    size_t first = (size_t)MIN(bytes_left, READ_BYTES);
+    size_t first_read_bytes = (size_t)MIN(bytes_left, READ_BYTES);
     buf_clear(buf);
-    enum err err = log->files->ops->read(file, buf_extend(buf, first), first, offset, why);
+    enum err err = log->files->ops->read(file, buf_extend(buf, first_read_bytes), first_read_bytes, offset, why);
     if (err != OK)
         return err;
 
     uint32_t size = record_size(buf->data);
     if (size > bytes_left)
         return ERR_CORRUPT;
-    if (size <= first)
+    if (size <= first_read_bytes)
         return OK;
-    return log->files->ops->read(file, buf_extend(buf, size - first), size - first, offset + first, why);
+    return log->files->ops->read(file, buf_extend(buf, size - first_read_bytes), size - first_read_bytes,
+                                 offset + first_read_bytes, why);
 }
 
 enum err raftlog_read(struct raftlog *log, uint32_t slot_number, uint64_t index, struct buf *buf,
@@ -992,17 +1006,17 @@ enum err raftlog_read(struct raftlog *log, uint32_t slot_number, uint64_t index,
     uint64_t place = is_there ? *place_at(slot, index) : 0;
     if (place == 0) {
         mutex_unlock(&log->lock);
-        return is_there ? ERR_CORRUPT : ERR_NOT_FOUND;
+        return is_there ? ERR_CORRUPT : ERR_NOT_FOUND; /* an entry of the log without a place is lost */
     }
 
     /* Read without the lock. `readers` keeps the segment from being removed meanwhile. */
     struct segment *segment = segment_of(log, place);
     struct raftlog_file *file = segment->file;
-    uint64_t offset = offset_of(place), left = segment->bytes - offset, secret = segment->secret;
+    uint64_t offset = offset_of(place), bytes_left = segment->bytes - offset, secret = segment->secret;
     segment->readers++;
     mutex_unlock(&log->lock);
 
-    enum err err = read_record(log, file, left, offset, buf, NULL);
+    enum err err = read_record(log, file, bytes_left, offset, buf, NULL);
     mutex_lock(&log->lock);
     segment_of(log, place)->readers--; /* log->segments may have changed, so `segment` is stale */
     mutex_unlock(&log->lock);
@@ -1070,7 +1084,7 @@ enum err raftlog_open(struct raftlog_files *files, uint32_t slot_count, uint64_t
     log->files = files;
     log->slot_count = slot_count;
 
-    /* A segment header has 32 bits for the owner, and 0 there means unknown. */
+    /* Fold the owner into the 32 bits that a segment header has for it. Avoid 0, which means unknown there. */
     log->owner = MAX((uint32_t)(owner ^ owner >> 32), 1u);
     log->read_only = files->read_only = read_only;
     log->slots = alloc_array(slot_count, sizeof(*log->slots));
@@ -1083,7 +1097,7 @@ enum err raftlog_open(struct raftlog_files *files, uint32_t slot_count, uint64_t
 
     /* Create a new log. The empty write syncs its first segment. */
     if (err == OK && log->segments_count == 0) {
-        err = begin_segment(log, /* more */ 0, why);
+        err = begin_segment(log, /* write_bytes */ 0, why);
         if (err == OK)
             err = raftlog_write(log, &(struct raftlog_batch){0}, /* sync */ true, why);
     }

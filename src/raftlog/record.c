@@ -197,10 +197,10 @@ static bool has_valid_kind_and_length(const uint8_t head[RECORD_HEAD_BYTES])
     return kind != 0 && kind < RECORD_KINDS && length_at(head) == lengths[kind];
 }
 
-uint32_t record_sum(uint32_t all, uint32_t crc)
+uint32_t record_sum(uint32_t write_crc, uint32_t crc)
 {
     uint8_t bytes[4] = {(uint8_t)crc, (uint8_t)(crc >> 8), (uint8_t)(crc >> 16), (uint8_t)(crc >> 24)};
-    return crc32c_more(all, bytes_of(bytes, sizeof(bytes)));
+    return crc32c_more(write_crc, bytes_of(bytes, sizeof(bytes)));
 }
 
 uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t secret, uint64_t durable, uint32_t chain)
@@ -212,19 +212,19 @@ uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t sec
     buf_set_le32(records, RECORD_HEAD_BYTES + 4, (uint32_t)(durable >> 32));
     buf_set_le32(records, CHAIN_AT, chain);
 
-    /* `all` is the checksum of the whole write. It goes into the END record before that gets its own checksum. */
-    uint32_t crc = 0, all = 0;
+    /* `write_crc` is the checksum of the whole write. It goes into the END record before that gets its own checksum. */
+    uint32_t crc = 0, write_crc = 0;
     for (size_t at = 0; at < records->len;) {
         const uint8_t *head = records->data + at;
         if (head[RECORD_KIND_AT] == RECORD_END)
-            buf_set_le32(records, at + RECORD_HEAD_BYTES, all);
+            buf_set_le32(records, at + RECORD_HEAD_BYTES, write_crc);
 
         struct bytes record = bytes_of(head, (size_t)RECORD_HEAD_BYTES + length_at(head));
         buf_set_le32(records, at + RECORD_TAG_AT, (uint32_t)secret);
         crc = checksum(record, place + at, secret);
         buf_set_le32(records, at, crc);
 
-        all = record_sum(all, crc);
+        write_crc = record_sum(write_crc, crc);
         at += record_size(head);
     }
     return crc;
