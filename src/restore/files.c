@@ -159,7 +159,8 @@ static void warn_left_out(const struct restore_sources *sources, const char *pat
     buf_done(&text);
 }
 
-/* Checks that a file is a regular one with a valid BEGIN frame of at least one slot, and rewinds it. */
+/* Checks that a file is a regular one, and that at least one slot (shard) in it has an intact header, its BEGIN
+ * frame. Rewinds the file afterwards. */
 static enum err check_usable(int fd, struct why *why)
 {
     struct stat status;
@@ -170,7 +171,7 @@ static enum err check_usable(int fd, struct why *why)
     struct backup_frame frame;
     enum err err = backup_read(reader, fd, &frame, why);
     if (is_damage(err)) {
-        /* The beginning is damaged. The reader has a head only if it finds a later BEGIN frame. */
+        /* The first header is damaged, so look for a later one. slot_count stays 0 unless the reader finds one. */
         enum err skip_err = backup_skip_damage(reader, fd, NULL);
         bool has_later_slot = backup_reader_state(reader)->head.slot_count > 0;
         if (skip_err == OK && has_later_slot)
@@ -199,9 +200,11 @@ static bool is_already_source(const struct restore_sources *sources, int fd)
     return false;
 }
 
-/* Adds a backup that was found in a folder. An unusable file does not tell its age, so only its name can show that
- * it is an old one. It is left out with a warning if *has_later is set, and is an error otherwise. *has_later says
- * that a usable file of the same kind has a later name; this function sets it if the file is usable. */
+/* Adds a backup that was found in a folder.
+ *
+ * An unusable file is an error if it may be the newest backup, and is otherwise left out with a warning. Only its
+ * name can tell its age, so the caller passes the files with the last name first. *has_later says whether one of the
+ * same kind (full or differential) has been usable so far; this function sets it if this file is. */
 static enum err add_backup(struct restore_sources *sources, const char *path, bool *has_later, struct why *why)
 {
     struct why fault = {0};
@@ -277,12 +280,12 @@ static enum err add_directory(struct restore_sources *sources, const char *dir, 
 enum err restore_add_sources(struct restore_sources *sources, const char *path, struct why *why)
 {
     struct stat status;
-    bool is_input = strcmp(path, "-") == 0;
-    if (!is_input && stat(path, &status) == 0 && S_ISDIR(status.st_mode))
+    bool is_stdin = strcmp(path, "-") == 0;
+    if (!is_stdin && stat(path, &status) == 0 && S_ISDIR(status.st_mode))
         return add_directory(sources, path, why);
 
-    struct restore_source source = {.name = is_input ? "standard input" : path};
-    source.fd = is_input ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
+    struct restore_source source = {.name = is_stdin ? "standard input" : path};
+    source.fd = is_stdin ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
     return source.fd >= 0 ? add_source(sources, source, why) : system_error("read", source.name, why);
 }
 
@@ -426,6 +429,7 @@ static enum err move_up(const struct site *site, struct why *why)
     if (err == OK)
         err = file_sync_dir(site->dir, why);
 
+    /* After a failure, take the moved files out of the data directory again. */
     for (size_t i = 0; err != OK && i < names.count; i++) {
         char *moved = path_in(site->dir, names.items[i]);
         if (file_remove_tree(moved, NULL) != OK)
@@ -449,7 +453,8 @@ static enum err build_data_dir(struct restore *restore, struct site *site, struc
         err = restore_fill(restore, &stores, site->target, ret, why);
     store_close(stores.result);
 
-    /* A restore that runs as root must leave files that the node's own user can open. */
+    /* A restore that runs as root must leave files that the node's own user can open. That user is taken to be the
+     * owner of the directory that existed before. Directories that the restore has created change owner too. */
     if (err == OK && geteuid() == 0 && site->owner.st_uid != 0)
         err = change_owner(site, site->created != NULL ? site->created : site->unfinished, why);
     if (err == OK)
@@ -465,7 +470,8 @@ static void remove_created(const struct site *site)
 {
     char *path = alloc_string(site->dir);
 
-    /* Cut the last part off the path in each round, for as long as the path still includes site->created. */
+    /* Cut the last part off the path in each round, for as long as the path still includes site->created. For
+     * example, if dir is "a/b/c" and created is "a/b", this removes "a/b/c" and "a/b". */
     for (char *end = path + strlen(path); end != NULL && (size_t)(end - path) >= strlen(site->created);
          end = strrchr(path, '/')) {
         *end = '\0';
@@ -491,7 +497,7 @@ enum err restore_into(struct restore *restore, const char *dir, const struct res
 {
     struct site site = {
         .plan = restore_plan(restore), .target = target, .dir = dir, .unfinished = path_in(dir, STORE_UNFINISHED)};
-    int fd = -1;
+    int lock_fd = -1;
     site.scratch = path_in(site.unfinished, "scratch");
 
     enum err err = find_existing_parent(&site, why);
@@ -501,7 +507,7 @@ enum err restore_into(struct restore *restore, const char *dir, const struct res
     /* Lock the directory before it is checked. The check allows STORE_UNFINISHED, which a running restore may still
      * be using. */
     if (err == OK)
-        err = lock_dir(dir, &fd, why);
+        err = lock_dir(dir, &lock_fd, why);
     if (err == OK)
         err = restore_check_dir(dir, why);
     if (err == OK)
@@ -511,8 +517,8 @@ enum err restore_into(struct restore *restore, const char *dir, const struct res
     if (err != OK && err != ERR_LOCKED && site.created != NULL)
         remove_created(&site);
 
-    if (fd >= 0)
-        (void)close(fd);
+    if (lock_fd >= 0)
+        (void)close(lock_fd);
     free(site.unfinished);
     free(site.scratch);
     free(site.created);

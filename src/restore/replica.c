@@ -91,17 +91,20 @@ static enum err read_positions(struct store *store, struct replica *replica, str
     if (err != OK || marker_is_removed(&marker))
         return err;
 
-    /* Follow the log as far as it can be read: from the applied position, or from the log's base (the position
-     * before its first entry) if that is later. Entries are known to be committed up to the stored commit index, and
-     * up to the index at which the node last recorded that it was current. */
+    /* Follow the log as far as it can be read. Normally start at the last applied entry. If the disk has lost rows,
+     * the log can begin later than that: then start at its base, the position before its first entry. */
     bool lacks_rows = applied.index < base;
     replica->applied = (struct raft_pos){.term = applied.term, .index = applied.index};
     replica->last = lacks_rows ? (struct raft_pos){.term = base_term, .index = base} : replica->applied;
     replica->committed = replica->last;
+
+    /* `current` is the node's note that every write acknowledged before current.time_ms has an index up to
+     * current.log_index. That index is committed, even if the stored commit index is lower. */
     if (end > replica->last.index)
         err = walk_log(store, replica, end, MAX(hard.commit, current.log_index));
 
-    /* The target of an unfinished install is committed, even if the log does not reach it. */
+    /* An unfinished install makes the rows unusable. Its target, the entry that the new rows were to reflect, still
+     * shows how far the slot had got. */
     if (marker.install.kind != RAFT_INSTALL_NONE) {
         if (pos_is_newer(marker.install.target, replica->last))
             replica->last = marker.install.target;
@@ -109,8 +112,7 @@ static enum err read_positions(struct store *store, struct replica *replica, str
         return err;
     }
 
-    /* The node has recorded that every write acknowledged before current.time_ms has an index up to
-     * current.log_index. That time holds for this replica only if its log can be read that far. */
+    /* The replica is complete up to current.time_ms only if its usable entries reach current.log_index. */
     raft_index usable_to = lacks_rows ? applied.index : replica->last.index;
     if (usable_to >= current.log_index)
         replica->known_ms = current.time_ms;
@@ -225,6 +227,7 @@ static enum err copy_rows(const struct replica *replica, struct msg *from, struc
     struct msg_sink *sink = NULL;
     struct chunk_end end = {0};
 
+    /* The sink only adds the beginning and the end of the install to `batch`, so each is followed by a write. */
     enum err err = msg_source_open(from, replica->slot, &source, why);
     if (err == OK)
         err = msg_source_start(source, MSG_INSTALL_FULL, /* base */ 0, why);

@@ -73,7 +73,8 @@ static enum err check_source_cluster(struct restore *restore, const struct resto
                    cluster_identity_text(&plan->cluster).text);
 }
 
-/* Adds a backup to the restore: reads its first BEGIN frame, and checks its cluster. */
+/* Adds a backup to the restore, and checks its cluster. Each slot in the file starts with a BEGIN frame, which names
+ * the cluster. This reads the first intact one into file->state->head. */
 static enum err begin_file(struct restore *restore, const struct restore_source *source, struct why *why)
 {
     struct file *file = &restore->files[restore->files_count++];
@@ -110,7 +111,7 @@ static enum err read_feature_level(struct store *store, struct store_value *valu
         return OK;
 
     struct reader reader = reader_of(bytes);
-    (void)reader_le64(&reader); /* the revision */
+    (void)reader_le64(&reader); /* skip the table's revision number */
     if (err != OK || reader.failed)
         return why_set(why, ERR_CORRUPT, "cannot read its member table");
 
@@ -125,10 +126,9 @@ static enum err begin_directory(struct restore *restore, const struct restore_so
 {
     const struct store_identity *identity = store_identity(source->store);
 
-    /* Describe the directory as the BEGIN frame of a backup would, so that one function checks both kinds of
-     * sources. */
+    /* Describe the directory by the header that a backup has, so that one function checks both kinds of sources. */
     struct backup_head head = {.slot_count = identity->slot_count};
-    struct members founders = {0};
+    struct members founders = {0}; /* decoded with the cluster's identity, but not needed */
     struct store_value value;
     struct bytes row;
     memcpy(head.cluster_id, identity->cluster_id, sizeof(head.cluster_id));
@@ -259,7 +259,7 @@ static enum err choose_replica(struct restore *restore, struct why *why)
                          "its disk has lost rows that its Raft log no longer has");
             note_damaged(restore, replica->unusable_end);
         }
-        if (replica->source != NULL)
+        if (replica->source != NULL) /* NULL: this directory does not have the slot */
             count++;
     }
 
@@ -285,8 +285,10 @@ static enum err choose_replica(struct restore *restore, struct why *why)
     return OK;
 }
 
-/* Completes the plan with the slots that are missing, and with known_ms. A file covers every slot up to the time at
- * which the backup began. The data directories cover only up to the time of their least recent slot. */
+/* Completes the plan with the slots that no source has, and with known_ms. That is the latest of these times:
+ * - when the cluster began, because it has acknowledged nothing before;
+ * - the time of the least recent slot in the data directories (replicas_ms; UINT64_MAX: no slot counts);
+ * - for each file, when that backup began. */
 static void complete_plan(struct restore *restore)
 {
     struct restore_plan *plan = &restore->plan;
@@ -296,13 +298,12 @@ static void complete_plan(struct restore *restore)
         if (!has_replica && !restore->has_full_backup)
             ranges_add(&plan->missing, slot, slot);
 
-        /* A slot without a replica has known_ms 0, so the directories then promise no time at all. If there are no
-         * files either, that slot stays empty, and does not count. */
+        /* If only a file can supply this slot, the directories cannot vouch for any time: the slot's known_ms of 0
+         * sees to that. Without files, the slot is reported as missing instead, and does not lower the time. */
         if (has_replica || restore->files_count > 0)
             replicas_ms = MIN(replicas_ms, restore->replicas[slot].known_ms);
     }
 
-    /* The cluster has acknowledged nothing before it began, so the result is complete at least up to then. */
     plan->known_ms = plan->cluster.began_ms;
     if (replicas_ms != UINT64_MAX)
         plan->known_ms = MAX(plan->known_ms, replicas_ms);
@@ -431,10 +432,10 @@ static enum err write_new_cluster(const struct restore *restore, struct store *s
     struct buf config = BUF_INIT, new_identity = BUF_INIT, old_identity = BUF_INIT;
     struct store_batch *batch = store_batch_new(store);
 
-    /* Slot 0 has the rows about the whole cluster. CLUSTER is the new identity. PREDECESSOR, the old one, tells the
-     * node to add the other nodes as they appear (node/members/grow.c). UNUSED makes it exit if it finds the old
-     * cluster running (node/members/restored.c). */
-    wire_config_encode(&config, &alone);
+    /* Slot 0 has the rows about the whole cluster:
+     * - CLUSTER is the new identity.
+     * - PREDECESSOR is the old one. It tells the node to add the other nodes as they appear (node/members/grow.c).
+     * - UNUSED makes the node exit if it finds the old cluster running (node/members/restored.c). */
     const struct cluster_identity identity = cluster_identity_after(&restore->plan.cluster, &target->cluster);
     cluster_identity_encode_row(&new_identity, &identity, &no_members);
     cluster_identity_encode_row(&old_identity, &restore->plan.cluster, &no_members);
@@ -444,6 +445,7 @@ static enum err write_new_cluster(const struct restore *restore, struct store *s
 
     /* The node becomes the only voter of each slot, with an empty Raft log after the applied position. RESTORED
      * keeps the slot from serving reads until it has deleted the messages that have expired in the meantime. */
+    wire_config_encode(&config, &alone);
     for (uint32_t slot = 0; slot < restore->plan.slot_count; slot++) {
         struct row_applied applied;
         store_last_applied(store, slot, &applied);
@@ -539,25 +541,27 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
 
     const struct restore_options *options = &restore->options;
     struct fill fill = {.restore = restore, .stores = stores, .target = target, .report = ret};
-    uint64_t *known_ms = alloc_array(restore->plan.slot_count, sizeof(*known_ms));
+    uint64_t *slots_known_ms = alloc_array(restore->plan.slot_count, sizeof(*slots_known_ms));
     enum err err = check_undo_slots(restore, why);
 
     /* Write the slots. Each one that is neither empty nor outdated lowers ret->known_ms to its own time. */
     ret->known_ms = UINT64_MAX;
     restore->phase = RESTORE_WRITING;
     for (restore->slot = 0; err == OK && restore->slot < restore->plan.slot_count; restore->slot++) {
-        err = fill_slot(&fill, &known_ms[restore->slot], why);
+        err = fill_slot(&fill, &slots_known_ms[restore->slot], why);
 
-        /* A hold that cannot be added must end the restore now, before the other slots are written. */
+        /* The operator may have asked for a legal hold, which protects messages from deletion. Slot 0 has the
+         * existing holds. Check now that the new one can be added, instead of failing after all slots are written. */
         if (err == OK && restore->slot == 0)
             err = msg_spread_check_hold(stores->result, options->hold, why);
     }
     if (ret->known_ms == UINT64_MAX)
         ret->known_ms = time_of_outdated(restore, ret);
 
-    /* The slots were read at different times. Give all of them the same jobs, blocks and retention rules. */
+    /* Delete jobs, blocks of users and retention rules concern all slots. But the sources show the slots at different
+     * times, so some slots may lack the latest ones. Give all slots the same. */
     if (err == OK)
-        err = msg_spread(stores->result, known_ms, target->cluster.began_ms, options->hold, &ret->spread, why);
+        err = msg_spread(stores->result, slots_known_ms, target->cluster.began_ms, options->hold, &ret->spread, why);
 
     /* Complete the report, and let the caller accept or refuse its losses. */
     if (err == OK && ret->returned_to_count > 0)
@@ -578,6 +582,6 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
         err = check_slots(restore, stores->result, why);
 
     store_purge_done(&fill.discarded);
-    free(known_ms);
+    free(slots_known_ms);
     return err;
 }

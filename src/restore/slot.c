@@ -53,8 +53,9 @@ static void note_highest(struct slot_fill *slot, struct raft_pos pos)
     slot->highest.index = MAX(slot->highest.index, pos.index);
 }
 
-/* Notes a usable source that has been read. The first one decides. If a later one is not ahead of it in the Raft
- * log, the deciding source has all that this one has, and so is complete up to this one's time too. */
+/* Notes a usable source. The first one decides. Another one can still improve known_ms. For example, the deciding
+ * source ends at entry 100 and is complete up to 10:00. If another ends at entry 100 too, and is complete up to
+ * 11:00, then so is the deciding one. */
 static void note_source(struct slot_fill *slot, struct version version)
 {
     /* The new log must begin above every source. */
@@ -109,7 +110,8 @@ static void on_kept(const struct msg_kept *kept, void *arg)
     copy->channel.id = arena_copy(&report->arena, kept->channel.id);
     copy->job = arena_copy(&report->arena, kept->job);
 
-    /* If a source of the slot is damaged, it may have had these messages. Then they count as a loss. */
+    /* With these three reasons, the sources lack something that the undo needs. If one of the slot's sources is
+     * damaged, it may have had that, so the report counts a loss. */
     bool lacks_source =
         kept->reason == MSG_KEPT_NO_SOURCE || kept->reason == MSG_KEPT_SHORT_LOG || kept->reason == MSG_KEPT_EDITED;
     if (lacks_source && ranges_has(&slot->restore->warned_slots, slot->slot))
@@ -177,9 +179,11 @@ static enum err read_replica(struct slot_fill *slot, struct why *why)
     assert(replica->slot == slot->slot);
     assert(end.index >= replica->committed.index); /* no acknowledged write is left out */
 
-    /* Mark the replica as read. If it decides, the next file must be read in any case: a directory that has run
-     * apart from its cluster can seem newer than it is, and still have messages that the file knows as deleted. */
-    slot->replica = NULL;
+    slot->replica = NULL; /* marks it as read */
+
+    /* If no source has decided yet, this one does. But a node that has run apart from its cluster can seem newer than
+     * it is, and still have messages that the cluster has deleted. So the next file must then be read for comparison,
+     * even if the merge lacks nothing. */
     slot->needs_comparison = !slot->is_decided;
     note_source(slot, (struct version){end, replica->known_ms});
     if (!msg_merge_needs_source(slot->merge))
@@ -232,7 +236,7 @@ static enum err read_frames(struct slot_fill *slot, struct file *file, struct sl
     enum err err;
     while ((err = backup_read(file->reader, file->source->fd, &frame, why)) == OK) {
         if (frame.kind != BACKUP_ROWS && frame.kind != BACKUP_END)
-            return OK;
+            return OK; /* the next BEGIN frame, or the end of the file */
 
         attempt->is_whole = frame.kind == BACKUP_END;
         attempt->counts = frame.counts;
@@ -266,9 +270,12 @@ static enum err end_attempt(struct slot_fill *slot, struct file *file, struct sl
     return OK;
 }
 
-/* Returns whether a newer file that is already in the merge (slot->intact) has every message of this one that still
- * exists. So a restore reads only one of the differential backups of a day. An undo needs all of them, for the
- * messages that were deleted between them. */
+/* Returns whether this file can be skipped, because the merge already has all its messages that still exist. That is
+ * so if the last file merged without damage is at least as new, and reaches at least as far back. slot->intact is the
+ * log position of that file; index 0: there is none.
+ *
+ * For example, the newest differential backup supersedes the earlier ones with the same `since`. An undo skips none,
+ * because it needs the messages that were deleted between them. */
 static bool is_superseded(const struct slot_fill *slot, const struct file *file)
 {
     if (slot->restore->options.undo != NULL || slot->intact.index == 0)
@@ -280,9 +287,10 @@ static bool is_superseded(const struct slot_fill *slot, const struct file *file)
     return file->state->head.since >= slot->intact_since;
 }
 
-/* Returns whether the merge is to get the rows of a file. It does if they may supply something that is missing, or
- * if they may show deletes that the deciding source lacks: that source is a directory and was not compared with a
- * file yet, or the file is ahead of it. */
+/* Returns whether the merge is to get the rows of a file. There are three reasons:
+ * - The file may supply something that the merge lacks.
+ * - A data directory has decided, and was not yet compared with a file, which may know of more deletes.
+ * - The file is ahead of the deciding source, and so may know of more deletes too. */
 static bool wants_rows(const struct slot_fill *slot, const struct file *file)
 {
     bool may_supply = msg_merge_needs_source(slot->merge) && !is_superseded(slot, file);
@@ -298,7 +306,8 @@ static enum err read_attempt(struct slot_fill *slot, struct file *file, struct s
     if (err != OK)
         return err;
 
-    /* A file that the operator has named is checked completely. Only in the files of a folder are rows skipped. */
+    /* Unwanted rows are skipped only in a file that was found in a folder of backups (found_path). A file that the
+     * operator has named is read completely, so that damage in it is reported. */
     if (attempt->is_wanted)
         msg_merge_begin_source(slot->merge, backup_scope_of(head));
     else if (file->source->found_path != NULL)
@@ -330,9 +339,11 @@ static enum err accept_or_reject_attempt(struct slot_fill *slot, const struct fi
         return OK;
     }
 
-    /* The file cannot be used. If it was to decide, remove what it has written, so that the next source decides. */
+    /* Remember the newest damaged source, so that the report can say if the restored slot is older. */
     if (!attempt->is_interrupted && pos_is_newer(attempt->version.pos, slot->unusable.pos))
         slot->unusable.pos = attempt->version.pos;
+
+    /* If this attempt was to decide, remove what it has written, so that the next source decides. */
     return slot->is_decided ? OK : restart_merge(slot, why);
 }
 
@@ -363,7 +374,8 @@ static enum err read_file(struct slot_fill *slot, struct file *file, struct why 
     bool has_catalog = attempt.is_wanted && (attempt.is_whole || msg_merge_has_catalog(slot->merge));
     attempt.can_decide = has_catalog && !attempt.is_interrupted;
 
-    /* A first source that cannot decide need not be ended: the merge will be started again without it. */
+    /* Tell the merge that this source has ended. The exception is a source that was to decide and cannot: the next
+     * step discards the whole merge then. */
     if (attempt.is_wanted && (slot->is_decided || attempt.can_decide))
         err = end_attempt(slot, file, &attempt, why);
     if (err != OK)
@@ -491,7 +503,8 @@ enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why)
     begin_merge(&slot);
     enum err err = read_sources(&slot, why);
 
-    /* The new log begins far above all sources, so that no message id is used twice. */
+    /* A message id contains the log index of its message, and the old cluster may have gone on after the sources were
+     * made. So the new Raft log begins far above all of them, and no id is used twice. */
     const struct raft_pos next = {.term = slot.highest.term + 1, .index = slot.highest.index + RESTORE_INDEX_GAP};
     if (err == OK && slot.highest.index > BACKUP_INDEX_MAX)
         err = why_set(why, ERR_CONFLICT, "slot %u has no log indexes left", slot.slot);
@@ -505,9 +518,9 @@ enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why)
         store_purge_add_slot(&fill->discarded, slot.slot);
     report_slot(&slot, &result);
 
-    /* msg_spread later begins a job in each slot that lacks it, if the slot's time is so early that the job may not
-     * have reached it. But if old records are missing, the job may have ended here. A later time keeps it from
-     * beginning again. */
+    /* A delete job reaches all slots within MSG_JOB_BEGINS_WITHIN_MS. If a slot has no record of a job, msg_spread
+     * later uses the slot's time to tell whether the job had yet to arrive, and begins it if so. But a slot that has
+     * lost old records may have run the job already. Report a later time for it, so that the job is not repeated. */
     *ret_known_ms = slot.decided.known_ms + (result.lacks_old_records ? MSG_JOB_BEGINS_WITHIN_MS : 0);
     return OK;
 }
