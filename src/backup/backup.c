@@ -134,13 +134,15 @@ void backup_write_begin(struct backup_writer *writer, const struct backup_head *
     end_frame(writer, BACKUP_BEGIN, start, out);
 }
 
-/* Puts a zero byte after each FRAME_MARK in the body that begins at `start`. In a header, the kind follows the mark,
- * and no kind is zero. This is needed because a message can itself contain the frames of a backup, and
- * backup_skip_damage must not take them for frames of this file. */
+/* Puts a zero byte after each FRAME_MARK in the body that begins at `start`.
+ *
+ * After damage, a reader searches for the mark to find the next frame. But a stored message can itself contain the
+ * frames of a backup. The zero keeps those from looking real: in a header, the mark is followed by the frame's kind,
+ * which is never zero. */
 static void escape_marks(struct buf *out, size_t start)
 {
     struct buf rest = BUF_INIT;
-    size_t first_mark_end = end_of_mark(buf_bytes(out), start), copied = 0;
+    size_t first_mark_end = end_of_mark(buf_bytes(out), start), copied_bytes = 0;
     if (first_mark_end == 0)
         return;
 
@@ -149,12 +151,12 @@ static void escape_marks(struct buf *out, size_t start)
     out->len = first_mark_end;
     buf_put_u8(out, 0);
 
-    for (size_t end; (end = end_of_mark(buf_bytes(&rest), copied)) != 0; copied = end) {
-        buf_append(out, rest.data + copied, end - copied);
+    for (size_t end; (end = end_of_mark(buf_bytes(&rest), copied_bytes)) != 0; copied_bytes = end) {
+        buf_append(out, rest.data + copied_bytes, end - copied_bytes);
         buf_put_u8(out, 0);
     }
-    if (copied < rest.len)
-        buf_append(out, rest.data + copied, rest.len - copied);
+    if (copied_bytes < rest.len)
+        buf_append(out, rest.data + copied_bytes, rest.len - copied_bytes);
     buf_done(&rest);
 }
 
@@ -339,23 +341,23 @@ static struct bytes body_of(struct bytes frame)
 
 enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, struct why *why)
 {
-    size_t left = reader->input.len - reader->accepted;
+    size_t left_bytes = reader->input.len - reader->accepted;
     *ret = (struct backup_frame){.kind = BACKUP_NO_FRAME};
-    if (left == 0)
+    if (left_bytes == 0)
         return OK;
 
     const uint8_t *start = reader->input.data + reader->accepted;
     if (backup_is_complete(reader))
         return why_set(why, ERR_BAD_FORMAT, "the backup ends at byte %" PRIu64 ", but more bytes follow",
                        reader->state.bytes);
-    bool has_magic = memcmp(start, MAGIC, MIN(left, (size_t)MAGIC_BYTES)) == 0;
+    bool has_magic = memcmp(start, MAGIC, MIN(left_bytes, (size_t)MAGIC_BYTES)) == 0;
     if (!has_magic && reader->state.bytes == 0)
         return why_set(why, ERR_BAD_FORMAT, "this is not a backup");
     if (!has_magic)
         return damage_error(reader, ERR_CORRUPT, "no frame begins here", why);
 
     /* Take the frame apart. If the input does not have all of it yet, the caller must supply more. */
-    struct reader in = reader_of(bytes_of(start, left));
+    struct reader in = reader_of(bytes_of(start, left_bytes));
     (void)reader_bytes(&in, MAGIC_BYTES);
     uint8_t version = reader_u8(&in), kind = reader_u8(&in);
     uint32_t body_len = reader_le32(&in);
@@ -402,11 +404,11 @@ static enum err read_input(struct backup_reader *reader, int fd, bool *ret_is_en
 {
     /* After backup_skip_rows has jumped over the rows of a slot, those of the next slot are probably not needed
      * either. So read only enough for the END frame and the next BEGIN frame. */
-    size_t wanted = reader->has_jumped ? SHORT_READ_BYTES : READ_BYTES;
+    size_t wanted_bytes = reader->has_jumped ? SHORT_READ_BYTES : READ_BYTES;
     reader->has_jumped = false;
 
-    ssize_t len = read(fd, extend_input(reader, wanted), wanted);
-    reader->input.len -= wanted - (size_t)MAX(len, 0); /* gives back the space that was not filled */
+    ssize_t len = read(fd, extend_input(reader, wanted_bytes), wanted_bytes);
+    reader->input.len -= wanted_bytes - (size_t)MAX(len, 0); /* gives back the space that was not filled */
     *ret_is_end = len == 0;
     return len >= 0 ? OK : why_set(why, ERR_IO, "cannot read: %s", strerror(errno));
 }
@@ -455,26 +457,26 @@ static bool find_end_frame(int fd, off_t *offset, uint64_t *ret_checksum)
 void backup_skip_rows(struct backup_reader *reader, int fd)
 {
     assert(reader->is_in_slot);
-    off_t read_to = lseek(fd, 0, SEEK_CUR);
-    if (read_to < 0)
-        return;
+    off_t file_offset = lseek(fd, 0, SEEK_CUR);
+    if (file_offset < 0)
+        return; /* a pipe cannot seek */
 
     /* The file is ahead of the reader by the input that is not accepted yet. */
-    off_t start = read_to - (off_t)(reader->input.len - reader->accepted), end = start;
+    off_t rows_offset = file_offset - (off_t)(reader->input.len - reader->accepted), end_frame_offset = rows_offset;
     uint64_t checksum = 0;
-    if (!find_end_frame(fd, &end, &checksum))
+    if (!find_end_frame(fd, &end_frame_offset, &checksum))
         return;
 
     /* A jump saves nothing if the input has the whole slot already. */
-    if (end < read_to)
+    if (end_frame_offset < file_offset)
         return;
-    if (lseek(fd, end, SEEK_SET) != end)
+    if (lseek(fd, end_frame_offset, SEEK_SET) != end_frame_offset)
         return;
 
     /* Continue at the END frame. Its checksum is seeded with that of the last frame that was skipped. */
     backup_discard(reader);
     reader->checksum = checksum;
-    reader->state.bytes += (uint64_t)(end - start);
+    reader->state.bytes += (uint64_t)(end_frame_offset - rows_offset);
     reader->has_jumped = true;
 }
 
@@ -526,16 +528,16 @@ enum err backup_skip_damage(struct backup_reader *reader, int fd, struct why *wh
  * (escape_marks). The result is `body` itself if it has no mark, and otherwise in reader->body. */
 static struct bytes unescape_marks(struct backup_reader *reader, struct bytes body)
 {
-    size_t copied = 0;
+    size_t copied_bytes = 0;
     buf_clear(&reader->body);
 
     /* Copy up to the end of each mark, and leave out the zero byte that follows it. */
-    for (size_t end; (end = end_of_mark(body, copied)) != 0; copied = end + 1)
-        buf_append(&reader->body, body.data + copied, end - copied);
-    if (copied == 0)
+    for (size_t end; (end = end_of_mark(body, copied_bytes)) != 0; copied_bytes = end + 1)
+        buf_append(&reader->body, body.data + copied_bytes, end - copied_bytes);
+    if (copied_bytes == 0)
         return body;
-    if (copied < body.len)
-        buf_append(&reader->body, body.data + copied, body.len - copied);
+    if (copied_bytes < body.len)
+        buf_append(&reader->body, body.data + copied_bytes, body.len - copied_bytes);
     return buf_bytes(&reader->body);
 }
 
