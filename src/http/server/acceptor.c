@@ -30,10 +30,10 @@ void acceptor_release(struct loop *loop, const struct place *place)
 }
 
 /* Adds a listener to the loop's epoll descriptor, or removes it. */
-static void watch_listener(struct loop *loop, int index, bool watch)
+static void watch_listener(struct loop *loop, int listener_index, bool watch)
 {
-    struct listen_socket *listener = &loop->http->listeners[index];
-    struct epoll_event event = {.events = EPOLLIN, .data.u64 = SOURCE_LISTENER + (uint64_t)index};
+    struct listen_socket *listener = &loop->http->listeners[listener_index];
+    struct epoll_event event = {.events = EPOLLIN, .data.u64 = SOURCE_LISTENER + (uint64_t)listener_index};
     if (listener->fd < 0 || listener->is_watched == watch)
         return;
 
@@ -51,16 +51,16 @@ static void watch_listeners(struct loop *loop, bool watch)
 
 /* Returns whether the listener's lobby has room for another connection. If not, sets is_full, so that places_leave
  * wakes the first loop when there is room again. */
-static bool can_accept(struct http *http, int index)
+static bool can_accept(struct http *http, int listener_index)
 {
-    struct listen_socket *listener = &http->listeners[index];
-    if (!places_lobby_is_full(http, index))
+    struct listen_socket *listener = &http->listeners[listener_index];
+    if (!places_lobby_is_full(http, listener_index))
         return true;
 
     /* Set is_full and then check the count again; places_leave lowers the count and then checks is_full. So if a
      * connection closes at the same time, either this check sees the lower count, or places_leave sees the flag. */
     atomic_store(&listener->is_full, true);
-    if (places_lobby_is_full(http, index))
+    if (places_lobby_is_full(http, listener_index))
         return false;
     atomic_store(&listener->is_full, false);
     return true;
@@ -70,18 +70,18 @@ static bool can_accept(struct http *http, int index)
  * lobby, returns the loop with the most idle connections instead, so that it can close one to make room. */
 static struct loop *choose_loop(struct http *http, bool is_in_lobby)
 {
-    struct loop *ret = &http->loops[0];
+    struct loop *best = &http->loops[0];
     for (uint32_t i = 1; i < http->loops_count; i++) {
         struct loop *loop = &http->loops[i];
         bool is_better;
         if (is_in_lobby)
-            is_better = atomic_load(&loop->idle_count) > atomic_load(&ret->idle_count);
+            is_better = atomic_load(&loop->idle_count) > atomic_load(&best->idle_count);
         else
-            is_better = atomic_load(&loop->connections_count) < atomic_load(&ret->connections_count);
+            is_better = atomic_load(&loop->connections_count) < atomic_load(&best->connections_count);
         if (is_better)
-            ret = loop;
+            best = loop;
     }
-    return ret;
+    return best;
 }
 
 /* Handles an error of accept(). Returns whether the caller should try the next connection. */
@@ -120,13 +120,13 @@ static void limit_unacknowledged(const struct http *http, int fd)
 
 /* Accepts one connection on the listener with this index, and passes it to a loop. Returns whether the caller should
  * try to accept another. */
-static bool accept_one(struct loop *loop, int index)
+static bool accept_one(struct loop *loop, int listener_index)
 {
     struct http *http = loop->http;
     struct accepted *accepted = alloc(sizeof(*accepted));
     *accepted = (struct accepted){.item = {.kind = MAIL_ACCEPTED}, .address_len = sizeof(accepted->address)};
-    accepted->fd = accept4(http->listeners[index].fd, (struct sockaddr *)&accepted->address, &accepted->address_len,
-                           SOCK_NONBLOCK | SOCK_CLOEXEC);
+    accepted->fd = accept4(http->listeners[listener_index].fd, (struct sockaddr *)&accepted->address,
+                           &accepted->address_len, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (accepted->fd < 0) {
         int fault = errno;
         free(accepted);
@@ -138,7 +138,7 @@ static bool accept_one(struct loop *loop, int index)
 
     /* Count the connection before it is passed on, so that the next one already sees it in the limits. */
     struct address_key key = address_key_of((struct sockaddr *)&accepted->address);
-    accepted->place = places_enter(http, index, address_limits_add(&http->address_limits, key));
+    accepted->place = places_enter(http, listener_index, address_limits_add(&http->address_limits, key));
     atomic_fetch_add(&http->shared.connections_count, 1);
     struct loop *target = choose_loop(http, accepted->place.kind == PLACE_LOBBY);
     atomic_fetch_add(&target->connections_count, 1);
@@ -152,13 +152,13 @@ static bool accept_one(struct loop *loop, int index)
 
 void acceptor_accept(struct loop *loop, enum source source)
 {
-    int index = (int)source - SOURCE_LISTENER;
+    int listener_index = (int)source - SOURCE_LISTENER;
     for (int i = 0; i < HTTP_ACCEPTS_PER_TURN; i++) {
-        if (!can_accept(loop->http, index)) {
-            watch_listener(loop, index, /* watch */ false);
+        if (!can_accept(loop->http, listener_index)) {
+            watch_listener(loop, listener_index, /* watch */ false);
             return;
         }
-        if (!accept_one(loop, index))
+        if (!accept_one(loop, listener_index))
             return;
     }
 }

@@ -27,7 +27,8 @@ void connection_extend_deadline(struct exchange *ex, uint64_t bytes, uint64_t ti
 {
     struct connection *connection = connection_of(ex);
 
-    /* The bytes earn as much time as the slowest allowed client would need for them. */
+    /* The bytes earn as much time as the slowest allowed client would need for them. That minimum speed is higher while
+     * all places are in use. */
     bool is_full = places_are_full(connection->loop->http, connection->exchange.listener);
     uint64_t least_per_s = is_full ? HTTP_MIN_BYTES_PER_S_FULL : HTTP_MIN_BYTES_PER_S;
     uint64_t earned_ms = bytes * 1000 / least_per_s;
@@ -52,7 +53,8 @@ void connection_become_idle(struct connection *connection)
 {
     struct loop *loop = connection->loop;
 
-    /* Only a client's place is kept between requests, and so can be freed for a new connection. */
+    /* The list of idle connections serves to free a place for a new client. Connections in the lobby and those in an
+     * operator's place do not belong there: they are closed after one request. */
     if (connection->place.kind != PLACE_CLIENT)
         return;
     connection_end_idle(connection); /* still in the list if the headers were never complete */
@@ -129,7 +131,7 @@ enum err connection_leave_lobby(struct connection *connection, struct why *why)
 
     /* Try a free place of a client, then one of an operator, then the place of an idle connection. */
     bool has_place = places_move(http, &connection->place, PLACE_CLIENT);
-    if (!has_place && request_is_health_check(&ex->req))
+    if (!has_place && request_is_health_check(&ex->req)) /* it is answered from the lobby */
         return OK;
     if (!has_place && ex->caller_kind == CALLER_OPERATOR)
         has_place = places_move(http, &connection->place, PLACE_OPERATOR);
@@ -148,20 +150,21 @@ enum err connection_leave_lobby(struct connection *connection, struct why *why)
  * So a client that floods the lobby loses its own connections, and not those of a health check with a slow network. */
 static struct connection *choose_to_close(struct list *lobby)
 {
-    struct connection *ret = NULL;
-    unsigned most = 0;
+    struct connection *chosen = NULL;
+    unsigned highest_count = 0;
     LIST_EACH (item, lobby) {
         struct connection *connection = CONTAINER_OF(item, struct connection, lobby_link);
-        /* Other threads change the count of the chosen address, so do not compare it with itself. */
-        if (ret != NULL && connection->place.address == ret->place.address)
+        /* The list has the oldest first, so skip later connections of the chosen address. Comparing would not do:
+         * another thread may have raised that address's count since it was read. */
+        if (chosen != NULL && connection->place.address == chosen->place.address)
             continue;
         unsigned count = atomic_load(&connection->place.address->in_lobby);
-        if (ret == NULL || count > most) {
-            ret = connection;
-            most = count;
+        if (chosen == NULL || count > highest_count) {
+            chosen = connection;
+            highest_count = count;
         }
     }
-    return ret;
+    return chosen;
 }
 
 void connection_trim_lobbies(struct loop *loop)
@@ -174,7 +177,8 @@ void connection_trim_lobbies(struct loop *loop)
         while (loop->lobbies[i].count > places_lobby_share(loop->http, i)) {
             struct connection *connection = choose_to_close(&loop->lobbies[i].connections);
 
-            /* A new connection gets some time to send its head. Come back when that is over. */
+            /* A new connection gets some time to send its headers; in the lobby, idle_since_ms is when it was opened.
+             * Come back when that time is over. next_trim_ms is 0 until a lobby has set it. */
             uint64_t due_ms = connection->idle_since_ms + HTTP_LOBBY_GRACE_MS;
             if (loop->now_ms < due_ms) {
                 if (loop->next_trim_ms == 0 || due_ms < loop->next_trim_ms)

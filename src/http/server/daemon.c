@@ -109,7 +109,8 @@ struct daemon *daemon_choose(struct loop *loop)
             return daemon;
     }
 
-    if (daemon_start(loop, &why) != OK) /* after an error, the last daemon takes the connection anyway */
+    /* All are full. A new daemon becomes the last in the list. If it cannot start, the last old one is overfilled. */
+    if (daemon_start(loop, &why) != OK)
         log_every(1000, LOG_LEVEL_WARN, "http", "cannot add an instance of the HTTP library", "why=%s",
                   LOG_QUOTED(why.text));
     return CONTAINER_OF(loop->daemons.previous, struct daemon, link);
@@ -132,7 +133,8 @@ void daemons_schedule_ready(struct loop *loop)
 void daemons_run(struct loop *loop)
 {
     /* A loop's only daemon runs in every turn. */
-    if (loop->daemons.next == loop->daemons.previous)
+    bool has_one_daemon = loop->daemons.next == loop->daemons.previous;
+    if (has_one_daemon)
         daemon_schedule(CONTAINER_OF(loop->daemons.next, struct daemon, link));
     if (list_is_empty(&loop->busy_daemons))
         return;

@@ -70,8 +70,8 @@ static void count_request(struct loop *loop, const struct request *req, uint64_t
     struct http_stats *stats = loop->stats;
 
     /* Requests without a route use the last entry. by_class counts 1xx, 2xx and so on. */
-    uint8_t at = req->route == NULL ? STATS_ROUTES_MAX - 1 : loop->http->stats_of_route[req->route - routes];
-    stats_add(&stats->routes[at].by_class[req->status / 100 - 1], 1);
+    uint8_t route_index = req->route == NULL ? STATS_ROUTES_MAX - 1 : loop->http->stats_of_route[req->route - routes];
+    stats_add(&stats->routes[route_index].by_class[req->status / 100 - 1], 1);
     if (req->status >= 500)
         stats_add(&stats->failed[reply_public_error(req->err)], 1);
     stats_add(&stats->unauthorized, req->status == 401);
@@ -94,7 +94,7 @@ void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_co
     *request_context = NULL;
 
     /* If the client has disconnected during a wait or a stream, no handler will free the results of the calls. */
-    if (ex->stage == REQUEST_WAITING || ex->stream_more != NULL) /* the client has disconnected */
+    if (ex->stage == REQUEST_WAITING || ex->stream_more != NULL)
         for (uint32_t i = 0; i < ex->req.calls_count; i++)
             node_call_free_result(&ex->req.calls[i]);
 
@@ -127,7 +127,7 @@ static void note_leader(struct request *req)
  * handler has asked for. A slow handler is passed to a worker thread instead. */
 static enum MHD_Result run_handler(struct exchange *ex, request_handler *handler)
 {
-    connection_set_deadline(ex, 0);
+    connection_set_deadline(ex, 0); /* the client has no deadline while the server works */
     ex->waits = false;
 
     /* Work that may be long, or may wait for the disk, must not hold up the event loop. */
@@ -139,7 +139,7 @@ static enum MHD_Result run_handler(struct exchange *ex, request_handler *handler
     }
 
     handler(&ex->req);
-    ex->answers = NULL;
+    ex->answers = NULL; /* what exchange_read_ahead has read was only for this handler */
     if (!ex->waits)
         return response_queue(ex);
 
@@ -185,14 +185,18 @@ static enum caller_kind classify_caller(struct request *req)
     return (roles & operator_roles) != 0 ? CALLER_OPERATOR : CALLER_CLIENT;
 }
 
-/* Returns whether the request must be refused at once if the memory for its kind of caller is used up. Health checks
- * never are. Requests without a token have no body, and most of their replies are static, so of these only
- * /readyz?maintenance, which waits, is refused. */
+/* Returns whether the request must be refused at once if the memory for its kind of caller is used up. */
 static bool is_refused_without_memory(const struct exchange *ex)
 {
     if (request_is_health_check(&ex->req))
         return false;
-    return ex->caller_kind != CALLER_ANONYMOUS || request_is_always_served(&ex->req);
+    if (ex->caller_kind != CALLER_ANONYMOUS)
+        return true;
+
+    /* A request without a token needs almost no memory: it has no body, and most of its replies are static. The
+     * exception is /readyz?maintenance, which waits. It is the only request to an "always served" route that does not
+     * count as a health check. */
+    return request_is_always_served(&ex->req);
 }
 
 /* Reads the head, finds the route, and checks the request against it. Errors are described in req.refusal_why. */
@@ -200,7 +204,7 @@ static enum err check_head(struct exchange *ex, const char *method, const char *
 {
     struct request *req = &ex->req;
     enum err err = head_read(ex, method, version, &req->refusal_why);
-    request_set_id(req);
+    request_set_id(req); /* the reply to a malformed head needs an id too */
     if (err != OK) {
         ex->must_close = true;                 /* it is unknown where the next request begins */
         request_find_route(req, method, NULL); /* only for the format of the error */
@@ -293,14 +297,14 @@ static void discard_body(struct exchange *ex, enum err err)
 static void reserve_body(struct exchange *ex, size_t len)
 {
     struct buf *body = &ex->body_buf;
-    uint64_t whole = ex->req.headers.content_length;
+    uint64_t content_length = ex->req.headers.content_length;
     bool is_growing = body->len + len > body->capacity;
     if (!is_growing || body->len < BODY_RESERVE_AFTER_BYTES)
         return;
 
-    bool has_more_to_come = whole > body->len + len;
-    if (has_more_to_come && whole <= HTTP_TUNED(ex->req.http, max_body_bytes))
-        buf_reserve(body, (size_t)whole - body->len);
+    bool has_more_to_come = content_length > body->len + len;
+    if (has_more_to_come && content_length <= HTTP_TUNED(ex->req.http, max_body_bytes))
+        buf_reserve(body, (size_t)content_length - body->len);
 }
 
 /* Call this after len more bytes of a body have arrived. Suspends the connection briefly after each
@@ -319,29 +323,36 @@ static void pause_body_if_due(struct exchange *ex, size_t len)
     list_append(&loop_of(ex)->sleepers, &ex->wake_link);
 }
 
+/* Appends len bytes to the body, if the limits on its size and on memory allow that. ex->received_bytes already
+ * includes them. Errors are described in req.refusal_why. */
+static enum err collect_body(struct exchange *ex, const char *data, size_t len)
+{
+    uint64_t max = HTTP_TUNED(ex->req.http, max_body_bytes);
+    if (ex->received_bytes > max)
+        return why_set(&ex->req.refusal_why, ERR_TOO_LARGE, "the body is too large: 'http.max_body_bytes' is %" PRIu64,
+                       max);
+    enum err err = inflight_take(ex, ex->received_bytes, &ex->req.refusal_why);
+    if (err != OK)
+        return err;
+
+    reserve_body(ex, len);
+    buf_append(&ex->body_buf, data, len);
+    inflight_set(ex, ex->body_buf.len);
+    return OK;
+}
+
 /* Handles the next len bytes of the body. Returns MHD_NO, which closes the connection, if there is too much to
  * discard. */
 static enum MHD_Result on_body(struct exchange *ex, const char *data, size_t len)
 {
-    uint64_t max = HTTP_TUNED(ex->req.http, max_body_bytes);
     ex->received_bytes += len;
     stats_add(&loop_of(ex)->stats->received_bytes, len);
     connection_extend_deadline(ex, len, ex->req.http->options.body_timeout_ms);
 
     if (ex->stage == REQUEST_BODY) {
-        enum err err = OK;
-        if (ex->received_bytes > max)
-            err = why_set(&ex->req.refusal_why, ERR_TOO_LARGE,
-                          "the body is too large: 'http.max_body_bytes' is %" PRIu64, max);
-        else
-            err = inflight_take(ex, ex->received_bytes, &ex->req.refusal_why);
-        if (err == OK) {
-            reserve_body(ex, len);
-            buf_append(&ex->body_buf, data, len);
-            inflight_set(ex, ex->body_buf.len);
-        } else {
+        enum err err = collect_body(ex, data, len);
+        if (err != OK)
             discard_body(ex, err);
-        }
     }
 
     if (ex->received_bytes > ex->max_discarded_bytes)
@@ -365,9 +376,8 @@ static enum MHD_Result on_body_end(struct exchange *ex)
     return run_handler(ex, ex->req.refusal == OK ? ex->req.route->run : refuse_run);
 }
 
-/* Checks the token and the memory limit again after a wait. Returns false, with req.refusal set, if the request must
- * be refused. Memory is checked only after READ calls: after other calls the next handler must run, because it frees
- * their results. */
+/* Checks the token and the memory limit again after a wait. Returns false, with req.refusal set, if the request must be
+ * refused. */
 static bool can_continue(struct exchange *ex)
 {
     if (ex->req.is_reader)
@@ -375,6 +385,8 @@ static bool can_continue(struct exchange *ex)
     if (ex->req.refusal != OK)
         return false;
 
+    /* A refusal skips the next handler, which normally frees the results of the calls. Only the answers to READ calls
+     * are freed without it, so memory is checked only after those. Taking 0 bytes checks that some is left. */
     bool has_read = ex->req.calls_count > 0 && ex->req.calls[0].kind == NODE_CALL_READ;
     if (has_read && request_can_drop_reply(&ex->req))
         ex->req.refusal = inflight_take(ex, 0, &ex->req.refusal_why);

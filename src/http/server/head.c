@@ -25,8 +25,8 @@ enum { BLANK = 1, COLON = 1, LINE_END = 2 };
 /* What on_header has found in the header lines so far. */
 struct head_scan {
     struct exchange *ex;
-    size_t usual_size; /* size of the lines so far in the usual form */
-    uintptr_t next;    /* expected address of the next line: right after the CR LF of the previous one */
+    size_t usual_size;           /* size of the lines so far in the usual form */
+    uintptr_t next_line_address; /* expected address of the next line: right after the CR LF of the previous one */
     bool is_malformed, has_gap;
 };
 
@@ -167,12 +167,12 @@ static bool hides_framing(const char *name)
  * trimmed: that library does not decode "chunked ", so the value must be refused. */
 static const char *trim_value(struct exchange *ex, const char *name, const char *value, size_t len)
 {
-    size_t kept = len;
-    while (kept > 0 && (value[kept - 1] == ' ' || value[kept - 1] == '\t'))
-        kept--;
-    if (kept == len || strcasecmp(name, "Transfer-Encoding") == 0)
+    size_t trimmed_len = len;
+    while (trimmed_len > 0 && (value[trimmed_len - 1] == ' ' || value[trimmed_len - 1] == '\t'))
+        trimmed_len--;
+    if (trimmed_len == len || strcasecmp(name, "Transfer-Encoding") == 0)
         return value;
-    return arena_string(&ex->req.arena, bytes_of(value, kept));
+    return arena_string(&ex->req.arena, bytes_of(value, trimmed_len));
 }
 
 /* Returns whether a header line is well-formed. A name that is shorter than name_len has a NUL in it. */
@@ -195,8 +195,8 @@ static enum MHD_Result on_header(void *cls, enum MHD_ValueKind kind, const char 
     }
 
     /* Keep track of the addresses and the size for check_layout. */
-    head->has_gap |= (uintptr_t)name != head->next;
-    head->next = (uintptr_t)value + value_len + LINE_END;
+    head->has_gap |= (uintptr_t)name != head->next_line_address;
+    head->next_line_address = (uintptr_t)value + value_len + LINE_END;
     head->usual_size += name_len + COLON + BLANK + value_len + LINE_END;
 
     keep_header(&head->ex->req.headers, name, trim_value(head->ex, name, value, value_len));
@@ -225,7 +225,7 @@ static enum err check_layout(const struct head_scan *head, const char *method, s
     size_t usual_size = head->usual_size + LINE_END;
 
     /* The head begins at `method`, and must end with one empty line after the last header. */
-    bool has_gap = head->has_gap || head->next + LINE_END - (uintptr_t)method != size;
+    bool has_gap = head->has_gap || head->next_line_address + LINE_END - (uintptr_t)method != size;
     head->ex->must_close |= has_gap || size != usual_size;
 
     bool may_be_cut = has_gap || size > usual_size;
@@ -242,7 +242,7 @@ static enum err check_framing(const struct request_headers *headers, bool is_htt
 {
     if (headers->hosts_count > 1 || (headers->hosts_count == 0 && !is_http_1_0))
         return why_set(why, ERR_BAD_REQUEST, "a request must have exactly one 'Host'");
-    /* Never guess which length is right. HTTP/1.0 has no transfer codings. */
+    /* The body must have one unambiguous length: never guess which of two is right. HTTP/1.0 has no chunks. */
     if (headers->has_bad_length || (headers->is_chunked && (headers->has_content_length || is_http_1_0)))
         return why_set(why, ERR_BAD_REQUEST, "Content-Length must be a single number, without Transfer-Encoding");
     if (headers->has_other_coding)
@@ -254,9 +254,10 @@ enum err head_read(struct exchange *ex, const char *method, const char *version,
 {
     /* The library's strings point into the received head, which begins with `method`. The first header should follow
      * the request line directly. */
-    size_t first_line = strlen(method) + BLANK + ex->req.target.len + BLANK + strlen(version);
-    struct head_scan head = {
-        .ex = ex, .usual_size = first_line + LINE_END, .next = (uintptr_t)method + first_line + LINE_END};
+    size_t request_line_len = strlen(method) + BLANK + ex->req.target.len + BLANK + strlen(version);
+    struct head_scan head = {.ex = ex,
+                             .usual_size = request_line_len + LINE_END,
+                             .next_line_address = (uintptr_t)method + request_line_len + LINE_END};
     if (!is_good_target(ex->req.target))
         return why_set(why, ERR_BAD_REQUEST, "the request target must not have blanks or control characters");
 
@@ -267,7 +268,8 @@ enum err head_read(struct exchange *ex, const char *method, const char *version,
                        "folded lines, control characters, or a blank before the colon");
 
     bool is_http_1_0 = strcmp(version, "HTTP/1.0") == 0;
-    /* Close after a chunked body: only the library sees the chunk headers, and every version accepts invalid ones. */
+    /* Every version of the library accepts invalid chunk headers, and does not show them to the server. A proxy could
+     * then disagree about where the next request begins. So the connection is closed after a chunked body. */
     ex->must_close |= ex->req.headers.is_chunked;
     enum err err = check_framing(&ex->req.headers, is_http_1_0, why);
     if (err == OK && !head_library_is_strict())

@@ -23,11 +23,14 @@
 static void on_notification(void *arg, const struct node_notification *notifications, uint32_t count)
 {
     struct http *http = arg;
-    for (uint32_t i = 0; i < http->loops_count; i++)
-        if (count > 0 && watch_notify(&http->loops[i].watch, notifications, count))
-            mailbox_wake(&http->loops[i].mailbox);
+    for (uint32_t i = 0; i < http->loops_count; i++) {
+        struct loop *loop = &http->loops[i];
+        bool has_readers_to_resume = count > 0 && watch_notify(&loop->watch, notifications, count);
+        if (has_readers_to_resume)
+            mailbox_wake(&loop->mailbox);
         else
-            mailbox_deliver(&http->loops[i].mailbox);
+            mailbox_deliver(&loop->mailbox); /* wakes the loop only if its mailbox has items */
+    }
 }
 
 const char *http_admin_address(const struct http *http)
@@ -60,7 +63,8 @@ static void stop_and_free(struct http *http)
     worker_stop(&http->worker);
     worker_stop(&http->read_threads);
 
-    for (int i = 0; i < LISTENERS; i++) /* so that places_leave does not wake a closed loop */
+    /* While is_full is set, closing a connection can wake the first loop. That must not happen once it is closed. */
+    for (int i = 0; i < LISTENERS; i++)
         atomic_store(&http->listeners[i].is_full, false);
     for (uint32_t i = 0; i < http->loops_count; i++)
         loop_close(&http->loops[i]);
@@ -218,7 +222,8 @@ bool http_begin_restart_check(struct http *http)
     struct restart_check *check = &http->shared.restart_check;
     mutex_lock(&check->lock);
 
-    /* Requests take increasing numbers (`asked`). The check that begins now serves all that have asked so far. */
+    /* Each request takes the next number, `asked`, and those up to `ended` have their result. The check that begins now
+     * serves all that have asked so far. */
     check->begun = check->asked;
     bool is_wanted = check->begun > check->ended;
     mutex_unlock(&check->lock);

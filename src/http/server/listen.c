@@ -144,16 +144,17 @@ uint32_t listen_raise_limit(uint32_t max_connections)
      * client, three for the daemon itself, and those for its part of the connections that wait above the limit (the
      * lobby of places.h). */
     enum { PER_DAEMON = HTTP_DAEMON_CONNECTIONS + 3 + HTTP_DAEMON_CONNECTIONS / HTTP_LOBBY_DIVISOR };
-    uint64_t needed = (uint64_t)max_connections * PER_DAEMON / HTTP_DAEMON_CONNECTIONS + HTTP_OTHER_DESCRIPTORS;
+    uint64_t needed_fds = (uint64_t)max_connections * PER_DAEMON / HTTP_DAEMON_CONNECTIONS + HTTP_OTHER_DESCRIPTORS;
     uint64_t limit = process_raise_file_limit();
-    if (limit >= needed)
+    if (limit >= needed_fds)
         return max_connections;
 
-    /* Clients must not take the descriptors that the store needs. */
-    uint64_t left = limit - MIN(limit / 2, (uint64_t)HTTP_OTHER_DESCRIPTORS);
-    uint32_t allowed = (uint32_t)MIN(left * HTTP_DAEMON_CONNECTIONS / PER_DAEMON, (uint64_t)max_connections);
+    /* The limit is too low, so allow fewer connections. First set descriptors aside for the store and the rest of the
+     * process, but at most half of them. */
+    uint64_t fds_for_clients = limit - MIN(limit / 2, (uint64_t)HTTP_OTHER_DESCRIPTORS);
+    uint32_t allowed = (uint32_t)MIN(fds_for_clients * HTTP_DAEMON_CONNECTIONS / PER_DAEMON, (uint64_t)max_connections);
     log_warn("http", "the limit of open files is too low for 'http.max_connections'",
-             "limit=%" PRIu64 " needed=%" PRIu64 " max_connections=%u allowed=%u", limit, needed, max_connections,
+             "limit=%" PRIu64 " needed=%" PRIu64 " max_connections=%u allowed=%u", limit, needed_fds, max_connections,
              allowed);
     return allowed;
 }

@@ -43,6 +43,21 @@ enum {
     END_IDLE_MS = 200 /* at shutdown, how long a connection must have been idle; see has_active_client */
 };
 
+/* Takes back a request for which a worker thread has run a handler, or has written a part of its stream. */
+static void continue_after_worker(struct exchange *ex)
+{
+    /* The connection's deadline was paused meanwhile. */
+    connection_set_deadline(ex, connection_of(ex)->left_ms);
+
+    /* If a handler has asked for a wait, the connection stays suspended. A stream starts its waits itself, once it is
+     * resumed. */
+    bool has_run_handler = ex->stage == REQUEST_ON_WORKER;
+    if (has_run_handler && ex->waits)
+        suspend_wait(ex);
+    else
+        suspend_resume(ex);
+}
+
 /* Handles what other threads have put into the mailbox: new connections, and requests that return from the node or
  * from a worker. */
 static void take_mail(struct loop *loop)
@@ -57,25 +72,21 @@ static void take_mail(struct loop *loop)
         }
 
         struct exchange *ex = CONTAINER_OF(item, struct exchange, mail);
-        /* MAIL_WORKED: a worker thread has run a handler of the request. The connection's deadline, which was
-         * paused, runs again. If the handler has asked for a wait, the connection stays suspended. */
         if (item->kind == MAIL_WORKED)
-            connection_set_deadline(ex, connection_of(ex)->left_ms);
-        if (item->kind == MAIL_WORKED && ex->stage == REQUEST_ON_WORKER && ex->waits)
-            suspend_wait(ex);
+            continue_after_worker(ex);
         else
             suspend_resume(ex);
     }
 }
 
-/* Waits for events until next_ms (0: no limit), and handles them. Does not wait if has_more is set or the mailbox is
+/* Waits for events until next_ms (0: no limit), and handles them. Does not wait if has_work_left is set or the mailbox is
  * not empty. */
-static void poll_sources(struct loop *loop, bool has_more, uint64_t next_ms)
+static void poll_sources(struct loop *loop, bool has_work_left, uint64_t next_ms)
 {
     struct epoll_event events[EVENTS_MAX];
     uint64_t left_ms = next_ms > loop->now_ms ? next_ms - loop->now_ms : 0;
     int timeout_ms = next_ms == 0 ? -1 : (int)left_ms;
-    if (has_more || !mailbox_fall_asleep(&loop->mailbox))
+    if (has_work_left || !mailbox_fall_asleep(&loop->mailbox))
         timeout_ms = 0;
 
     int count = epoll_wait(loop->poll_fd, events, EVENTS_MAX, timeout_ms);
@@ -97,8 +108,8 @@ static void poll_sources(struct loop *loop, bool has_more, uint64_t next_ms)
  * for events, at most once per millisecond, so that new connections are still accepted. */
 static void wait_for_work(struct loop *loop)
 {
-    bool has_more = !list_is_empty(&loop->busy_daemons);
-    if (has_more && loop->polled_ms == loop->now_ms)
+    bool has_work_left = !list_is_empty(&loop->busy_daemons);
+    if (has_work_left && loop->polled_ms == loop->now_ms)
         return;
     loop->polled_ms = loop->now_ms;
 
@@ -114,7 +125,7 @@ static void wait_for_work(struct loop *loop)
     if (loop == &loop->http->loops[0]) /* the loop that accepts connections */
         next_ms = acceptor_next_ms(loop, next_ms);
 
-    poll_sources(loop, has_more, next_ms);
+    poll_sources(loop, has_work_left, next_ms);
 }
 
 /* For a shutdown: returns whether a client waits for a reply, or used its connection recently and may be sending the

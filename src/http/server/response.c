@@ -105,7 +105,7 @@ void response_indent(struct exchange *ex)
     ex->static_body = BYTES_NONE;
     buf_done(&ex->req.out);
     ex->req.out = indented;
-    ex->is_pretty = false;
+    ex->is_pretty = false; /* so that a second call does nothing */
 }
 
 /* Records that len more bytes were passed to the library, and gives the client more time for them. */
@@ -136,6 +136,16 @@ static ssize_t read_reply(void *cls, uint64_t offset, char *to, size_t max)
     return copy_to_library(ex, to, max);
 }
 
+/* Makes a stream wait for HTTP_MEMORY_PAUSE_MS. A stream can wait only for calls or for changes, so this is a wait for
+ * changes in no channel. */
+static void pause_for_memory(struct request *req)
+{
+    /* The wait clears calls_count. Restore it, because the stream has not taken the results of its calls yet. */
+    uint32_t calls_count = req->calls_count;
+    request_wait_changes(req, /* no interests */ NULL, 0, clock_mono_ms() + HTTP_MEMORY_PAUSE_MS, /* next */ NULL);
+    req->calls_count = calls_count;
+}
+
 enum stream_next response_write_part(struct exchange *ex)
 {
     struct why why;
@@ -143,22 +153,18 @@ enum stream_next response_write_part(struct exchange *ex)
     ex->streamed = 0;
     ex->waits = false;
 
-    /* If access is withdrawn, a raw download is broken off, so that it does not look complete. */
+    /* A stream ends if a reload of the tokens has withdrawn its access. A raw download is broken off instead, so that
+     * it does not look complete. */
     if (access_check_again(&ex->req, &why) != OK)
         return ex->req.media == MEDIA_RAW ? STREAM_BREAKS : STREAM_ENDS;
 
     /* While memory is short, pause instead of writing. At shutdown the stream must run anyway, so that it can end.
      * Taking 0 bytes only checks that some memory is left. */
     enum stream_next ret = STREAM_WAITS;
-    if (http_is_stopping(ex->req.http) || inflight_take(ex, 0, &why) == OK) {
+    if (http_is_stopping(ex->req.http) || inflight_take(ex, 0, &why) == OK)
         ret = ex->stream_more(&ex->req);
-    } else {
-        uint32_t calls_count = ex->req.calls_count;
-        request_wait_changes(&ex->req, /* no interests */ NULL, 0, clock_mono_ms() + HTTP_MEMORY_PAUSE_MS,
-                             /* next */ NULL);
-        /* request_wait_changes has cleared the count, but the stream still needs the results of these calls */
-        ex->req.calls_count = calls_count;
-    }
+    else
+        pause_for_memory(&ex->req);
 
     /* A stream can wait for a long time, so it must not keep a large buffer meanwhile. */
     exchange_end_part(ex);
@@ -166,6 +172,28 @@ enum stream_next response_write_part(struct exchange *ex)
         buf_done(&ex->req.out);
     inflight_set(ex, exchange_memory(ex));
     return ret;
+}
+
+/* Suspends a stream until the next iteration of its event loop. The client has no deadline meanwhile. */
+static void suspend_until_next_turn(struct exchange *ex)
+{
+    ex->wake_ms = 1; /* a time in the past */
+    connection_set_deadline(ex, 0);
+    MHD_suspend_connection(connection_of(ex)->handle);
+    list_append(&loop_of(ex)->sleepers, &ex->wake_link);
+}
+
+/* Starts the wait that a stream has asked for: for calls, or for changes. The client has no deadline meanwhile. */
+static void suspend_stream(struct exchange *ex)
+{
+    bool waits_for_calls = ex->wake_ms == 0;
+    assert(ex->waits && (waits_for_calls || ex->watches));
+    connection_set_deadline(ex, 0);
+    MHD_suspend_connection(connection_of(ex)->handle);
+    if (waits_for_calls)
+        suspend_for_calls(ex);
+    else
+        suspend_for_changes(ex);
 }
 
 /* Callback that returns the next bytes of a stream when the client can take some. At most one part
@@ -189,10 +217,7 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
 
         /* Let the other requests of this loop run first. */
         if (!ex->has_part && request_should_yield(&ex->req)) {
-            ex->wake_ms = 1; /* a time in the past: resume in the next turn */
-            connection_set_deadline(ex, 0);
-            MHD_suspend_connection(connection_of(ex)->handle);
-            list_append(&loop_of(ex)->sleepers, &ex->wake_link);
+            suspend_until_next_turn(ex);
             return 0;
         }
 
@@ -204,18 +229,11 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
         case STREAM_AGAIN:
             break;
         case STREAM_WAITS:
-            /* The rows were not in memory. The next iteration passes the stream to a disk-read thread. */
+            /* If the stream waits only because its data was not in memory, the next iteration passes it to a disk-read
+             * thread. */
             if (ex->needs_disk)
                 break;
-
-            /* The stream waits either for calls (wake_ms is 0) or for changes. */
-            assert(ex->waits && (ex->wake_ms == 0 || ex->watches));
-            connection_set_deadline(ex, 0);
-            MHD_suspend_connection(connection_of(ex)->handle);
-            if (ex->wake_ms == 0)
-                suspend_for_calls(ex);
-            else
-                suspend_for_changes(ex);
+            suspend_stream(ex);
             return 0;
         case STREAM_ENDS: /* the client still has to read the last chunk */
             connection_extend_deadline(ex, 0, ex->req.http->options.reply_timeout_ms);
@@ -297,7 +315,7 @@ enum MHD_Result response_queue(struct exchange *ex)
 
     struct MHD_Response *response = new_response(ex);
     assert(response != NULL && "out of memory");
-    bool is_complete = add_headers(ex, response);
+    bool has_all_headers = add_headers(ex, response);
 
     /* The client may read slowly, so keep only the reply in memory. This must follow add_headers, because header
      * values can be in the request's arena. */
@@ -311,7 +329,7 @@ enum MHD_Result response_queue(struct exchange *ex)
     /* If a header could not be added, close the connection instead of replying. For example, without Lethe-Next-Cursor
      * a list would seem complete. */
     enum MHD_Result ret =
-        is_complete ? MHD_queue_response(connection_of(ex)->handle, (unsigned)ex->req.status, response) : MHD_NO;
+        has_all_headers ? MHD_queue_response(connection_of(ex)->handle, (unsigned)ex->req.status, response) : MHD_NO;
     MHD_destroy_response(response);
     return ret;
 }

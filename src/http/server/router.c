@@ -227,9 +227,9 @@ void request_set_id(struct request *req)
         (void)origin_read_traceparent(bytes_of_string(parent), req->trace);
 
     const char *id = req->headers.request_id;
-    /* Each record in the delete log stores a request id. A delete job stores its job id there, and the certificate
-     * of erasure (the signed proof of the job) counts the records with that id. So a client's id that looks like a
-     * job id is replaced: it could falsify the count. */
+    /* Use the client's id, unless it looks like the id of a delete job. A delete is recorded with the id of its request
+     * or job, and a job's signed proof counts the records that have its id. A request with the same id would falsify
+     * that count. */
     if (id != NULL && origin_is_id(bytes_of_string(id)) && !looks_like_job_id(id)) {
         memcpy(req->id, id, strlen(id) + 1);
         return;
@@ -269,23 +269,23 @@ enum err request_find_route(struct request *req, const char *method, struct why 
     if (err != OK)
         return err;
 
-    const struct route *found = routes_find_path(&req->path);
-    if (found == NULL)
+    const struct route *path_route = routes_find_path(&req->path);
+    if (path_route == NULL)
         return why_set(why, ERR_NO_ROUTE, "unknown path%s", route_hint(&req->path));
 
     struct exchange *ex = exchange_of(req);
     ex->is_head = strcmp(method, "HEAD") == 0;
-    req->route = routes_find_method(found, ex->is_head ? "GET" : method);
+    req->route = routes_find_method(path_route, ex->is_head ? "GET" : method);
     if (req->route != NULL)
         return OK;
 
-    ex->allow = routes_allow(found, &req->arena);
+    ex->allow = routes_allow(path_route, &req->arena);
     if (strcmp(method, "OPTIONS") != 0)
         return why_set(why, ERR_METHOD_NOT_ALLOWED, "this path only allows %s%s", ex->allow, route_hint(&req->path));
 
-    /* OPTIONS needs only the channel, to name its leader. It succeeds even if the path is invalid, so that a browser
-     * sends the actual request and shows the error of that. */
-    (void)read_placeholders(req, found, NULL);
+    /* The reply to OPTIONS names the node that leads the channel's slot, so read the channel. Ignore an invalid one:
+     * browsers send OPTIONS before the actual request, and only the error of that request reaches the page. */
+    (void)read_placeholders(req, path_route, NULL);
     return OK;
 }
 
@@ -313,13 +313,13 @@ static enum err explain_query_error(struct request *req, const char *allowed, st
 /* Parses the query into req->query. It may have the route's parameters, and `pretty`. */
 static enum err read_query(struct request *req, struct why *why)
 {
-    static const char anywhere[] = "pretty";
+    static const char always_allowed[] = "pretty";
     char allowed[512];
     const char *parameters = req->route->parameters == NULL ? "" : req->route->parameters;
     if (req->path.query.len == 0)
         return OK;
 
-    int len = snprintf(allowed, sizeof(allowed), "%s %s", anywhere, parameters);
+    int len = snprintf(allowed, sizeof(allowed), "%s %s", always_allowed, parameters);
     assert(len > 0 && (size_t)len < sizeof(allowed));
     enum err err = query_parse(req->path.query, allowed, &req->arena, &req->query, why);
     if (err != OK)
@@ -394,15 +394,17 @@ static enum err check_conditions(const struct request *req, struct why *why)
 
 enum err request_read_head(struct request *req, const char *method, struct why *why)
 {
-    /* Find the route even if a check below fails, because the route decides the format of the error. */
+    /* The route decides the format of errors, so find it first. Its own error is returned only after the next two
+     * checks. */
     enum err err = request_find_route(req, method, why);
+
     /* With two Content-Type headers, a proxy may have checked a different one than this server uses. */
     if (req->headers.has_two_types)
         return why_set(why, ERR_BAD_REQUEST, "'Content-Type' must not be repeated");
     if (req->target.len > HTTP_MAX_TARGET_BYTES)
         return why_set(why, ERR_HEADERS_TOO_LARGE, "the request target must have at most %d bytes",
                        HTTP_MAX_TARGET_BYTES);
-    if (err != OK || req->route == NULL)
+    if (err != OK || req->route == NULL) /* OPTIONS has no route, and needs no further checks */
         return err;
 
     err = access_check(req, why); /* before the query, the placeholders and the body are checked */

@@ -111,13 +111,13 @@ void suspend_wait(struct exchange *ex)
     inflight_set(ex, exchange_memory(ex));
     ex->stage = REQUEST_WAITING;
 
-    /* Without a wake_ms, the request waits for calls. */
-    if (ex->wake_ms != 0 && ex->watches)
-        suspend_for_changes(ex);
-    else if (ex->wake_ms != 0)
-        list_append(&loop_of(ex)->sleepers, &ex->wake_link);
-    else
+    bool waits_for_calls = ex->wake_ms == 0;
+    if (waits_for_calls)
         suspend_for_calls(ex);
+    else if (ex->watches)
+        suspend_for_changes(ex);
+    else
+        list_append(&loop_of(ex)->sleepers, &ex->wake_link);
 }
 
 void suspend_for_worker(struct exchange *ex)
@@ -151,6 +151,8 @@ static void run_next_step(struct exchange *ex)
         ex->has_part = true;
     } else {
         ex->next(&ex->req);
+
+        /* Indent a finished reply here, for `?pretty`, so that the event loop need not. */
         if (!ex->waits && ex->stream_more == NULL)
             response_indent(ex);
     }
@@ -177,8 +179,9 @@ void suspend_run_on_read_thread(struct exchange *ex, uint32_t thread)
 static void refuse_late(struct request *req)
 {
     struct why why;
+
+    /* Free the results of the calls, as that handler would have. Those of READ calls are freed with the request. */
     for (uint32_t i = 0; i < req->calls_count; i++)
-        /* answers to reads are freed with the request; see exchange_keep_remote_answers */
         if (req->calls[i].kind != NODE_CALL_READ)
             node_call_free_result(&req->calls[i]);
     enum err err = why_set(&why, ERR_BUSY, "all threads that read from the disk were busy until the timeout");
@@ -202,7 +205,7 @@ void suspend_refuse_late(struct loop *loop)
 
 void suspend_resume(struct exchange *ex)
 {
-    /* suspend_for_changes has taken the connection off the loop's list. */
+    /* If the wait was for changes, suspend_for_changes has taken the connection off the loop's list. Put it back. */
     if (list_is_empty(&connection_of(ex)->link))
         list_append(&loop_of(ex)->connections, &connection_of(ex)->link);
 

@@ -92,14 +92,14 @@ static void mark_due(struct watch *watch, struct exchange *ex)
 
 /* Marks the readers of a topic that changed at this log index, except those that have already read that far. topic
  * may be NULL. */
-static void mark_topic_readers(struct watch *watch, struct topic *topic, uint64_t index)
+static void mark_topic_readers(struct watch *watch, struct topic *topic, uint64_t changed_index)
 {
     if (topic == NULL)
         return;
     LIST_EACH (item, &topic->waiters) {
         struct waiter *waiter = CONTAINER_OF(item, struct waiter, link);
         const struct request_interest *interest = &waiter->ex->interests[waiter - waiter->ex->waiters];
-        if (interest->index < index)
+        if (interest->index < changed_index)
             mark_due(watch, waiter->ex);
     }
 }
@@ -199,8 +199,8 @@ void watch_add(struct watch *watch, struct exchange *ex)
     mutex_unlock(&watch->lock);
     inflight_set(ex, exchange_memory(ex));
 
-    /* Look for earlier changes only now that the waiters are registered. A change is then either found here, or
-     * reported to watch_notify. */
+    /* The data or the tokens may have changed between the reader's last read and now. Check that only after the waiters
+     * are registered: a change is then either found here, or reported to watch_notify. */
     bool is_due = access_is_outdated(&ex->req);
     struct node *node = http_node(watch->http);
     for (uint32_t i = 0; i < ex->interests_count && !is_due; i++) {
@@ -208,7 +208,7 @@ void watch_add(struct watch *watch, struct exchange *ex)
 
         /* If this node cannot read the slot, another node must report its changes. */
         node_subscribe(node, interest->slot, ex->wake_ms);
-        /* catch a change between the reader's last read and the start of this wait */
+
         is_due = node_has_changed(node, interest->slot, interest->channel, interest->index);
     }
     if (is_due)
@@ -258,12 +258,12 @@ static uint64_t next_check_ms(struct watch *watch)
 
 uint64_t watch_next_ms(struct watch *watch, uint64_t next_ms)
 {
-    uint64_t due = next_check_ms(watch);
-    if (due == 0)
+    uint64_t check_ms = next_check_ms(watch);
+    if (check_ms == 0)
         return next_ms;
     if (next_ms == 0)
-        return due;
-    return MIN(due, next_ms);
+        return check_ms;
+    return MIN(check_ms, next_ms);
 }
 
 void watch_end_due_waits(struct watch *watch, uint64_t now_ms, void (*on_due)(struct exchange *ex))

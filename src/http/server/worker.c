@@ -34,22 +34,25 @@ static bool may_begin_handler(const struct worker_pool *worker)
     uint64_t now_ms = clock_mono_ms();
 
     /* Count the handlers that began less than WORKER_TURN_MS ago. */
-    uint32_t threads = atomic_load(&worker->started), busy = 0;
-    for (uint32_t i = 0; i < threads; i++)
-        busy += worker->turns[i].ends_ms > now_ms;
+    uint32_t threads_count = atomic_load(&worker->started), maybe_runnable_count = 0;
+    for (uint32_t i = 0; i < threads_count; i++)
+        maybe_runnable_count += worker->turns[i].ends_ms > now_ms;
 
     /* Subtract those that are blocked, for example on the disk. Asking the kernel is slow, so stop as soon as the
      * answer is known. */
-    uint32_t runnable = 0;
-    for (uint32_t i = 0; i < threads && busy >= worker->runnable_max && runnable < worker->runnable_max; i++) {
+    uint32_t runnable_count = 0;
+    for (uint32_t i = 0; i < threads_count; i++) {
+        bool is_decided = maybe_runnable_count < worker->runnable_max || runnable_count >= worker->runnable_max;
+        if (is_decided)
+            break;
         if (worker->turns[i].ends_ms <= now_ms)
             continue;
         if (thread_is_runnable(worker->turns[i].thread_id))
-            runnable++;
+            runnable_count++;
         else
-            busy--;
+            maybe_runnable_count--;
     }
-    return busy < worker->runnable_max;
+    return maybe_runnable_count < worker->runnable_max;
 }
 
 /* Waits until the first request may begin, and returns it. Returns NULL when the thread must end. The caller holds the
@@ -86,7 +89,8 @@ static struct exchange *take_next_request(struct worker_pool *worker, uint32_t n
         worker->turns[number] = (struct worker_turn){id, clock_mono_ms() + WORKER_TURN_MS};
     }
 
-    /* Another thread must now begin the next request, or poll until it may, or end. */
+    /* Wake another thread if requests remain and no thread is polling for them, or if the pool stops and the queue is
+     * empty, so that it can end. */
     bool has_requests = !list_is_empty(&worker->requests);
     bool needs_thread = has_requests && !worker->is_polled;
     bool is_finished = !has_requests && worker->must_end;
@@ -102,7 +106,9 @@ static void thread_main(void *arg)
     struct exchange *ex;
     uint32_t number = atomic_fetch_add(&worker->started, 1);
     int id = thread_id();
-    thread_never_preempt(); /* the event loops serve the short requests */
+
+    /* When this thread wakes up, it must not take the processor from an event loop, which serves short requests. */
+    thread_never_preempt();
     while ((ex = take_next_request(worker, number, id)) != NULL)
         worker->run(ex, number);
 }
@@ -175,7 +181,8 @@ void worker_take_late(struct worker_pool *worker, uint64_t ms, struct list *ret)
     uint64_t now_ms = clock_mono_ms();
     LIST_EACH (item, &worker->requests) {
         const struct exchange *ex = request_at(item);
-        if (ex->stage == REQUEST_ON_WORKER && !ex->has_written && now_ms >= ex->worker_since_ms + ms) {
+        bool is_stream = ex->stage != REQUEST_ON_WORKER;
+        if (!is_stream && !ex->has_written && now_ms >= ex->worker_since_ms + ms) {
             list_remove(item);
             list_append(ret, item);
         }

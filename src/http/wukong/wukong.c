@@ -52,11 +52,11 @@ static struct bytes other_uid(struct bytes id, struct bytes uid)
     if (uid.len == 0 || id.len <= uid.len + 1)
         return BYTES_NONE;
 
-    size_t rest = id.len - uid.len - 1;
+    size_t other_len = id.len - uid.len - 1;
     if (memcmp(id.data, uid.data, uid.len) == 0 && id.data[uid.len] == '@')
-        return bytes_of(id.data + uid.len + 1, rest);
-    if (memcmp(id.data + rest + 1, uid.data, uid.len) == 0 && id.data[rest] == '@')
-        return bytes_of(id.data, rest);
+        return bytes_of(id.data + uid.len + 1, other_len);
+    if (memcmp(id.data + other_len + 1, uid.data, uid.len) == 0 && id.data[other_len] == '@')
+        return bytes_of(id.data, other_len);
     return BYTES_NONE;
 }
 

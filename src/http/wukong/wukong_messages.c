@@ -152,12 +152,15 @@ void wukong_send_run(struct request *req)
     struct why why = {.err = OK};
     struct message_body *message = req->state = arena_zero(&req->arena, sizeof(*message));
     enum err err = read_message(req, message, &why);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
 
     random_salt(message->salt, sizeof(message->salt)); /* keeps a hash from revealing the text after a delete */
     struct command_part part = {.channel = req->channel, .messages = message, .messages_count = 1};
     struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
-    if (err == OK)
-        err = command_check(&command, &why);
+    err = command_check(&command, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -370,8 +373,8 @@ static void continue_after_preview(struct request *req)
         return;
     }
 
-    /* Here a demand means that the channel is forgotten. Its messages are gone, but the request is still recorded
-     * (store/forgotten.h), so that no undo brings them back. */
+    /* For a forgotten channel, the preview returns a "demand": a note of what the client wanted to delete. The messages
+     * are gone, but a command still records the demand (store/forgotten.h), so that no undo brings them back. */
     if (preview.demand.last_seq != 0) {
         state->parts.origin.demand = preview.demand;
         delete_parts_send(req, &state->parts, reply_after_forgotten);
@@ -387,21 +390,22 @@ static void continue_after_preview(struct request *req)
     delete_parts_send(req, &state->parts, reply_after_delete);
 }
 
-/* Reads a bound of the range from the member `name` or its alias `other`. If both are present, they must be equal. */
-static enum err read_bound(const struct jvalue *object, const char *name, const char *other, uint64_t *ret,
+/* Reads a bound of the range from the member `name` or its alias `alias`. If both are present, they must be equal. */
+static enum err read_bound(const struct jvalue *object, const char *name, const char *alias, uint64_t *ret,
                            struct why *why)
 {
-    uint64_t second = 0;
+    uint64_t alias_value = 0;
     enum err err = json_fields_number(object, name, 0, HTTP_MAX_INTEGER, ret, NULL, why);
     if (err == OK)
-        err = json_fields_number(object, other, 0, HTTP_MAX_INTEGER, &second, NULL, why);
+        err = json_fields_number(object, alias, 0, HTTP_MAX_INTEGER, &alias_value, NULL, why);
     if (err != OK)
         return err;
 
     if (jvalue_find(object, name) == NULL)
-        *ret = second;
-    else if (jvalue_find(object, other) != NULL && second != *ret)
-        return why_set(why, ERR_BAD_PARAMETER, "'%s' is %" PRIu64 ", but '%s' is %" PRIu64, name, *ret, other, second);
+        *ret = alias_value;
+    else if (jvalue_find(object, alias) != NULL && alias_value != *ret)
+        return why_set(why, ERR_BAD_PARAMETER, "'%s' is %" PRIu64 ", but '%s' is %" PRIu64, name, *ret, alias,
+                       alias_value);
 
     if (*ret == 0)
         return why_set(why, ERR_BAD_PARAMETER, "'%s' must be a whole number above 0", name);
