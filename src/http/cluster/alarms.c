@@ -141,16 +141,19 @@ void alarm_clear_run(struct request *req)
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
         err = parse_alarm_id(req, &owner, &kind, &why);
+    if (err != OK) {
+        reply_problem(req, err, &why);
+        return;
+    }
 
     /* Only the node that raised an alarm can clear it. */
-    if (err == OK && owner != node_self(node)) {
+    if (owner != node_self(node)) {
         jobs_prepare_ask(req, &req->call, owner, NODE_JOB_ASK_CLEAR_ALARM, bytes_of_string(node_alarm_slug(kind)));
         request_wait_calls(req, &req->call, 1, on_owner_cleared);
         return;
     }
 
-    if (err == OK)
-        err = node_clear_alarm(node, kind, &why);
+    err = node_clear_alarm(node, kind, &why);
     if (err != OK)
         reply_problem(req, err, &why);
     else

@@ -48,7 +48,8 @@ static void free_stream(struct request *req)
  * a stream: the server then calls stream_more instead. */
 static void start_slot_read(struct request *req, struct stream *stream, request_handler *next)
 {
-    /* Take the time before the read begins: the rows then reflect everything that was acknowledged before it. */
+    /* The backup states that it has every write that was acknowledged before known_ms. That holds only if the time is
+     * taken before the read begins. */
     stream->head.known_ms = node_time_ms(http_node(req->http));
     stream->stage = STAGE_OPEN;
     request_prepare_read(req, &req->call, stream->head.slot, NODE_LINEARIZABLE);

@@ -166,8 +166,9 @@ static json_t *replica_json(const struct node_replica *replica)
         {"transfer", has_transfer ? copy_progress_json(replica) : NULL});
 }
 
-/* Returns the applied index for the body and the header of a reply. A digest is meaningful only with the log index at
- * which it was computed. So /local (is_local) shows that index if it shows a digest. */
+/* Returns the applied log index that a reply shows: normally the slot's current one. GET /v1/slots/{slot}/local
+ * (is_local) instead shows the index at which its digest was computed, if it has a digest, because digests can be
+ * compared only at the same index. */
 static uint64_t shown_applied_index(const struct node_slot *slot, bool is_local)
 {
     return is_local && slot->has_counts ? slot->digest_index : slot->applied_index;
@@ -229,17 +230,17 @@ enum { SLOTS_AT_ONCE = 64, SLOT_VIEW_WAIT_MS = 1000 };
 
 /* A walk over all slots, which calls on_slot for each of them and then on_end. */
 struct slot_walk {
-    struct node_call *calls; /* in arena; those of the current group of slots */
-    uint32_t at, end;        /* slots that are not visited yet */
-    uint32_t group_end;      /* the current group has the slots from `at` to group_end - 1 */
-    struct node_slot *slot;  /* buffer for one slot */
+    struct node_call *calls;         /* in arena; those of the current group of slots */
+    uint32_t next_slot, slots_count; /* the slots from next_slot on are not visited yet */
+    uint32_t group_end;              /* the current group has the slots from `next_slot` to group_end - 1 */
+    struct node_slot *slot;          /* buffer for one slot */
     void (*on_slot)(struct request *req, const struct node_slot *slot, bool is_leader_view);
     request_handler *on_end;
     /* For slots_check_stop: */
     request_handler *on_safe;
-    struct why unsafe; /* why this node must not stop; err OK: no slot has given a reason */
-    bool is_unknown;   /* the reason is only that a slot's state is not known */
-    bool shows_counts; /* on_slot needs the counters that are read from the store */
+    struct why refusal; /* why this node must not stop; err OK: no slot has given a reason */
+    bool is_unknown;    /* the reason is only that a slot's state is not known */
+    bool shows_counts;  /* on_slot needs the counters that are read from the store */
 };
 
 static bool is_led_here(const struct request *req, const struct node_slot *slot)
@@ -279,13 +280,13 @@ static bool take_view(const struct node_call *call, struct node_slot *slot)
 static void visit_group(struct request *req, struct slot_walk *walk, const struct node_call *calls, uint32_t count)
 {
     uint32_t next_call = 0;
-    for (; walk->at < walk->group_end; walk->at++) {
-        if (!get_slot(req, walk->at, walk->slot))
+    for (; walk->next_slot < walk->group_end; walk->next_slot++) {
+        if (!get_slot(req, walk->next_slot, walk->slot))
             continue;
 
         /* The leader's view replaces the local one, if it has arrived. */
         bool is_leader_view = false;
-        if (next_call < count && calls[next_call].slot == walk->at) {
+        if (next_call < count && calls[next_call].slot == walk->next_slot) {
             is_leader_view = take_view(&calls[next_call], walk->slot);
             next_call++;
         }
@@ -313,27 +314,27 @@ static void finish_slot_list(struct request *req)
 static void continue_walk(struct request *req)
 {
     struct slot_walk *walk = req->state;
-    while (walk->at < walk->end) {
+    while (walk->next_slot < walk->slots_count) {
         if (request_should_yield(req)) {
             request_yield(req, continue_walk);
             return;
         }
 
         /* Gather the next group. Only a slot with a leader gets a call. */
-        uint32_t count = 0;
+        uint32_t calls_count = 0;
         struct node_call *calls = walk->calls;
-        walk->group_end = walk->at;
-        for (; walk->group_end < walk->end && count < SLOTS_AT_ONCE; walk->group_end++) {
+        walk->group_end = walk->next_slot;
+        for (; walk->group_end < walk->slots_count && calls_count < SLOTS_AT_ONCE; walk->group_end++) {
             if (!get_slot(req, walk->group_end, walk->slot))
                 continue;
             if (walk->shows_counts && retry_on_read_thread(req, walk->slot, continue_walk))
                 return;
             if (has_leader(walk->slot))
-                prepare_view_call(req, &calls[count++], walk->group_end);
+                prepare_view_call(req, &calls[calls_count++], walk->group_end);
         }
 
-        if (count > 0) {
-            request_wait_calls(req, calls, count, on_group_answered);
+        if (calls_count > 0) {
+            request_wait_calls(req, calls, calls_count, on_group_answered);
             return;
         }
 
@@ -349,8 +350,8 @@ static struct slot_walk *new_walk(struct request *req)
 {
     struct slot_walk *walk = req->state = arena_zero(&req->arena, sizeof(*walk));
     walk->slot = arena_alloc(&req->arena, sizeof(*walk->slot));
-    walk->end = node_slot_count(http_node(req->http));
-    walk->calls = arena_alloc(&req->arena, MIN(walk->end, SLOTS_AT_ONCE) * sizeof(*walk->calls));
+    walk->slots_count = node_slot_count(http_node(req->http));
+    walk->calls = arena_alloc(&req->arena, MIN(walk->slots_count, SLOTS_AT_ONCE) * sizeof(*walk->calls));
     return walk;
 }
 
@@ -373,8 +374,8 @@ void slots_run(struct request *req)
     continue_walk(req);
 }
 
-/* The on_slot of slots_check_stop. Records in walk->unsafe the first slot that needs this node for its majority, or
- * that may need it. */
+/* The on_slot of slots_check_stop, which checks whether this node can be stopped. Records in walk->refusal the first
+ * slot that needs this node for its majority, or that may need it. */
 static void check_slot_needs_node(struct request *req, const struct node_slot *slot, bool is_leader_view)
 {
     struct slot_walk *walk = req->state;
@@ -385,14 +386,15 @@ static void check_slot_needs_node(struct request *req, const struct node_slot *s
         has_unheard |= replica->unheard && replica->state != NODE_DOWN;
     }
 
-    if (walk->unsafe.err != OK) /* an earlier slot has already given a reason */
+    if (walk->refusal.err != OK) /* an earlier slot has already given a reason */
         return;
     if (is_leader_view && !is_needed) /* only the leader's view can show that the slot does not need this node */
         return;
 
-    /* A replica that has not answered its leader yet may still turn out to be up to date. */
+    /* The refusal is not final without the leader's view. Nor is it while a replica has not answered its leader yet
+     * ("unheard"): that replica may turn out to be up to date, and make this node unnecessary. */
     walk->is_unknown = !is_leader_view || has_unheard;
-    why_set(&walk->unsafe, ERR_NEEDS_MAINTENANCE,
+    why_set(&walk->refusal, ERR_NEEDS_MAINTENANCE,
             walk->is_unknown ? "it is not known whether slot %u needs this node"
                              : "slot %u would lose its majority without this node",
             slot->slot);
@@ -402,8 +404,8 @@ static void check_slot_needs_node(struct request *req, const struct node_slot *s
 static void repeat_stop_check(struct request *req)
 {
     struct slot_walk *walk = req->state;
-    walk->at = 0;
-    walk->unsafe.err = OK;
+    walk->next_slot = 0;
+    walk->refusal.err = OK;
     continue_walk(req);
 }
 
@@ -412,14 +414,14 @@ static void repeat_stop_check(struct request *req)
 static void finish_stop_check(struct request *req)
 {
     struct slot_walk *walk = req->state;
-    if (walk->unsafe.err == OK) {
+    if (walk->refusal.err == OK) {
         walk->on_safe(req);
         return;
     }
 
     if (walk->is_unknown && request_wait_seen(req, repeat_stop_check))
         return;
-    reply_problem(req, walk->unsafe.err, &walk->unsafe);
+    reply_problem(req, walk->refusal.err, &walk->refusal);
 }
 
 void slots_check_stop(struct request *req, request_handler *on_safe)

@@ -35,8 +35,8 @@ struct delete_job_listing {
     struct job_list *list;
     enum msg_jobs_list source; /* which of its lists of jobs each slot takes the candidates from */
     struct consumers consumers;
-    bool has_consumers;                /* false: slot 0 could not be read */
-    uint32_t rounds, examined, listed; /* totals for this page: rounds, candidates, and jobs in the reply */
+    bool has_consumers;                            /* false: slot 0 could not be read */
+    uint32_t rounds, examined_count, listed_count; /* totals for this page: rounds, candidates, and jobs in the reply */
 
     /* The state of the current round. The candidates are sorted, highest place first. No job is missing from them
      * between list->below and `horizon`. Below the horizon, some may be. */
@@ -71,7 +71,8 @@ static void build_candidates_query(struct slot_scan *scan, uint32_t slot, uint32
     if (!access_is_unlimited(req))
         ret->jobs.operator_name = bytes_of_string(req->caller.name);
 
-    /* A job is open until the consumers have confirmed it, so the slot must know how far they are. */
+    /* The list of "open" jobs includes those that a consumer has not confirmed yet. To find them, the slot must know
+     * how far the consumers are. */
     if (listing->source == MSG_JOBS_OPEN) {
         ret->jobs.consumers = job_parts_progress(&listing->reading, slot);
         ret->jobs.consumers_count = listing->consumers.count;
@@ -149,7 +150,7 @@ static enum err add_slot_candidates(struct request *req, struct slot_scan *scan,
 /* Returns whether all slots have finished the job, and all consumers that it concerns have confirmed it. */
 static bool is_confirmed(const struct delete_job_listing *listing, const struct job_sum *job)
 {
-    return job_sum_finished(job) == listing->reading.scan.end && job->unconfirmed == 0;
+    return job_sum_finished(job) == job_all_slots_count(&listing->reading) && job->unconfirmed == 0;
 }
 
 /* Adds a candidate to the page if clients may see the job and the list's filter selects it. */
@@ -159,8 +160,8 @@ static void list_job_if_selected(struct request *req, struct delete_job_listing 
     if (!job_sum_exists(reading, job) || job_sum_is_unknown(reading, job))
         return;
 
-    /* For the filter "open", a job that has ended still counts until it is purged and confirmed, unless it was
-     * cancelled. */
+    /* Clients can ask for the "open" jobs. These include a job that has ended but is unsettled: its deletes are not yet
+     * purged and confirmed. A cancelled job is never unsettled. */
     struct job_view view = job_sum_view(reading, job);
     bool is_settled = job_sum_is_purged(reading, job) && listing->has_consumers && is_confirmed(listing, job);
     view.is_unsettled = view.state != NODE_JOB_CANCELLED && !is_settled;
@@ -168,23 +169,24 @@ static void list_job_if_selected(struct request *req, struct delete_job_listing 
                         listing->has_consumers ? json_boolean(is_confirmed(listing, job)) : json_null());
 
     if (job_list_add(req, listing->list, &view))
-        listing->listed++;
+        listing->listed_count++;
 }
 
-/* Ends a round in which the first `examined` candidates were examined. Then ends the page, or begins another round. */
-static void end_round(struct request *req, struct delete_job_listing *listing, uint32_t examined)
+/* Ends a round in which the first `examined_count` candidates were examined. Then ends the page, or begins another round. */
+static void end_round(struct request *req, struct delete_job_listing *listing, uint32_t examined_count)
 {
     struct job_list *list = listing->list;
     listing->rounds++;
-    listing->examined += examined;
+    listing->examined_count += examined_count;
 
     /* Continue after the last candidate that was examined or, if all were, at the horizon. */
-    list->has_more = examined < listing->count || listing->has_horizon;
-    list->below = examined < listing->count ? listing->candidates[examined - 1].place : listing->horizon;
+    bool has_candidates_left = examined_count < listing->count;
+    list->has_more = has_candidates_left || listing->has_horizon;
+    list->below = has_candidates_left ? listing->candidates[examined_count - 1].place : listing->horizon;
 
-    bool is_page_done = !list->has_more || listing->listed == list->limit;
-    bool has_reached_work_limit = listing->rounds == ROUNDS_MAX || listing->examined >= EXAMINED_MAX;
-    bool has_failed = list->unknown != NULL;
+    bool is_page_done = !list->has_more || listing->listed_count == list->limit;
+    bool has_reached_work_limit = listing->rounds == ROUNDS_MAX || listing->examined_count >= EXAMINED_MAX;
+    bool has_failed = list->unknown != NULL; /* a slot could not be read */
     if (is_page_done || has_reached_work_limit || has_failed)
         job_list_continue(req, list);
     else
@@ -195,13 +197,13 @@ static void end_round(struct request *req, struct delete_job_listing *listing, u
 static void on_parts_read(struct request *req)
 {
     struct delete_job_listing *listing = req->state;
-    uint32_t examined = 0;
+    uint32_t examined_count = 0;
     if (listing->reading.unread_slots > 0)
         note_incomplete(req, listing, listing->reading.failed_call.why.text);
 
-    while (examined < listing->count && listing->listed < listing->list->limit)
-        list_job_if_selected(req, listing, &listing->reading.sums[examined++]);
-    end_round(req, listing, examined);
+    while (examined_count < listing->count && listing->listed_count < listing->list->limit)
+        list_job_if_selected(req, listing, &listing->reading.sums[examined_count++]);
+    end_round(req, listing, examined_count);
 }
 
 /* Runs when step 1 has ended. Begins step 2, which reads the candidates' parts from all slots. */
@@ -209,7 +211,7 @@ static void on_candidates_found(struct request *req)
 {
     struct delete_job_listing *listing = req->state;
     if (listing->count == 0) {
-        end_round(req, listing, /* examined */ 0);
+        end_round(req, listing, /* examined_count */ 0);
         return;
     }
 
@@ -230,9 +232,9 @@ static void begin_round(struct request *req)
     listing->count = 0;
     listing->has_horizon = false;
 
-    const struct slot_scan scan = {.end = needs_all_slots ? node_slot_count(http_node(req->http)) : 1,
+    const struct slot_scan scan = {.end_slot = needs_all_slots ? node_slot_count(http_node(req->http)) : 1,
                                    .consistency = NODE_LINEARIZABLE,
-                                   .left = 1, /* never counted down, so all these slots are visited */
+                                   .items_left = 1, /* never counted down, so all these slots are visited */
                                    .ask = build_candidates_query,
                                    .visit = add_slot_candidates,
                                    .finish = on_candidates_found,
@@ -259,8 +261,9 @@ static void on_consumers_read(struct request *req)
     begin_round(req);
 }
 
-/* Returns which of the lists of jobs that slots keep has every job that the filter selects. That list may contain
- * other jobs too. A job has failed if some slot lacks it, so failed jobs are among the PARTIAL ones. */
+/* A slot can offer candidates from several lists of jobs. Returns one that has every job that the client's filter
+ * selects; it may have other jobs too. For example, a job has failed if it did not begin in all slots, and
+ * MSG_JOBS_PARTIAL has all jobs that some slot may lack. */
 static enum msg_jobs_list source_for(const struct job_list *list)
 {
     if (list->filter == JOB_FILTER_OPEN)

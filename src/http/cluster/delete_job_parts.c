@@ -6,8 +6,7 @@
  * the job, and removes that record some time after the end: it expires. A part is finished when it is done or held;
  * held means that a legal hold has kept some of its messages. It is purged when the bytes of its messages have left
  * all files. A consumer is a named reader of changes, which confirms the deletes that it has processed. A job may
- * also block a user from sending. A scan (slot_scan.h) reads the slots in groups; reading->scan.end is the number of
- * slots. */
+ * also block a user from sending. A scan (slot_scan.h) reads the slots in groups. */
 #include "http/cluster/delete_job_parts.h"
 
 #include <inttypes.h>
@@ -22,12 +21,14 @@ const struct consumer_progress *job_parts_progress(struct job_reading *reading, 
     struct request *req = reading->req;
     const struct consumers *consumers = reading->consumers;
 
-    /* The buffer has a place for each slot of one group of the scan, and all groups share it. */
+    /* reading->progress is a table with a column for each consumer, and a row for each of the consecutive slots that
+     * the scan reads at the same time. Later slots use the rows again. */
     if (reading->progress == NULL)
         reading->progress =
             arena_alloc(&req->arena, (HTTP_LIST_SLOTS_AT_ONCE * consumers->count + 1) * sizeof(*reading->progress));
 
-    struct consumer_progress *progress = &reading->progress[slot % HTTP_LIST_SLOTS_AT_ONCE * consumers->count];
+    uint32_t row = slot % HTTP_LIST_SLOTS_AT_ONCE;
+    struct consumer_progress *progress = &reading->progress[row * consumers->count];
     for (uint32_t i = 0; i < consumers->count; i++)
         progress[i] = consumer_progress_in(&consumers->items[i], node_history(http_node(req->http)), slot);
     return progress;
@@ -57,17 +58,27 @@ uint32_t job_sum_slots(const struct job_sum *job)
     return job->parts[DELETE_JOB_RUNNING] + job_sum_finished(job) + job->parts[DELETE_JOB_CANCELLED];
 }
 
+/* A job's selector and other common fields are shown from one of its parts, job->sample. Returns whether `part`, which
+ * is not counted in job yet, should become that sample. */
+static bool is_better_sample(const struct job_sum *job, const struct msg_delete_job *part)
+{
+    if (job_sum_slots(job) == 0) /* there is no sample yet */
+        return true;
+
+    /* A part drops the selector's user and channel names when it ends, so prefer a running part. */
+    if (part->state == DELETE_JOB_RUNNING && job->parts[DELETE_JOB_RUNNING] == 0)
+        return true;
+
+    /* If the job names one channel, the parts in all other slots are marked is_elsewhere. Prefer the part in the
+     * channel's own slot: once all have ended, only it knows which consumers the job concerns. */
+    return job->sample.is_elsewhere && !part->is_elsewhere;
+}
+
 /* Adds one slot's part to the totals of its job. */
 static void add_part(struct request *req, struct job_sum *job, const struct msg_delete_job *part)
 {
     assert(part->state < DELETE_JOB_STATES);
-    /* job->sample supplies what all parts have in common, so it should be the part that knows most. A part drops the
-     * selector's user and channel names when it ends, so prefer a running part. If the job names one channel, prefer
-     * the part in that channel's slot (not is_elsewhere): once all have ended, only it knows which consumers the job
-     * concerns. */
-    bool is_first_running = part->state == DELETE_JOB_RUNNING && job->parts[DELETE_JOB_RUNNING] == 0;
-    bool knows_consumers = job->sample.is_elsewhere && !part->is_elsewhere;
-    if (job_sum_slots(job) == 0 || is_first_running || knows_consumers) {
+    if (is_better_sample(job, part)) {
         /* The part's strings are freed with the slot's answer, so copy them. */
         job->sample = *part;
         job->sample.recorded_channel_id = arena_copy(request_scratch(req), part->recorded_channel_id);
@@ -122,13 +133,13 @@ static enum err add_slot_parts(struct request *req, struct slot_scan *scan, stru
     struct arena arena;
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
-    /* The answer has only the jobs that the slot knows, in the order of the ids. `found` is the index of the next
+    /* The answer has only the jobs that the slot knows, in the order of the ids. `next_part` is the index of the next
      * one. */
-    for (uint32_t i = 0, found = 0; err == OK && i < reading->count && found < answer.delete_jobs.count; i++) {
-        const struct msg_delete_job *part = &answer.delete_jobs.items[found];
+    for (uint32_t i = 0, next_part = 0; err == OK && i < reading->count && next_part < answer.delete_jobs.count; i++) {
+        const struct msg_delete_job *part = &answer.delete_jobs.items[next_part];
         if (!bytes_is_equal(part->job, reading->ids[i]))
             continue;
-        found++;
+        next_part++;
         if (!may_caller_see(req, part))
             continue;
         add_part(req, &reading->sums[i], part);
@@ -152,9 +163,9 @@ void job_parts_read(struct request *req, request_handler *next)
     arena_done(request_scratch(req));
     reading->sums = arena_zero(request_scratch(req), reading->count * sizeof(*reading->sums));
 
-    const struct slot_scan scan = {.end = node_slot_count(http_node(req->http)),
+    const struct slot_scan scan = {.end_slot = node_slot_count(http_node(req->http)),
                                    .consistency = NODE_LINEARIZABLE,
-                                   .left = 1, /* never counted down, so all slots are visited */
+                                   .items_left = 1, /* never counted down, so all slots are visited */
                                    .ask = build_parts_query,
                                    .visit = add_slot_parts,
                                    .finish = next,
@@ -166,7 +177,7 @@ void job_parts_read(struct request *req, request_handler *next)
 
 static bool is_in_all_slots(const struct job_reading *reading, const struct job_sum *job)
 {
-    return job_sum_slots(job) == reading->scan.end;
+    return job_sum_slots(job) == job_all_slots_count(reading);
 }
 
 /* Returns whether the job is so old that slots may have removed their records of it. */
@@ -175,8 +186,8 @@ static bool may_have_expired(const struct job_reading *reading, const struct job
     return job->has_old_part || job->sample.began_ms < node_kept_from_ms(http_node(reading->req->http));
 }
 
-/* A job that has expired in some slots is hidden. Each slot removes its record of an old job at a slightly different
- * time, and meanwhile the job would be shown as failed. */
+/* A job that some slots lack is normally shown as failed. But each slot removes its record of an old job at a slightly
+ * different time. So that such a job does not seem to have failed, it is hidden from the first removal on. */
 bool job_sum_exists(const struct job_reading *reading, const struct job_sum *job)
 {
     if (job_sum_slots(job) == 0)
@@ -211,12 +222,17 @@ enum node_job_state job_sum_state(const struct job_reading *reading, const struc
     if (job->parts[DELETE_JOB_CANCELLED] > 0)
         return NODE_JOB_CANCELLED;
 
-    if (job->parts[DELETE_JOB_HELD] > 0 && may_have_expired(reading, job)) /* the other parts may have expired */
+    /* A job that some slots lack is still beginning, or has failed to. The exception is an old held job: its held
+     * parts are kept longer than the others, which may have expired. */
+    bool is_held = job->parts[DELETE_JOB_HELD] > 0;
+    if (is_held && may_have_expired(reading, job))
         return NODE_JOB_HELD;
     if (!is_in_all_slots(reading, job))
         return may_be_beginning(reading, job) ? NODE_JOB_RUNNING : NODE_JOB_FAILED;
 
-    if (job->parts[DELETE_JOB_HELD] > 0) /* it will never be complete, so its caller need not wait for a node */
+    /* All parts have finished. The job counts as running until all replicas have applied that. A held job can never
+     * become done, so it is reported at once. */
+    if (is_held)
         return NODE_JOB_HELD;
     return job->unapplied > 0 ? NODE_JOB_RUNNING : NODE_JOB_DONE;
 }
@@ -229,11 +245,12 @@ bool job_sum_is_cancellable(const struct job_reading *reading, const struct job_
 
 bool job_sum_is_purged(const struct job_reading *reading, const struct job_sum *job)
 {
-    return job_sum_finished(job) == reading->scan.end && job->unpurged == 0;
+    return job_sum_finished(job) == job_all_slots_count(reading) && job->unpurged == 0;
 }
 
 const char *job_sum_describe_held(const struct job_reading *reading, const struct job_sum *job)
 {
+    /* A job can also be asked to forget (remove) empty channels. If the hold has kept no message, it has kept those. */
     char kept[64] = "empty channels that the job was to forget", text[256];
     if (job->held_messages > 0)
         snprintf(kept, sizeof(kept), "%" PRIu64 " of the selected messages", job->held_messages);
@@ -259,7 +276,7 @@ static const char *describe_incomplete(const struct job_reading *reading, const 
         snprintf(text, sizeof(text),
                  "there is no record of the job in %u of %u slots: it did not begin there, or the record "
                  "has expired",
-                 reading->scan.end - job_sum_slots(job), reading->scan.end);
+                 job_all_slots_count(reading) - job_sum_slots(job), job_all_slots_count(reading));
     else
         return NULL;
     return arena_string(&reading->req->arena, bytes_of_string(text));
@@ -314,20 +331,21 @@ struct job_view job_sum_view(const struct job_reading *reading, const struct job
 {
     enum node_job_state state = job_sum_state(reading, job);
     json_t *details = delete_details_json(job);
-    /* Clients take purged_everywhere to mean "everything is gone", which is false for a held job. */
+    /* A held job can have purged all that it deleted, while the held messages remain. Clients take purged_everywhere to
+     * mean "everything is gone", so it also requires the state "done". */
     bool is_gone = state == NODE_JOB_DONE && job_sum_is_purged(reading, job);
     json_object_set_new(details, "purged_everywhere", json_boolean(is_gone));
 
     /* The progress is counted in slots that have finished, and whose replicas have all applied that. A held job
      * counts as finished in all slots, also in those whose record has expired. */
-    uint32_t finished = state == NODE_JOB_HELD ? reading->scan.end : job_sum_finished(job);
+    uint32_t finished_slots_count = state == NODE_JOB_HELD ? job_all_slots_count(reading) : job_sum_finished(job);
     return (struct job_view){.id = arena_string(&reading->req->arena, job->sample.job),
                              .kind = "delete_messages",
                              .state = state,
                              .cancel = job_sum_is_cancellable(reading, job) ? JOB_CANCEL_ALLOWED : JOB_CANCEL_REFUSED,
                              .slot = JOB_ALL_SLOTS,
-                             .done = finished - job->unapplied,
-                             .total = reading->scan.end,
+                             .done = finished_slots_count - job->unapplied,
+                             .total = job_all_slots_count(reading),
                              .created_ms = job->sample.began_ms,
                              .started_ms = job->sample.began_ms,
                              .ended_ms = state == NODE_JOB_RUNNING ? 0 : job->ended_ms,

@@ -43,13 +43,19 @@ void job_parts_read(struct request *req, request_handler *next);
  * for jobs needs that to tell which parts are confirmed. The next group of slots reuses the memory. */
 const struct consumer_progress *job_parts_progress(struct job_reading *reading, uint32_t slot);
 
+/* Returns the number of slots in the cluster. Call it after job_parts_read. */
+static inline uint32_t job_all_slots_count(const struct job_reading *reading)
+{
+    return reading->scan.end_slot;
+}
+
 uint32_t job_sum_slots(const struct job_sum *job);    /* the number of slots that have the job */
 uint32_t job_sum_finished(const struct job_sum *job); /* the number of slots in which it is done or held */
 /* Whether clients see the job. They do not if no slot has it, if their token does not allow it, or if it has expired in
  * some slots. */
 bool job_sum_exists(const struct job_reading *reading, const struct job_sum *job);
-/* Returns whether only the slots that cannot be read could tell if the job is done. Such a job is not shown, because it
- * may have been shown as done before. */
+/* Returns whether the job's state is unknown: it has ended in all slots that could be read, but some could not. Such a
+ * job is not shown. Calling it "running" could contradict an earlier reply that called it "done". */
 bool job_sum_is_unknown(const struct job_reading *reading, const struct job_sum *job);
 /* Returns the state that clients see. A job is done only when all replicas of all slots have applied its end. It has
  * failed if it did not begin in all slots. */

@@ -7,7 +7,7 @@
  * when the bytes of its messages have left all files of all nodes; the job then gets a signed certificate of
  * erasure. A part is open until all replicas have applied its end or, if the client waits for the purge, have purged
  * it. A consumer is a named reader of changes, which confirms the deletes that it has processed. A job is held if a
- * legal hold has kept some of its messages. reading.scan.end is the number of slots.
+ * legal hold has kept some of its messages.
  *
  * A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node)
  * and names the next handler. Setting req->timed_from_ms restarts the request's timeout. To show a job, the handlers
@@ -47,8 +47,9 @@ static void return_to_caller(struct request *req)
     beginning->next(req, beginning->is_repeated);
 }
 
-/* Runs when slot 0 has answered DELETE_JOB_SPREAD, and ignores an error. After an error, slot 0 still lists the job
- * as one that some slot may lack. That is harmless, because a list of jobs checks it against all slots. */
+/* Runs when slot 0 has answered DELETE_JOB_SPREAD, the command that tells it that all slots have the job. An error is
+ * ignored: slot 0 then keeps the job among those that may have failed, but a list of jobs asks all slots before it
+ * shows one as failed. */
 static void on_spread_recorded(struct request *req)
 {
     node_call_free_result(&req->call);
@@ -102,13 +103,14 @@ static void begin_in_slot_0(struct request *req)
         reply_problem(req, err, &why);
 }
 
-/* Runs when the job of a possible retry has been read. Begins the job unless all slots already have it: a retry
- * should not write the user and channel names of the selector into the Raft logs again. */
+/* Runs when the job of a possible retry has been read. Begins the job unless all slots already have it. The command
+ * contains user and channel names, and a late retry should not write them into the Raft logs again after they were
+ * purged. */
 static void begin_unless_known(struct request *req)
 {
     struct beginning *beginning = req->state;
     beginning->is_repeated = job_sum_slots(&beginning->reading.sums[0]) > 0;
-    if (job_sum_slots(&beginning->reading.sums[0]) == beginning->reading.scan.end)
+    if (job_sum_slots(&beginning->reading.sums[0]) == job_all_slots_count(&beginning->reading))
         return_to_caller(req);
     else
         begin_in_slot_0(req);
@@ -148,30 +150,32 @@ struct one_job {
     struct job_reading reading;             /* must be the first member */
     struct open_part open[SHOWN_SLOTS_MAX]; /* further open parts are left out */
     uint32_t open_count;
-    uint64_t *indexes; /* in the arena; for each slot, the last log index that consumers must confirm */
+    uint64_t *indexes_to_confirm; /* in the arena; for each slot, the last log index that consumers must confirm */
     struct confirmations confirmations;
     bool wants_certificate; /* reply with the certificate, not with the job */
     enum job_wait wait;
     uint64_t until_ms, pause_ms; /* the end of the wait, and the pause before the next poll */
-    bool has_read_again;         /* see on_replicas_answered */
+    bool has_reread_job;         /* see on_replicas_answered */
 };
 
-/* Called by job_parts_read for the part of each slot; reading->scan.at is that slot. Records the log index that
+/* Called by job_parts_read for the part of each slot; reading->scan.slot is that slot. Records the log index that
  * consumers must confirm there, and adds the part to job->open if it is still open. */
 static void note_part(struct job_reading *reading, const struct msg_delete_job *part)
 {
     struct one_job *job = (struct one_job *)reading; /* `reading` is its first member */
-    job->indexes[reading->scan.at] = msg_job_index_to_confirm(part);
+    job->indexes_to_confirm[reading->scan.slot] = msg_job_index_to_confirm(part);
 
-    bool is_reached = job->wait == WAIT_PURGED ? part->is_purged_everywhere : part->is_applied_everywhere;
-    if (is_reached || part->state == DELETE_JOB_CANCELLED)
+    bool is_open = job->wait == WAIT_PURGED ? !part->is_purged_everywhere : !part->is_applied_everywhere;
+    if (!is_open || part->state == DELETE_JOB_CANCELLED)
         return;
     if (job->open_count >= SHOWN_SLOTS_MAX)
         return;
 
+    /* The replicas must reach the log index of the part's end. While it runs, use that of its latest delete
+     * (last_index) or of its beginning (log_index). */
     bool has_ended = delete_job_is_finished(part->state);
     uint64_t index = has_ended ? part->ended_index : MAX(part->log_index, part->last_index);
-    job->open[job->open_count++] = (struct open_part){.slot = reading->scan.at,
+    job->open[job->open_count++] = (struct open_part){.slot = reading->scan.slot,
                                                       .has_ended = has_ended,
                                                       .is_applied_everywhere = part->is_applied_everywhere,
                                                       .index = index,
@@ -183,7 +187,8 @@ static struct one_job *new_job_state(struct request *req)
 {
     struct one_job *job = req->state = arena_zero(&req->arena, sizeof(*job));
     job->reading = (struct job_reading){.ids = &req->name, .count = 1, .on_part = note_part};
-    job->indexes = arena_zero(&req->arena, node_slot_count(http_node(req->http)) * sizeof(*job->indexes));
+    job->indexes_to_confirm =
+        arena_zero(&req->arena, node_slot_count(http_node(req->http)) * sizeof(*job->indexes_to_confirm));
     return job;
 }
 
@@ -206,7 +211,7 @@ static bool reply_if_missing(struct request *req, const struct one_job *job)
     }
 
     struct why why;
-    uint32_t slots = job->reading.scan.end, slots_with_job = job_sum_slots(sum_of(job));
+    uint32_t slots = job_all_slots_count(&job->reading), slots_with_job = job_sum_slots(sum_of(job));
     if (slots_with_job > 0)
         why_set(&why, ERR_NOT_FOUND,
                 "job '%.*s' has expired in %u of %u slots; if you still need a certificate, begin a new job",
@@ -223,10 +228,10 @@ static bool reply_if_missing(struct request *req, const struct one_job *job)
 static enum err update_confirmations(struct request *req, struct one_job *job, struct why *why)
 {
     const struct job_sum *sum = sum_of(job);
-    uint32_t slots = job->reading.scan.end;
+    uint32_t slots = job_all_slots_count(&job->reading);
     bool may_delete_more = sum->parts[DELETE_JOB_RUNNING] > 0 || job_sum_slots(sum) < slots;
     const struct confirmable deletes = {.selection = msg_job_channels(&sum->sample),
-                                        .indexes = job->indexes,
+                                        .indexes = job->indexes_to_confirm,
                                         .slots_count = slots,
                                         .is_incomplete = may_delete_more};
     return confirmations_take(req, &deletes, &job->confirmations, why);
@@ -337,11 +342,30 @@ static void reply_with_certificate(struct request *req, const struct one_job *jo
     if (state == NODE_JOB_CANCELLED || state == NODE_JOB_FAILED)
         why_set(&why, ERR_CONFLICT, "the job %s, so it gets no certificate",
                 state == NODE_JOB_CANCELLED ? "was cancelled" : "did not begin in all slots");
-    else if (job_sum_finished(sum) < job->reading.scan.end)
+    else if (job_sum_finished(sum) < job_all_slots_count(&job->reading))
         why_set(&why, ERR_CONFLICT, "the job is still deleting");
     else
         why_set(&why, ERR_CONFLICT, "the purge %s", unpurged_text == NULL ? "is not recorded yet" : unpurged_text);
     reply_problem(req, ERR_CONFLICT, &why);
+}
+
+/* Sets view->items, which tell the client what a running job waits for. Each part that is not applied everywhere gets
+ * one item for its slot, and one for each replica. req->calls has the finished REPLICAS call for each of job->open. */
+static void set_view_items(struct request *req, const struct one_job *job, struct job_view *view)
+{
+    size_t items_max = job->open_count * (1 + ARRAY_LEN(req->calls->admin->items));
+    struct node_job_item *items = arena_alloc(&req->arena, items_max * sizeof(*items));
+    uint32_t shown_parts_count = 0;
+    for (uint32_t i = 0; i < job->open_count && view->state == NODE_JOB_RUNNING; i++) {
+        if (!job->open[i].is_applied_everywhere) {
+            view->items_len += fill_items(&job->open[i], &req->calls[i], items + view->items_len);
+            shown_parts_count++;
+        }
+    }
+    view->items = items;
+
+    /* items_count is the number of all such parts, but job->open has at most SHOWN_SLOTS_MAX of them. */
+    view->items_left_out = view->items_count - shown_parts_count;
 }
 
 /* Sends the final reply: the job, or its certificate if the client has asked for that. req->calls has the finished
@@ -358,19 +382,8 @@ static void reply_with_job(struct request *req, const struct one_job *job)
         return;
     }
 
-    /* A running job gets items for each open part that is not applied everywhere: one for the slot, and one for each
-     * replica. All such parts first count as left out, so that those beyond SHOWN_SLOTS_MAX stay in that count. */
     struct job_view view = job_sum_view(&job->reading, sum_of(job));
-    size_t items_max = job->open_count * (1 + ARRAY_LEN(req->calls->admin->items));
-    struct node_job_item *items = arena_alloc(&req->arena, items_max * sizeof(*items));
-    view.items_left_out = view.items_count;
-    for (uint32_t i = 0; i < job->open_count && view.state == NODE_JOB_RUNNING; i++) {
-        if (!job->open[i].is_applied_everywhere) {
-            view.items_len += fill_items(&job->open[i], &req->calls[i], items + view.items_len);
-            view.items_left_out--;
-        }
-    }
-    view.items = items;
+    set_view_items(req, job, &view);
 
     if (job->wait == WAIT_PURGED && view.state == NODE_JOB_DONE)
         view.detail = describe_unpurged(req, job);
@@ -391,9 +404,9 @@ static void read_again(struct request *req)
     job_parts_read(req, on_job_read);
 }
 
-/* Returns whether the REPLICAS calls in req->calls show that every open part has ended, and that every replica has
- * taken the next step with it: has applied it or, if that was known already, has purged it. The leaders of the slots
- * have then recorded that. */
+/* Returns whether the replicas are further than the job's parts said when they were read. req->calls has their answers,
+ * one call for each open part. Every such part must have ended. If it was not applied everywhere, all its replicas must
+ * now have applied it; otherwise all must have purged it. */
 static bool have_replicas_caught_up(const struct request *req, const struct one_job *job)
 {
     for (uint32_t i = 0; i < job->open_count; i++) {
@@ -403,9 +416,9 @@ static bool have_replicas_caught_up(const struct request *req, const struct one_
 
         for (uint32_t k = 0; k < call->admin->items_count; k++) {
             const struct node_admin_item *replica = &call->admin->items[k];
-            raft_index reached =
+            raft_index reached_index =
                 job->open[i].is_applied_everywhere ? replica->purged[job->open[i].scope] : replica->applied;
-            if (reached < job->open[i].index)
+            if (reached_index < job->open[i].index)
                 return false;
         }
     }
@@ -417,13 +430,14 @@ static bool have_replicas_caught_up(const struct request *req, const struct one_
 static void on_replicas_answered(struct request *req)
 {
     struct one_job *job = req->state;
-    if (job->has_read_again || !have_replicas_caught_up(req, job)) {
+    if (job->has_reread_job || !have_replicas_caught_up(req, job)) {
         reply_with_job(req, job);
         return;
     }
 
-    /* The job was read before the leaders recorded that all replicas have caught up. Read it again, but only once. */
-    job->has_read_again = true;
+    /* When a slot's leader finds that all replicas have caught up, it records that in the slot. So the job as it was
+     * read is outdated. Read it again, but only once. */
+    job->has_reread_job = true;
     free_replica_answers(req, job);
     read_again(req);
 }
@@ -471,8 +485,9 @@ static void on_consumers_read(struct request *req)
     struct node_call *calls = arena_alloc(&req->arena, job->open_count * sizeof(*calls));
     for (uint32_t i = 0; i < job->open_count; i++) {
         request_prepare_call(req, &calls[i], NODE_CALL_REPLICAS, job->open[i].slot);
-        calls[i].replicas.delete_index =
-            job->open[i].has_ended ? job->open[i].index : 0; /* if not 0, the result is recorded */
+
+        /* Given the log index of a part's end, the leader also records it if all replicas have got that far. */
+        calls[i].replicas.delete_index = job->open[i].has_ended ? job->open[i].index : 0;
     }
     request_wait_calls(req, calls, job->open_count, on_replicas_answered);
 }
@@ -498,7 +513,7 @@ static enum err parse_wait(struct request *req, struct one_job *job, struct why 
         return why_set(why, ERR_BAD_PARAMETER, "'wait_for' must be 'purged' or 'confirmed'");
 
     job->pause_ms = FIRST_PAUSE_MS;
-    return confirmations_read_wait(req, /* needs_state */ true, &job->until_ms, why);
+    return confirmations_read_wait(req, /* needs_wait_for */ true, &job->until_ms, why);
 }
 
 void delete_jobs_show(struct request *req, uint64_t number)
@@ -522,7 +537,7 @@ void job_certificate_run(struct request *req)
     job->wait = WAIT_PURGED;
     job->pause_ms = FIRST_PAUSE_MS;
 
-    enum err err = confirmations_read_wait(req, /* needs_state */ false, &job->until_ms, &why);
+    enum err err = confirmations_read_wait(req, /* needs_wait_for */ false, &job->until_ms, &why);
     if (err == OK && req->name.len > DELETE_TEXT_MAX_BYTES)
         err = why_set(&why, ERR_NOT_FOUND, "no job has an id of %zu bytes", req->name.len);
 

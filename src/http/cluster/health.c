@@ -217,7 +217,8 @@ static void await_restart_check(struct request *req)
 
     uint64_t now_ms = clock_mono_ms();
     if (has_ended && why.err == OK) {
-        slots_check_stop(req, readyz_when_safe); /* last, because its result is the first to become outdated */
+        /* The slots are checked last, because their state changes fastest. */
+        slots_check_stop(req, readyz_when_safe);
     } else if (has_ended) {
         reply_cannot_restart(req, &why);
     } else if (now_ms < wait->end_ms && !http_is_stopping(req->http)) {
@@ -234,7 +235,8 @@ static void begin_stop_check(struct request *req)
     struct restart_wait *wait = req->state = arena_alloc(&req->arena, sizeof(*wait));
     wait->end_ms = clock_mono_ms() + RESTART_WAIT_MS;
 
-    /* Ask for a restart check. The main thread polls `asked`. */
+    /* Ask for a restart check by taking the next number. The main thread polls `asked`, and sets `ended` to the highest
+     * number that its check has served. */
     struct restart_check *check = &req->http->restart_check;
     mutex_lock(&check->lock);
     wait->number = ++check->asked;

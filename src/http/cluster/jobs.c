@@ -93,14 +93,16 @@ static json_t *summary_json(const struct job_view *job)
     return json;
 }
 
-/* Returns one element of a job's "items", and advances *at past the entries of job->items that it has used. An entry
- * with node 0 is the result of a whole slot or family. The entries for the nodes of the same slot follow it, and
- * become its "nodes". A family has no slot and no nodes. */
+/* Returns one element of a job's "items", and advances *at past the entries of job->items that it has used.
+ *
+ * job->items is flat: the result of a whole slot has node 0, and the results of that slot's nodes follow it. So (slot
+ * 7, node 0), (slot 7, node 1), (slot 7, node 2) become one element with two "nodes". The entry with node 0 may be
+ * missing. A family is a single entry, without a slot or nodes. */
 static json_t *item_json(const struct job_view *job, uint32_t *at)
 {
     const struct node_job_item *item = &job->items[*at];
     bool has_result = item->node == 0, is_family = item->family != NULL;
-    if (has_result) /* otherwise the item is already the first of the per-node items */
+    if (has_result)
         ++*at;
 
     json_t *nodes = json_array();
@@ -172,6 +174,7 @@ void job_list_continue(struct request *req, struct job_list *list)
         buf_append_string(&req->out, "null");
     }
 
+    /* Say why jobs may be missing from the list, and which nodes did not report theirs. */
     buf_append_string(&req->out, ",\"unknown\":");
     jtree_append_take(&req->out, jtree_nonempty(list->unknown));
     buf_append_string(&req->out, ",\"unreachable\":");
@@ -206,15 +209,14 @@ static enum err parse_list_query(struct request *req, struct job_list *list, str
     enum err err = query_number(&req->query, "limit", 1, HTTP_LIST_MAX_ITEMS, &limit, why);
     if (err == OK && query_find(&req->query, "state", &state))
         err = parse_state_filter(state, list, why);
-
-    /* The defaults: begin above all jobs, and ask only the provider of deletes. A cursor is valid only for the same
-     * `state`. */
-    list->limit = (uint32_t)limit;
-    list->scope = cursor_scope("jobs", (struct channel){0}, state);
-    list->below = (struct msg_job_place){UINT64_MAX, UINT64_MAX};
-    list->end = PROVIDER_DELETES + 1;
     if (err != OK)
         return err;
+    list->limit = (uint32_t)limit;
+    list->scope = cursor_scope("jobs", (struct channel){0}, state); /* a cursor is valid only for the same `state` */
+
+    /* By default, begin above the highest sort key of a job, and ask only the first provider, that of deletes. */
+    list->below = (struct msg_job_place){UINT64_MAX, UINT64_MAX};
+    list->end = PROVIDER_DELETES + 1;
 
     /* Only an admin sees the jobs of the other providers, and they are all on the first page. */
     if (!query_find(&req->query, "cursor", &cursor_text)) {

@@ -75,6 +75,7 @@ void backup_confirm_run(struct request *req)
         return;
     }
 
+    /* Keep the recorded time in req->number, and reply when it is on disk. */
     req->number = node_record_backup(http_node(req->http), is_full ? NODE_BACKUP_FULL : NODE_BACKUP_ANY);
     if (is_full)
         await_full_backup_stored(req);

@@ -24,7 +24,7 @@ struct balance {
     bool is_dry_run;
     struct node_leader_plan plan;
     struct result *results; /* in arena, one for each move of the plan */
-    uint32_t started;       /* number of moves that were started */
+    uint32_t started_count; /* number of moves that were started */
 };
 
 /* Returns move number `at` of the plan as JSON, with its error if it has failed. A dry run omits "done". */
@@ -79,13 +79,14 @@ static void on_batch_done(struct request *req)
 {
     struct balance *balance = req->state;
     for (uint32_t i = 0; i < req->calls_count; i++) {
-        uint32_t at = balance->started - req->calls_count + i; /* the batch has the moves that were started last */
+        /* The batch has the moves that were started last. */
+        uint32_t at = balance->started_count - req->calls_count + i;
         balance->results[at] = (struct result){req->calls[i].err, req->calls[i].why};
         if (req->calls[i].err != OK)
             uncount_failed_move(&balance->plan, &balance->plan.moves[at]);
     }
 
-    if (balance->started == balance->plan.moves_count)
+    if (balance->started_count == balance->plan.moves_count)
         reply_with_moves(req);
     else
         start_batch(req);
@@ -95,18 +96,18 @@ static void on_batch_done(struct request *req)
 static void start_batch(struct request *req)
 {
     struct balance *balance = req->state;
-    uint32_t count = balance->plan.moves_count - balance->started;
+    uint32_t count = balance->plan.moves_count - balance->started_count;
     if (count > HTTP_OPERATION_SLOTS_AT_ONCE)
         count = HTTP_OPERATION_SLOTS_AT_ONCE;
 
     struct node_call *calls = arena_alloc(&req->arena, count * sizeof(*calls));
     for (uint32_t i = 0; i < count; i++) {
-        const struct node_leader_move *move = &balance->plan.moves[balance->started + i];
+        const struct node_leader_move *move = &balance->plan.moves[balance->started_count + i];
         request_prepare_call(req, &calls[i], NODE_CALL_TRANSFER, move->slot);
         calls[i].transfer.to = move->to;
     }
 
-    balance->started += count;
+    balance->started_count += count;
     request_wait_calls(req, calls, count, on_batch_done);
 }
 

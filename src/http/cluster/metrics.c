@@ -134,20 +134,20 @@ static void write_comparisons(struct buf *out, const char *prefix, const struct 
                              metrics->checks_ok_total, metrics->checks_diverged_total, metrics->checks_unchecked_total);
 }
 
-/* Writes when the TLS certificates expire. peers_s is that time for the connections between nodes; 0: they have no
+/* Writes when the TLS certificates expire. peers_expiry_s is that time for the connections between nodes; 0: they have no
  * TLS. */
-static void write_certificates(struct request *req, const char *prefix, uint64_t peers_s)
+static void write_certificates(struct request *req, const char *prefix, uint64_t peers_expiry_s)
 {
     static const char name[] = "certificate_expiry_timestamp_seconds";
-    uint64_t http_s = req->http->certificate_expiry_s;
-    if (http_s == 0 && peers_s == 0)
+    uint64_t http_expiry_s = req->http->certificate_expiry_s;
+    if (http_expiry_s == 0 && peers_expiry_s == 0)
         return;
 
     metrics_head(&req->out, prefix, name, "gauge", "Expiry time of the certificate, in seconds since 1970.");
-    if (http_s != 0)
-        buf_printf(&req->out, "%s%s{use=\"http\"} %" PRIu64 "\n", prefix, name, http_s);
-    if (peers_s != 0)
-        buf_printf(&req->out, "%s%s{use=\"peers\"} %" PRIu64 "\n", prefix, name, peers_s);
+    if (http_expiry_s != 0)
+        buf_printf(&req->out, "%s%s{use=\"http\"} %" PRIu64 "\n", prefix, name, http_expiry_s);
+    if (peers_expiry_s != 0)
+        buf_printf(&req->out, "%s%s{use=\"peers\"} %" PRIu64 "\n", prefix, name, peers_expiry_s);
 }
 
 void metrics_run(struct request *req)
@@ -160,9 +160,9 @@ void metrics_run(struct request *req)
     metrics_head(out, prefix, "build_info", "gauge", "Version of the server. The value is always 1.");
     buf_printf(out, "%sbuild_info{version=\"%s\"} 1\n", prefix, LETHE_VERSION);
     write_node_metrics(out, prefix, metrics);
-    /* If the metrics of the slots need a read from the disk, discard the output, and run this function again on a
-     * thread that may wait for the disk. It does not begin there, because a slow disk can block all of those
-     * threads. */
+
+    /* This function first runs on the event loop, so that it answers even if a slow disk blocks all disk-read threads.
+     * If the metrics of the slots need the disk, discard the output, and run it again on such a thread. */
     if (!metrics_write_slots(req, prefix)) {
         buf_clear(out);
         req->is_long = true;

@@ -23,8 +23,8 @@ static void write_route(const struct stats_route *route, struct stats_labels lab
 {
     for (int digit = 1; digit <= STATS_CLASSES; digit++) {
         uint64_t count = load_counter(&route->by_class[digit - 1]);
-        /* The classes 2xx, 4xx and 5xx have a series from the start, because rate() in Prometheus misses the first
-         * value of a series. */
+        /* The rare classes 1xx and 3xx appear only once they have occurred. The others are written even with 0, because
+         * rate() in Prometheus misses the first value of a series. */
         if (count == 0 && (digit == 1 || digit == 3))
             continue;
         buf_printf(buf, "%shttp_requests_total{operation=\"%s\",route=\"%s\",code=\"%dxx\"} %" PRIu64 "\n", prefix,

@@ -111,7 +111,7 @@ static void add_pending_deletes(struct node *node, const struct node_slot *slot,
 /* Returns whether the replica counts as too far behind its leader, for the metric replica_lag_count. */
 static bool is_lagging(const struct node *node, const struct node_replica *replica)
 {
-    /* A learner is a new replica, which begins empty. A cluster that grows has such replicas for hours. */
+    /* A learner is a new replica that begins empty, so its lag is expected. */
     if (replica->learner)
         return false;
 
@@ -126,14 +126,14 @@ static bool is_lagging(const struct node *node, const struct node_replica *repli
 static void add_led_slot(struct request *req, const struct node_slot *slot, struct sums *sums)
 {
     struct node *node = http_node(req->http);
-    uint32_t voters = 0, alive = 0;
+    uint32_t voters_count = 0, live_voters_count = 0;
     sums->led++;
     sums->undecided += slot->undecided;
 
     for (uint32_t i = 0; i < slot->replicas_count; i++) {
         const struct node_replica *replica = &slot->replicas[i];
-        voters += !replica->learner;
-        alive += !replica->learner && replica->state != NODE_DOWN;
+        voters_count += !replica->learner;
+        live_voters_count += !replica->learner && replica->state != NODE_DOWN;
 
         if (replica->node == node_self(node))
             continue;
@@ -144,8 +144,8 @@ static void add_led_slot(struct request *req, const struct node_slot *slot, stru
     }
     /* A slot is at risk if a voter is down, and one more would cost it the majority. Slots with one or two voters
      * can never lose any, and are not counted. */
-    uint32_t majority = voters / 2 + 1;
-    if (voters > 2 && alive < voters && alive <= majority)
+    uint32_t majority = voters_count / 2 + 1;
+    if (voters_count > 2 && live_voters_count < voters_count && live_voters_count <= majority)
         sums->at_risk++;
 }
 
@@ -208,8 +208,8 @@ static void write_node_gauges(struct request *req, const char *prefix, struct su
     metrics_head(out, prefix, "deletes_pending_oldest_seconds", "gauge",
                  "Age of the oldest of these deletes; 0 if there is none.");
     for (uint32_t i = 0; i < sums->pending_count; i++) {
-        uint64_t from_ms = sums->pending[i].oldest_ms;
-        uint64_t age_ms = from_ms == 0 || from_ms > now_ms ? 0 : now_ms - from_ms;
+        uint64_t oldest_ms = sums->pending[i].oldest_ms;
+        uint64_t age_ms = oldest_ms == 0 || oldest_ms > now_ms ? 0 : now_ms - oldest_ms;
         if (sums->pending[i].is_unknown)
             continue;
         buf_printf(out, "%sdeletes_pending_oldest_seconds{replica=\"%" PRIu64 "\"} %" PRIu64 ".%03" PRIu64 "\n", prefix,
@@ -217,9 +217,9 @@ static void write_node_gauges(struct request *req, const char *prefix, struct su
     }
 }
 
-static void write_slot_totals(struct buf *out, const char *prefix, const struct sums *sums, uint32_t slots)
+static void write_slot_totals(struct buf *out, const char *prefix, const struct sums *sums, uint32_t slots_count)
 {
-    write_gauge(out, prefix, "slots", "Slots in the cluster.", slots);
+    write_gauge(out, prefix, "slots", "Slots in the cluster.", slots_count);
     write_gauge(out, prefix, "slots_led", "Slots led by this node.", sums->led);
     write_gauge(out, prefix, "slots_without_leader", "Slots without a leader, as far as this node knows.",
                 sums->without_leader);
@@ -239,11 +239,11 @@ static void write_slot_totals(struct buf *out, const char *prefix, const struct 
 /* Writes one gauge of the table slot_gauges, with a series for each slot of which this node has a replica and knows
  * the value. `all` has the state of every slot. */
 static void write_slot_gauge(struct buf *out, const char *prefix, const struct slot_gauge *gauge,
-                             const struct node_slot *all, uint32_t slots)
+                             const struct node_slot *all, uint32_t slots_count)
 {
     metrics_head(out, prefix, gauge->name, "gauge", gauge->help);
 
-    for (uint32_t i = 0; i < slots; i++) {
+    for (uint32_t i = 0; i < slots_count; i++) {
         if (!all[i].holds || (gauge->needs_counts && !all[i].has_counts))
             continue;
 
@@ -253,19 +253,38 @@ static void write_slot_gauge(struct buf *out, const char *prefix, const struct s
     }
 }
 
+/* Writes the lag of the other replicas in each slot that this node (`self`) leads. A replica that has not answered yet
+ * ("unheard") is left out, because its lag is unknown. `all` has the state of every slot. */
+static void write_replica_lags(struct buf *out, const char *prefix, node_id self, const struct node_slot *all,
+                               uint32_t slots_count)
+{
+    metrics_head(out, prefix, "replica_lag_entries", "gauge",
+                 "Log entries that a replica lacks, in slots led by this node.");
+    for (uint32_t i = 0; i < slots_count; i++) {
+        if (all[i].leader != self)
+            continue;
+        for (uint32_t j = 0; j < all[i].replicas_count; j++) {
+            const struct node_replica *replica = &all[i].replicas[j];
+            if (replica->node != self && !replica->unheard)
+                buf_printf(out, "%sreplica_lag_entries{slot=\"%u\",replica=\"%" PRIu64 "\"} %" PRIu64 "\n", prefix, i,
+                           replica->node, replica->lag);
+        }
+    }
+}
+
 bool metrics_write_slots(struct request *req, const char *prefix)
 {
     struct node *node = http_node(req->http);
     struct buf *out = &req->out;
-    uint32_t slots = node_slot_count(node);
-    struct node_slot *all = arena_alloc(&req->arena, slots * sizeof(*all));
+    uint32_t slots_count = node_slot_count(node);
+    struct node_slot *all = arena_alloc(&req->arena, slots_count * sizeof(*all));
     struct sums *sums = arena_zero(&req->arena, sizeof(*sums));
     sums->may_wait = req->is_long;
 
     /* Copy all slots, and add them up. If a value is not in memory, the caller retries on a disk-read thread. While
      * the disk is slow, the value is left out instead. */
     bool may_retry = !req->is_long && !metrics_is_disk_slow(req);
-    for (uint32_t i = 0; i < slots; i++) {
+    for (uint32_t i = 0; i < slots_count; i++) {
         memset(&all[i], 0, sizeof(all[i]));
         all[i].slot = i;
         bool is_found = sums->may_wait ? node_get_slot(node, i, &all[i]) : node_try_get_slot(node, i, &all[i]);
@@ -277,22 +296,10 @@ bool metrics_write_slots(struct request *req, const char *prefix)
     }
 
     for (size_t i = 0; i < ARRAY_LEN(slot_gauges); i++)
-        write_slot_gauge(out, prefix, &slot_gauges[i], all, slots);
+        write_slot_gauge(out, prefix, &slot_gauges[i], all, slots_count);
 
-    metrics_head(out, prefix, "replica_lag_entries", "gauge",
-                 "Log entries that a replica lacks, in slots led by this node.");
-    for (uint32_t i = 0; i < slots; i++) {
-        if (all[i].leader != node_self(node))
-            continue;
-        for (uint32_t j = 0; j < all[i].replicas_count; j++) {
-            const struct node_replica *replica = &all[i].replicas[j];
-            if (replica->node != node_self(node) && !replica->unheard)
-                buf_printf(out, "%sreplica_lag_entries{slot=\"%u\",replica=\"%" PRIu64 "\"} %" PRIu64 "\n", prefix, i,
-                           replica->node, replica->lag);
-        }
-    }
-
-    write_slot_totals(out, prefix, sums, slots);
+    write_replica_lags(out, prefix, node_self(node), all, slots_count);
+    write_slot_totals(out, prefix, sums, slots_count);
     write_replica_totals(out, prefix, sums);
     write_node_gauges(req, prefix, sums);
     return true;

@@ -138,7 +138,8 @@ uint64_t node_operations_revision(const struct request *req)
     return revision;
 }
 
-/* Returns operation number `at` of a placement, counted from the newest, or NULL after the oldest. */
+/* Returns operation number `at` of a placement, counted from the newest, or NULL after the oldest. The newest is
+ * placement->operation, if there is one, and the others are in placement->earlier. */
 static const struct node_operation *operation_at(const struct node_placement *placement, uint32_t at)
 {
     if (placement->operation.state != NODE_OPERATION_NONE) {
@@ -191,7 +192,7 @@ void node_operations_show(struct request *req, uint64_t revision)
 
 void node_operations_cancel(struct request *req, uint64_t revision)
 {
-    /* Every change needs a valid node id, so this one has this node's. */
+    /* A change must name a valid node. A cancellation is about none, so this node's id is a placeholder. */
     const struct node_member_change change = {
         .what = NODE_MEMBER_CANCEL, .id = node_self(http_node(req->http)), .revision = revision};
 

@@ -191,18 +191,21 @@ void placement_run(struct request *req)
     node_operations_ask(req, on_placement_answered);
 }
 
+/* Starts a change of the whole cluster. Every change must name a valid node, so this node's id is a placeholder. */
+static void send_cluster_change(struct request *req, enum node_member_what what)
+{
+    req->number = node_self(http_node(req->http));
+    parse_and_send_change(req, what);
+}
+
 /* POST /v1/admin/upgrade:finalize: raises the feature level of the cluster, which then refuses older builds. */
 void upgrade_finalize_run(struct request *req)
 {
-    req->number =
-        node_self(http_node(req->http)); /* every change needs a valid node id, but this one is about no node */
-    parse_and_send_change(req, NODE_MEMBER_FINALIZE);
+    send_cluster_change(req, NODE_MEMBER_FINALIZE);
 }
 
 /* POST /v1/admin/placement: assigns the slots to the nodes again, possibly with another number of replicas. */
 void placement_plan_run(struct request *req)
 {
-    req->number =
-        node_self(http_node(req->http)); /* every change needs a valid node id, but this one is about no node */
-    parse_and_send_change(req, NODE_MEMBER_PLAN);
+    send_cluster_change(req, NODE_MEMBER_PLAN);
 }

@@ -22,7 +22,8 @@ struct collection {
 static const char *reason_not_to_ask(struct request *req, const struct node_cluster *cluster,
                                      const struct node_peer *peer)
 {
-    if (cluster->is_stalled) /* a call would have to wait for the node loop */
+    /* A stalled node has made no progress for seconds. A call would have to wait for its loop, which may hang. */
+    if (cluster->is_stalled)
         return "not asked, because the node that replies is stalled";
     if (peer->up)
         return NULL;
@@ -69,7 +70,7 @@ void reports_collect(struct request *req, reports_handler *next, void *arg)
     struct collection *collection = req->state = arena_alloc(&req->arena, sizeof(*collection));
     struct reported *nodes = arena_zero(&req->arena, cluster->peers_count * sizeof(*nodes));
     struct node_call *calls = arena_alloc(&req->arena, cluster->peers_count * sizeof(*calls));
-    uint32_t asked = 0;
+    uint32_t calls_count = 0;
     *collection = (struct collection){
         .reports = {.cluster = cluster, .nodes = nodes, .count = cluster->peers_count, .arg = arg}, .next = next};
 
@@ -86,15 +87,15 @@ void reports_collect(struct request *req, reports_handler *next, void *arg)
         if (nodes[i].failure != NULL)
             continue;
 
-        jobs_prepare_ask(req, &calls[asked], peer->id, NODE_JOB_ASK_REPORT, BYTES_NONE);
+        jobs_prepare_ask(req, &calls[calls_count], peer->id, NODE_JOB_ASK_REPORT, BYTES_NONE);
         /* Replace the request's deadline, which earlier calls may have used up. */
-        calls[asked++].deadline_ms = clock_mono_ms() + REPORTS_WAIT_MS;
+        calls[calls_count++].deadline_ms = clock_mono_ms() + REPORTS_WAIT_MS;
     }
 
-    if (asked == 0)
+    if (calls_count == 0)
         next(req, &collection->reports);
     else
-        request_wait_calls(req, calls, asked, on_reports_answered);
+        request_wait_calls(req, calls, calls_count, on_reports_answered);
 }
 
 json_t *reports_unreachable_json(const struct reports *reports)

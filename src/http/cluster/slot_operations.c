@@ -28,8 +28,8 @@ struct slot_operation {
     uint64_t through_index, keep;                                                  /* for COMPACT */
     bool force_floor;                                                              /* for COLLECT */
     bool is_one_slot;
-    uint32_t at, end;     /* the slots from `at` to end - 1 have not been started */
-    struct fault *faults; /* in arena */
+    uint32_t next_slot, end_slot; /* the slots from next_slot to end_slot - 1 have not been started */
+    struct fault *faults;         /* in arena */
     uint32_t faults_count;
 };
 
@@ -94,7 +94,7 @@ static void on_batch_done(struct request *req)
         free(call->admin);
     }
 
-    if (operation->at == operation->end)
+    if (operation->next_slot == operation->end_slot)
         finish_operation(req);
     else
         start_batch(req);
@@ -104,13 +104,13 @@ static void on_batch_done(struct request *req)
 static void start_batch(struct request *req)
 {
     struct slot_operation *operation = req->state;
-    uint32_t count = operation->end - operation->at;
+    uint32_t count = operation->end_slot - operation->next_slot;
     if (count > HTTP_OPERATION_SLOTS_AT_ONCE)
         count = HTTP_OPERATION_SLOTS_AT_ONCE;
 
     struct node_call *calls = arena_alloc(&req->arena, count * sizeof(*calls));
     for (uint32_t i = 0; i < count; i++) {
-        request_prepare_call(req, &calls[i], operation->kind, operation->at + i);
+        request_prepare_call(req, &calls[i], operation->kind, operation->next_slot + i);
         if (operation->kind == NODE_CALL_COMPACT) {
             calls[i].compact.through_index = operation->through_index;
             calls[i].compact.keep = operation->keep;
@@ -119,16 +119,17 @@ static void start_batch(struct request *req)
         }
     }
 
-    operation->at += count;
+    operation->next_slot += count;
     request_wait_calls(req, calls, count, on_batch_done);
 }
 
-/* Starts the operation in all slots, or with is_one_slot only in slot order->at. */
+/* Starts the operation in all slots, or with is_one_slot only in operation->next_slot. */
 static void start_operation(struct request *req, struct slot_operation *operation)
 {
     uint32_t slots = node_slot_count(http_node(req->http));
-    operation->end = operation->is_one_slot ? operation->at + 1 : slots;
-    operation->faults = arena_alloc(&req->arena, (operation->end - operation->at) * sizeof(*operation->faults));
+    operation->end_slot = operation->is_one_slot ? operation->next_slot + 1 : slots;
+    operation->faults =
+        arena_alloc(&req->arena, (operation->end_slot - operation->next_slot) * sizeof(*operation->faults));
 
     req->state = operation;
     buf_append_string(&req->out, "{\"items\":[");
@@ -156,7 +157,7 @@ void compact_log_run(struct request *req)
         err = json_fields_number(body, "slot", 0, slots - 1, &slot, &operation->is_one_slot, &why);
     if (err == OK && operation->through_index != 0 && !operation->is_one_slot)
         err = why_set(&why, ERR_BAD_PARAMETER, "'through_index' needs 'slot': each slot has its own log");
-    operation->at = (uint32_t)slot;
+    operation->next_slot = (uint32_t)slot;
 
     if (err != OK)
         reply_problem(req, err, &why);
@@ -181,7 +182,7 @@ void collect_delete_log_run(struct request *req)
         err = json_fields_bool(body, "force_floor", &operation->force_floor, &why);
     if (err == OK)
         err = json_fields_number(body, "slot", 0, slots - 1, &slot, &operation->is_one_slot, &why);
-    operation->at = (uint32_t)slot;
+    operation->next_slot = (uint32_t)slot;
 
     if (err != OK)
         reply_problem(req, err, &why);

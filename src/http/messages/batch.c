@@ -24,7 +24,7 @@
 
 enum {
     PART_TABLE_SIZE = 4 * HTTP_BATCH_MAX_MESSAGES,
-    NO_PART = UINT16_MAX, /* a free place in part_table or groups_by_slot; both are filled with the byte 0xff */
+    NO_INDEX = UINT16_MAX, /* a free place in part_table or groups_by_slot; both are filled with the byte 0xff */
     BATCH_FIRST_CAPACITY = 32,
     COMMAND_SPARE_BYTES = 4096, /* added to the estimated size of a command's parts */
     RESULT_USUAL_BYTES = 192,   /* these two estimate the size of a reply */
@@ -34,10 +34,10 @@ enum {
 /* Messages of one channel that share a struct command_part. */
 struct part {
     struct channel channel;
-    uint32_t slot_group;             /* index in batch_request.groups */
-    struct message_input *expected;  /* the message with expected_last_seq, or NULL */
-    bool is_closed;                  /* the channel's next message must start a new part */
-    uint32_t messages_count, filled; /* filled: how many of them are in `messages` so far */
+    uint32_t slot_group;                    /* index in batch_request.groups */
+    struct message_input *conditional_item; /* the message with expected_last_seq, or NULL */
+    bool is_closed;                         /* the channel's next message must start a new part */
+    uint32_t messages_count, filled_count;  /* filled_count: how many of them are in `messages` so far */
     struct message_body *messages;
     struct command_original *originals; /* imported timestamps and seqs, one for each message; NULL: none */
     uint32_t first_index;               /* index of its first message in its command */
@@ -169,17 +169,17 @@ static enum err read_ndjson_batch(struct request *req, bool with_channel, struct
  * first part goes. */
 static uint32_t find_table_index(const struct batch_request *batch, struct channel channel)
 {
-    uint32_t place = (uint32_t)hash64_of(channel.id, channel.type) % PART_TABLE_SIZE;
-    while (batch->part_table[place] != NO_PART &&
-           !channel_is_equal(batch->parts[batch->part_table[place]].channel, channel))
-        place = (place + 1) % PART_TABLE_SIZE;
-    return place;
+    uint32_t table_index = (uint32_t)hash64_of(channel.id, channel.type) % PART_TABLE_SIZE;
+    while (batch->part_table[table_index] != NO_INDEX &&
+           !channel_is_equal(batch->parts[batch->part_table[table_index]].channel, channel))
+        table_index = (table_index + 1) % PART_TABLE_SIZE;
+    return table_index;
 }
 
 /* Returns the index of the slot's group, and adds the group if the slot has none yet. */
 static uint32_t find_or_add_group(struct batch_request *batch, uint16_t *groups_by_slot, uint32_t slot)
 {
-    if (groups_by_slot[slot] == NO_PART) {
+    if (groups_by_slot[slot] == NO_INDEX) {
         groups_by_slot[slot] = (uint16_t)batch->groups_count;
         batch->groups[batch->groups_count++] = (struct slot_group){.slot = slot};
     }
@@ -190,20 +190,21 @@ static uint32_t find_or_add_group(struct batch_request *batch, uint16_t *groups_
  * its slot's group. groups_by_slot maps a slot to the index of its group. */
 static void assign_part(struct batch_request *batch, struct message_input *item, uint16_t *groups_by_slot)
 {
-    uint32_t place = find_table_index(batch, item->channel);
-    uint16_t index = batch->part_table[place];
+    uint32_t table_index = find_table_index(batch, item->channel);
+    uint16_t index = batch->part_table[table_index];
 
-    /* Outside an atomic batch, a message with a condition gets a part of its own, so that it fails alone. */
+    /* Normally a message joins its channel's newest part. But expected_last_seq applies to a whole part. So outside an
+     * atomic batch, such a message gets a part of its own, and fails alone. */
     bool stands_alone = item->has_expected_last_seq && !batch->is_atomic;
-    bool is_new = index == NO_PART || batch->parts[index].is_closed || stands_alone;
+    bool is_new = index == NO_INDEX || batch->parts[index].is_closed || stands_alone;
     if (is_new) {
         index = (uint16_t)batch->parts_count++;
-        batch->part_table[place] = index;
+        batch->part_table[table_index] = index;
         uint32_t group = find_or_add_group(batch, groups_by_slot, item->slot);
         batch->parts[index] = (struct part){.channel = item->channel, .slot_group = group};
         batch->groups[group].parts_count++;
         if (item->has_expected_last_seq) {
-            batch->parts[index].expected = item;
+            batch->parts[index].conditional_item = item;
             batch->parts[index].is_closed = stands_alone;
         }
     }
@@ -217,12 +218,13 @@ static void assign_part(struct batch_request *batch, struct message_input *item,
         group->bytes += item->channel.id.len + HTTP_MESSAGE_OVERHEAD_BYTES;
 }
 
-/* Assigns each valid message to a part, and each part its place in the command. */
+/* Builds batch->parts and batch->groups from the valid messages. Sets item->index to the place of each message in its
+ * slot's command, which is also the place of its result. */
 static void group_items(struct request *req, struct batch_request *batch)
 {
-    uint32_t slots = node_slot_count(http_node(req->http));
-    uint16_t *groups_by_slot = arena_alloc(&req->arena, slots * sizeof(*groups_by_slot));
-    memset(groups_by_slot, 0xff, slots * sizeof(*groups_by_slot)); /* every element becomes NO_PART */
+    uint32_t slots_count = node_slot_count(http_node(req->http));
+    uint16_t *groups_by_slot = arena_alloc(&req->arena, slots_count * sizeof(*groups_by_slot));
+    memset(groups_by_slot, 0xff, slots_count * sizeof(*groups_by_slot)); /* every element becomes NO_INDEX */
     memset(batch->part_table, 0xff, sizeof(batch->part_table));
     batch->parts = arena_alloc(&req->arena, batch->items_count * sizeof(*batch->parts));
     batch->groups = arena_alloc(&req->arena, batch->items_count * sizeof(*batch->groups));
@@ -232,13 +234,14 @@ static void group_items(struct request *req, struct batch_request *batch)
         if (batch->items[i].err == OK)
             assign_part(batch, &batch->items[i], groups_by_slot);
 
-    /* A command lists its parts in the order of their creation, and its results follow the same order. */
-    uint32_t *next_indexes = arena_zero(&req->arena, (batch->groups_count + 1) * sizeof(*next_indexes));
+    /* A command lists its parts in the order of their creation. So a part begins after the messages of its group's
+     * earlier parts, which placed_counts adds up. */
+    uint32_t *placed_counts = arena_zero(&req->arena, (batch->groups_count + 1) * sizeof(*placed_counts));
     for (uint32_t i = 0; i < batch->parts_count; i++) {
         struct part *part = &batch->parts[i];
         part->messages = arena_alloc(&req->arena, part->messages_count * sizeof(*part->messages));
-        part->first_index = next_indexes[part->slot_group];
-        next_indexes[part->slot_group] += part->messages_count;
+        part->first_index = placed_counts[part->slot_group];
+        placed_counts[part->slot_group] += part->messages_count;
     }
 
     /* Copy each message into its part, and note where its result will be. */
@@ -247,12 +250,14 @@ static void group_items(struct request *req, struct batch_request *batch)
         if (item->err != OK)
             continue;
         struct part *part = &batch->parts[item->part];
-        item->index = part->first_index + part->filled;
+        item->index = part->first_index + part->filled_count;
+
+        /* Few messages bring their own timestamp or seq. The first that does creates the array for the whole part. */
         if (message_input_has_original(item) && part->originals == NULL)
             part->originals = arena_zero(&req->arena, part->messages_count * sizeof(*part->originals));
         if (part->originals != NULL)
-            part->originals[part->filled] = item->original;
-        part->messages[part->filled++] = item->message;
+            part->originals[part->filled_count] = item->original;
+        part->messages[part->filled_count++] = item->message;
     }
 }
 
@@ -263,13 +268,13 @@ static void list_parts(const struct batch_request *batch, const struct slot_grou
         const struct part *part = &batch->parts[i];
         if (&batch->groups[part->slot_group] != group)
             continue;
-        *parts++ =
-            (struct command_part){.channel = part->channel,
-                                  .has_expected_last_seq = part->expected != NULL,
-                                  .expected_last_seq = part->expected == NULL ? 0 : part->expected->expected_last_seq,
-                                  .messages = part->messages,
-                                  .originals = part->originals,
-                                  .messages_count = part->messages_count};
+        *parts++ = (struct command_part){
+            .channel = part->channel,
+            .has_expected_last_seq = part->conditional_item != NULL,
+            .expected_last_seq = part->conditional_item == NULL ? 0 : part->conditional_item->expected_last_seq,
+            .messages = part->messages,
+            .originals = part->originals,
+            .messages_count = part->messages_count};
     }
 }
 
@@ -279,7 +284,8 @@ static struct blob *encode_group(struct request *req, const struct batch_request
     struct command_part *parts = arena_alloc(&req->arena, group->parts_count * sizeof(*parts));
     list_parts(batch, group, parts);
 
-    /* Only an atomic batch can have If-Match, and it has a single part. */
+    /* If-Match, if there is one, goes into the first part. It is allowed only in an atomic batch, which has no other
+     * part. */
     enum err err = etag_add_condition(&batch->if_match, parts, /* why */ NULL);
     assert(err == OK); /* read_if_match has checked the condition */
 
@@ -448,17 +454,18 @@ static bool refuse_if_all_calls_failed(struct request *req)
 static void set_etag(struct request *req, const struct batch_request *batch)
 {
     const struct msg_result *result = req->calls[0].result;
-    const struct msg_append_result *last = result->appends;
+    const struct msg_append_result *highest = result->appends;
     for (uint32_t i = 1; i < result->appends_count; i++)
-        if (result->appends[i].seq > last->seq)
-            last = &result->appends[i];
-    etag_set_sent(req, &batch->if_match, last);
+        if (result->appends[i].seq > highest->seq)
+            highest = &result->appends[i];
+    etag_set_sent(req, &batch->if_match, highest);
 }
 
 /* Replies when the commands of all slots have ended. */
 static void reply_after_commands(struct request *req)
 {
     struct batch_request *batch = req->state;
+    /* Each slot has its own log, so the reply can name an applied log index only for a single slot. */
     if (req->calls_count == 1)
         reply_set_applied(req, req->calls[0].applied_index);
 
@@ -501,9 +508,10 @@ static bool check_atomic(struct request *req, const struct batch_request *batch)
     return true;
 }
 
-/* Fails the messages that have an import position, but no seq, and follow an invalid message. Otherwise the
- * channel's import position would move past the invalid message, which could then not be imported after a
- * correction. This applies to all channels of the batch, because the channel of an invalid message may be unknown. */
+/* Keeps an import from passing over an invalid message. A message without a seq counts as already imported if the
+ * channel's import position is past its own. So if later messages moved that position, the invalid one could not be
+ * imported after a correction. This function therefore fails all later messages that have an import position but no
+ * seq. It does so in all channels, because the channel of an invalid message may be unknown. */
 static void fail_imports_after_invalid(struct request *req, struct batch_request *batch)
 {
     struct why *why = NULL; /* set from the first invalid message on */
@@ -560,7 +568,7 @@ static enum err read_if_match(struct request *req, struct batch_request *batch, 
     if (batch->items_count == 0)
         return why_set(why, ERR_BAD_PARAMETER, "a batch with 'If-Match' needs a message");
 
-    /* The part is thrown away. It only shows whether If-Match contradicts the first message's expected_last_seq. */
+    /* Try the condition on a dummy part, to see whether it contradicts the first message's expected_last_seq. */
     struct command_part first = {.has_expected_last_seq = batch->items[0].has_expected_last_seq,
                                  .expected_last_seq = batch->items[0].expected_last_seq};
     return etag_add_condition(&batch->if_match, &first, why);
@@ -625,10 +633,12 @@ static void start_batch(struct request *req, bool with_channel)
         fail_imports_after_invalid(req, batch);
     group_items(req, batch);
 
-    if (is_dry_run)
+    /* In a real run the slots check the timestamps. A dry run sends them nothing, so it checks here. */
+    if (is_dry_run) {
         fail_bad_timestamps(req, batch);
-    if (is_dry_run && is_atomic && refuse_if_any_failed(req, batch))
-        return;
+        if (is_atomic && refuse_if_any_failed(req, batch))
+            return;
+    }
 
     if (!check_command_sizes(req, batch))
         return;

@@ -3,7 +3,7 @@
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. Each slot stores a block for itself, so the list
  * merges the users of all slots. A slot scan (slot_scan.h) goes through the slots in order: its callback `ask` sets
- * a slot's query, `visit` takes the answer of slot scan->at, and `finish` runs at the end. The scope of a cursor is
+ * a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at the end. The scope of a cursor is
  * a hash that ties it to one list. */
 #include <stdlib.h>
 
@@ -51,13 +51,14 @@ static void add_users(struct request *req, struct blocked_users *page, const str
     if (page->count > sorted_count)
         qsort(page->users, page->count, sizeof(*page->users), compare_names);
 
+    /* Cut the array back to one page. */
     bool slot_has_more = found->more && page->count > 0;
     if (slot_has_more || page->count > page->limit)
         page->more = true;
     page->count = MIN(page->count, page->limit);
 }
 
-/* The scan's `visit`: merges the blocked users of slot scan->at into the page. */
+/* The scan's `visit`: merges the blocked users of scan->slot into the page. */
 static enum err take_blocks(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct msg_answer answer;
@@ -120,10 +121,10 @@ void blocks_run(struct request *req)
     /* add_users appends up to a page of a slot's users before it cuts the array back to one page. */
     page->users = arena_alloc(&req->arena, 2 * page->limit * sizeof(*page->users));
 
-    /* The scan would end early if `left` reached 0. Nothing decreases it here, so every slot is visited. */
-    page->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
+    /* The scan would end early if items_left reached 0. Nothing decreases it here, so every slot is visited. */
+    page->scan = (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                     .consistency = NODE_LINEARIZABLE,
-                                    .left = 1,
+                                    .items_left = 1,
                                     .ask = ask_blocks,
                                     .visit = take_blocks,
                                     .finish = reply_blocks};
@@ -140,8 +141,8 @@ static void reply_unblocked(struct request *req)
     reply_send(req, 200, MEDIA_JSON);
 }
 
-/* Handles DELETE /v1/blocks/{from_uid}. Blocks are set by the commands of delete jobs, so such a command also
- * removes them. */
+/* Handles DELETE /v1/blocks/{from_uid}: tells every slot to remove its block of that user. This starts no job. The
+ * command has the kind COMMAND_DELETE_JOB only because delete jobs are what sets blocks. */
 void user_unblock_run(struct request *req)
 {
     struct command *command = arena_zero(&req->arena, sizeof(*command));

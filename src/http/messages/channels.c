@@ -3,7 +3,7 @@
  * merged from all slots and sorted by name, or with order=recent by the time of their last message.
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. A slot scan (slot_scan.h) goes through the slots
- * in order: its callback `ask` sets a slot's query, `visit` takes the answer of slot scan->at, and `finish` runs at
+ * in order: its callback `ask` sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at
  * the end. The scope of a cursor is a hash that ties it to one list. A channel is held while a legal hold forbids
  * deletes and edits in it.
  *
@@ -85,7 +85,8 @@ static void reply_channel(struct request *req)
 
     etag_set_channel(req, &channel);
 
-    /* Reply 304 if the client has this ETag. Not for a held channel: the ETag does not tell one hold from another. */
+    /* Reply 304 if the client has this ETag. A held channel always gets the body: it can name the hold, and the ETag
+     * stays the same if another hold takes its place. */
     if (channel.hold.len == 0 && reply_is_unchanged(req))
         return;
 
@@ -139,25 +140,25 @@ struct ranked_channel {
 };
 
 struct channels_state {
-    struct slot_scan scan; /* must be the first member. `left` is the page limit, and never decreases */
+    struct slot_scan scan; /* must be the first member. items_left is the page limit, and never decreases */
     int type;
     struct bytes prefix;
     bool is_by_time, includes_empty, includes_first_message;
     uint64_t scope;
     struct rank after;          /* the last channel of the previous page; empty id: none */
     uint32_t first_piece_limit; /* limit of the first query in each slot */
-    uint32_t piece_limit;       /* limit of the next query in slot scan.at */
-    struct kept_rank last_read; /* the last channel that was read in slot scan.at */
+    uint32_t piece_limit;       /* limit of the next query in scan.slot */
+    struct kept_rank last_read; /* the last channel that was read in scan.slot */
     struct kept_rank bound;     /* this channel and all later ones do not fit on the page */
     /* In a list by name: a slot was read only as far as this channel, so the page ends here, full or not. */
     struct kept_rank horizon;
-    uint32_t channels_read;                    /* channels that were read in all slots */
-    uint32_t empty_skipped, empty_skipped_max; /* in slot scan.at, and the limit for one slot */
-    struct ranked_channel *items;              /* in request_scratch, with their strings */
+    uint32_t channels_read_count;                    /* channels that were read in all slots */
+    uint32_t empty_skipped_count, empty_skipped_max; /* in scan.slot, and the limit for one slot */
+    struct ranked_channel *items;                    /* in request_scratch, with their strings */
     uint32_t count, capacity;
     uint64_t bytes;
     /* For include_first_message: */
-    uint32_t written;          /* items that are in the reply */
+    uint32_t written_count;    /* items that are in the reply */
     struct node_call *calls;   /* FIRST_MESSAGES_AT_ONCE, for the next items */
     struct msg_query *queries; /* one for each call */
 };
@@ -220,44 +221,46 @@ static void add_candidate(struct request *req, struct channels_state *state, str
 }
 
 /* Sorts the candidates, and frees those that do not fit on the page. The first of these becomes the bound. The
- * candidates are in the request's scratch arena, and scan.left is the size of the page. */
+ * candidates are in the request's scratch arena, and scan.items_left is the size of the page. */
 static void trim_candidates(struct request *req, struct channels_state *state)
 {
-    struct arena old = *request_scratch(req);
-    struct ranked_channel *items = state->items;
-    uint32_t count = state->count;
-    if (count == 0)
+    struct arena old_arena = *request_scratch(req);
+    struct ranked_channel *sorted = state->items;
+    uint32_t sorted_count = state->count;
+    if (sorted_count == 0)
         return;
 
-    qsort(items, count, sizeof(*items), compare_candidates);
-    while (count > 0 && is_past_horizon(state, &items[count - 1].rank))
-        count--;
+    qsort(sorted, sorted_count, sizeof(*sorted), compare_candidates);
+    while (sorted_count > 0 && is_past_horizon(state, &sorted[sorted_count - 1].rank))
+        sorted_count--;
 
     /* An arena cannot free single items. So copy those that fit into a new arena, and free the old one. */
     arena_init(request_scratch(req));
     state->items = NULL;
     state->bytes = state->count = state->capacity = 0;
-    while (state->count < MIN(count, state->scan.left) && state->bytes < HTTP_REPLY_MAX_BYTES)
-        add_candidate(req, state, items[state->count]);
-    if (state->count < count)
-        copy_rank(&state->bound, items[state->count].rank);
-    arena_done(&old);
+    while (state->count < MIN(sorted_count, state->scan.items_left) && state->bytes < HTTP_REPLY_MAX_BYTES)
+        add_candidate(req, state, sorted[state->count]);
+    if (state->count < sorted_count)
+        copy_rank(&state->bound, sorted[state->count].rank);
+    arena_done(&old_arena);
 }
 
-/* The scan's `ask`: sets the query for the next piece of a slot. */
+/* The scan's `ask`: sets the query for the next piece of a slot. That is its first piece, unless the slot is being
+ * visited and was already read in part. */
 static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct channels_state *state = (const struct channels_state *)scan;
-    bool continues = slot == scan->at && has_rank(&state->last_read);
+    bool continues_slot = slot == scan->slot && has_rank(&state->last_read);
     (void)limit; /* state->first_piece_limit and state->piece_limit are used instead */
     *ret = (struct msg_query){.kind = MSG_QUERY_CHANNELS,
                               .channels = {.slot = slot,
                                            .type = state->type,
                                            .prefix = state->prefix,
-                                           .limit = continues ? state->piece_limit : state->first_piece_limit}};
+                                           .limit = continues_slot ? state->piece_limit : state->first_piece_limit}};
 
-    /* A list by time must read each slot from its beginning, because the slot is sorted by name. */
-    if (continues)
+    /* A slot returns its channels by name. So a list by name begins after the previous page, but a list by time must
+     * read the slot from its beginning. */
+    if (continues_slot)
         ret->channels.after = state->last_read.rank.channel;
     else if (!state->is_by_time)
         ret->channels.after = state->after.channel;
@@ -276,7 +279,7 @@ static struct rank add_candidates(struct request *req, struct channels_state *st
         bool is_on_earlier_page = state->after.channel.id.len > 0 && compare_ranks(&rank, &state->after) <= 0;
         bool is_left_out = channel->message_count == 0 && !state->includes_empty;
         if (is_left_out)
-            state->empty_skipped++;
+            state->empty_skipped_count++;
         if (is_on_earlier_page || is_left_out || is_beyond_page(state, &rank))
             continue;
 
@@ -288,26 +291,32 @@ static struct rank add_candidates(struct request *req, struct channels_state *st
     return rank;
 }
 
-/* Adds one piece of slot scan.at to the candidates, and sets scan->more if more of that slot must be read. */
+/* Returns whether the candidates exceed a page by more than a quarter, in number or in bytes. Trimming sorts and
+ * copies all of them, so it is not worth doing earlier. */
+static bool should_trim(const struct channels_state *state)
+{
+    uint64_t page_limit = state->scan.items_left;
+    return state->count > page_limit + page_limit / 4 || state->bytes > HTTP_REPLY_MAX_BYTES + HTTP_REPLY_MAX_BYTES / 4;
+}
+
+/* Adds one piece of scan.slot to the candidates, and sets scan->more if more of that slot must be read. */
 static void take_piece(struct request *req, struct channels_state *state, const struct msg_channels *found)
 {
     struct slot_scan *scan = &state->scan;
     struct rank last = add_candidates(req, state, found);
-
-    /* Trimming sorts and copies all candidates, so it waits until there are a quarter too many. */
-    if (state->count > scan->left + scan->left / 4 || state->bytes > HTTP_REPLY_MAX_BYTES + HTTP_REPLY_MAX_BYTES / 4)
+    state->piece_limit = MIN(2 * found->count, HTTP_PIECE_ITEMS); /* each piece is twice as large as the last */
+    state->channels_read_count += found->count;
+    if (should_trim(state))
         trim_candidates(req, state);
 
     /* In a list by name, the rest of the slot sorts after `last`. So it is not needed if `last` is beyond the page. */
     scan->more = found->more && last.channel.id.len > 0;
     if (scan->more && !state->is_by_time && is_beyond_page(state, &last))
         scan->more = false;
-    state->piece_limit = MIN(2 * found->count, HTTP_PIECE_ITEMS); /* each piece is twice as large as the last */
-    state->channels_read += found->count;
 
-    /* A slot with many empty channels must not make the request long. The page ends at `last`, and the next page
-     * continues there. */
-    if (scan->more && !state->is_by_time && state->empty_skipped >= state->empty_skipped_max) {
+    /* With include_empty=false, empty channels are read but do not fill the page. So that many of them cannot make the
+     * request long, the page ends at `last`, and the next page continues there. */
+    if (scan->more && !state->is_by_time && state->empty_skipped_count >= state->empty_skipped_max) {
         copy_rank(&state->horizon, last);
         scan->more = false;
     }
@@ -317,11 +326,11 @@ static void take_piece(struct request *req, struct channels_state *state, const 
         copy_rank(&state->last_read, last);
     } else {
         state->last_read.rank = (struct rank){0};
-        state->empty_skipped = 0;
+        state->empty_skipped_count = 0;
     }
 }
 
-/* The scan's `visit`: takes the next piece of slot scan->at. Fails a list by time that has read too many channels. */
+/* The scan's `visit`: takes the next piece of scan->slot. Fails a list by time that has read too many channels. */
 static enum err take_channels(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct channels_state *state = (struct channels_state *)scan;
@@ -333,7 +342,7 @@ static enum err take_channels(struct request *req, struct slot_scan *scan, struc
         take_piece(req, state, &answer.channels);
     arena_done(&arena);
 
-    if (err == OK && state->is_by_time && state->channels_read > CHANNELS_READ_MAX)
+    if (err == OK && state->is_by_time && state->channels_read_count > CHANNELS_READ_MAX)
         return why_set(why, ERR_BAD_PARAMETER,
                        "'order=recent' sorts at most %d channels, and more have this prefix: give a longer "
                        "'channel_prefix', or use 'order=name'",
@@ -348,6 +357,7 @@ static void send_page(struct request *req, struct channels_state *state)
     struct cursor next = {.scope = state->scope};
     buf_put_u8(&req->out, ']');
 
+    /* Normally the next page begins after the last channel of this one. */
     if (state->count > 0) {
         const struct rank *last = &state->items[state->count - 1].rank;
         next.numbers[CURSOR_TIME] = last->time_ms;
@@ -400,10 +410,10 @@ static void write_first_messages(struct request *req)
         return;
 
     for (uint32_t i = 0; i < req->calls_count; i++) {
-        const struct ranked_channel *item = &state->items[state->written];
+        const struct ranked_channel *item = &state->items[state->written_count];
         if (req->out.len >= HTTP_REPLY_MAX_BYTES) { /* the next page begins with this item */
             copy_rank(&state->bound, item->rank);
-            state->count = state->written;
+            state->count = state->written_count;
             break;
         }
         enum err err = write_with_first_message(req, item, &state->calls[i], &why);
@@ -411,7 +421,7 @@ static void write_first_messages(struct request *req)
             reply_problem(req, err, &why);
             return;
         }
-        state->written++;
+        state->written_count++;
     }
 
     /* Each round of reads gets the full request timeout. */
@@ -423,14 +433,14 @@ static void write_first_messages(struct request *req)
  * if all channels are written. */
 static void read_first_messages(struct request *req, struct channels_state *state)
 {
-    uint32_t count = MIN(state->count - state->written, (uint32_t)FIRST_MESSAGES_AT_ONCE);
+    uint32_t count = MIN(state->count - state->written_count, (uint32_t)FIRST_MESSAGES_AT_ONCE);
     if (count == 0) {
         send_page(req, state);
         return;
     }
 
     for (uint32_t i = 0; i < count; i++) {
-        struct channel channel = state->items[state->written + i].rank.channel;
+        struct channel channel = state->items[state->written_count + i].rank.channel;
         uint32_t slot = channel_slot(channel, node_slot_count(http_node(req->http)));
         state->queries[i] = (struct msg_query){.kind = MSG_QUERY_PAGE, .page = {.channel = channel, .limit = 1}};
         request_prepare_read(req, &state->calls[i], slot, state->scan.consistency);
@@ -494,11 +504,27 @@ static enum err read_order(struct request *req, struct channels_state *state, st
 
     state->includes_empty = true;
     enum err err = query_bool(&req->query, "include_empty", &state->includes_empty, why);
-    state->scan.is_unbounded = state->is_by_time || !state->includes_empty;
-    if (err == OK && state->scan.is_unbounded && state->prefix.len == 0)
+    if (err != OK)
+        return err;
+
+    bool may_read_all_channels = state->is_by_time || !state->includes_empty;
+    if (may_read_all_channels && state->prefix.len == 0)
         return why_set(why, ERR_BAD_PARAMETER, "'%s' needs a 'channel_prefix'",
                        state->is_by_time ? "order=recent" : "include_empty=false");
-    return err;
+    state->scan.is_unbounded = may_read_all_channels;
+    return OK;
+}
+
+/* Sets how much is read of each slot. The slots to scan and the size of the page must already be set. */
+static void set_slot_limits(struct channels_state *state)
+{
+    uint32_t slots_count = state->scan.end_slot - state->scan.slot;
+    state->empty_skipped_max = CHANNELS_READ_MAX / slots_count;
+
+    /* A list by name first asks a slot for twice its even share of the page, so that most slots need only one query.
+     * A list by time reads all channels anyway. */
+    uint64_t double_share = 2 * state->scan.items_left / slots_count + PIECE_MIN_ITEMS;
+    state->first_piece_limit = state->is_by_time ? HTTP_PIECE_ITEMS : (uint32_t)MIN(double_share, HTTP_PIECE_ITEMS);
 }
 
 /* Reads the parameters of the list, checks the caller's access, and sets the slots to scan and the limits of their
@@ -529,15 +555,12 @@ static enum err read_list_parameters(struct request *req, struct channels_state 
         return err;
 
     bool is_one_slot = slot != UINT64_MAX;
-    scan->at = is_one_slot ? (uint32_t)slot : 0;
-    scan->end = is_one_slot ? (uint32_t)slot + 1 : slots;
+    scan->slot = is_one_slot ? (uint32_t)slot : 0;
+    scan->end_slot = is_one_slot ? (uint32_t)slot + 1 : slots;
+    set_slot_limits(state);
 
-    /* The first query asks a slot for twice its even share of the page, so that most slots need only one. */
-    uint64_t share = 2 * scan->left / (scan->end - scan->at) + PIECE_MIN_ITEMS;
-    state->empty_skipped_max = CHANNELS_READ_MAX / (scan->end - scan->at);
-    state->first_piece_limit = state->is_by_time ? HTTP_PIECE_ITEMS : (uint32_t)MIN(share, HTTP_PIECE_ITEMS);
-
-    /* The scope includes the order, prefix, type and slot, so that a cursor of another list is refused. */
+    /* The scope includes the order, prefix, type and slot, so that a cursor of another list is refused. The type and
+     * the slot count from 1 here, because 0 stands for "any". */
     const char *list = state->is_by_time ? "recent channels" : "channels";
     state->scope = cursor_scope(list, (struct channel){0, BYTES_NONE}, state->prefix);
     state->scope += (uint64_t)(state->type + 1) * SCOPE_TYPE_STEP;

@@ -12,7 +12,7 @@
  * past them. Its lag is the age of the oldest delete that it has not confirmed. The origin of a cursor says where
  * its feed began. The field `stated` has a consumer as a request states it: name, owner, filter and cursor. A slot
  * scan (slot_scan.h) goes through the slots in order: its callback `ask` sets a slot's query, `visit` takes the
- * answer of slot scan->at, and `finish` runs at the end. */
+ * answer of scan->slot, and `finish` runs at the end. */
 #include "http/messages/handlers.h"
 #include "http/request/access.h"
 #include "http/request/confirmations.h"
@@ -102,17 +102,18 @@ static void ask_for_lags(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
 {
     struct consumers_request *state = (struct consumers_request *)scan;
 
-    /* At most HTTP_LIST_SLOTS_AT_ONCE consecutive slots are read at a time, so later slots can reuse the rows of
-     * state->progress. */
-    struct consumer_progress *progress = &state->progress[slot % HTTP_LIST_SLOTS_AT_ONCE * state->count];
+    /* state->progress is a table with a column for each consumer, and a row for each of the consecutive slots that are
+     * read at the same time. Later slots use the rows again. */
+    uint32_t row = slot % HTTP_LIST_SLOTS_AT_ONCE;
+    struct consumer_progress *progress = &state->progress[row * state->count];
     (void)limit;
     for (uint32_t i = 0; i < state->count; i++)
         progress[i] = consumer_progress_in(state->shown[i], state->cluster, slot);
     *ret = (struct msg_query){.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {progress, state->count}};
 }
 
-/* The scan's `visit`: merges the answer of slot scan->at into pending_since_ms, which keeps the earliest time of all
- * slots. */
+/* The scan's `visit`. Slot scan->slot has answered since when each consumer's oldest unconfirmed delete has waited, or 0
+ * if there is none. Keeps the earliest time of all slots in pending_since_ms. */
 static enum err take_lags(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct consumers_request *state = req->state;
@@ -121,9 +122,9 @@ static enum err take_lags(struct request *req, struct slot_scan *scan, struct wh
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
 
-    /* Refuse a cursor that is ahead of the slot's log. Only a PUT has a cursor in its command; for other requests
-     * the confirmed index is 0. */
-    if (err == OK && consumer_confirmed(&state->command.stated, state->cluster, scan->at) > answer.lags.applied_index)
+    /* A PUT also uses this scan to check its new cursor, which must not be ahead of the slot's log. Other requests have
+     * no cursor in state->command, and always pass. */
+    if (err == OK && consumer_confirmed(&state->command.stated, state->cluster, scan->slot) > answer.lags.applied_index)
         err = why_set(why, ERR_BAD_PARAMETER, "'cursor' lies in the future: it must be one that the feed has sent");
 
     for (uint32_t i = 0; err == OK && i < state->count; i++) {
@@ -142,9 +143,9 @@ static enum err take_lags(struct request *req, struct slot_scan *scan, struct wh
 static void read_lags(struct request *req, struct consumers_request *state, request_handler *finish)
 {
     state->progress = arena_alloc(&req->arena, (HTTP_LIST_SLOTS_AT_ONCE * state->count + 1) * sizeof(*state->progress));
-    state->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
+    state->scan = (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                      .consistency = NODE_LINEARIZABLE,
-                                     .left = 1, /* never decreases, so every slot is visited */
+                                     .items_left = 1, /* never decreases, so every slot is visited */
                                      .ask = ask_for_lags,
                                      .visit = take_lags,
                                      .finish = finish};
@@ -169,9 +170,9 @@ static void write_string_or_null(struct buf *out, const char *key, struct bytes 
         jwrite_member_null(out, key);
 }
 
-/* Writes a consumer as a JSON object, without its cursor and without the closing brace. since_ms: since when its
+/* Writes a consumer as a JSON object, without its cursor and without the closing brace. pending_since_ms: since when its
  * oldest unconfirmed delete has waited; 0: there is none. */
-static void write_summary(struct request *req, const struct consumer_state *item, uint64_t since_ms)
+static void write_summary(struct request *req, const struct consumer_state *item, uint64_t pending_since_ms)
 {
     const struct consumer *consumer = &item->stated;
     struct buf *out = &req->out;
@@ -184,12 +185,15 @@ static void write_summary(struct request *req, const struct consumer_state *item
     write_string_or_null(out, "owner", consumer->owner);
     jwrite_member_u64(out, "created_at", item->created_ms);
     jwrite_member_u64(out, "updated_at", item->updated_ms);
-    jwrite_member_text(out, "state", since_ms != 0 ? "pending" : "confirmed");
-    jwrite_member_u64(out, "lag_ms", since_ms != 0 && now_ms > since_ms ? now_ms - since_ms : 0);
+    jwrite_member_text(out, "state", pending_since_ms != 0 ? "pending" : "confirmed");
+    jwrite_member_u64(out, "lag_ms",
+                      pending_since_ms != 0 && now_ms > pending_since_ms ? now_ms - pending_since_ms : 0);
 }
 
-/* Writes the member `cursor`. After a restore, the stored cursor still names the old cluster. The feed refuses such a
- * cursor, and so the reader learns that it must start again. */
+/* Writes the member `cursor`: the consumer's stored cursor, with which its reader can continue the feed.
+ *
+ * The cursor gets the cluster id that was stored with it, not the current one. The two differ after a backup was
+ * restored. The feed then refuses the cursor, and so the reader learns that it must start again. */
 static void write_cursor(struct request *req, const struct consumer_state *stored)
 {
     const struct consumer *consumer = &stored->stated;
@@ -364,14 +368,14 @@ static bool is_cursor_ahead(const struct consumers_request *state, const struct 
 {
     const struct consumer *stated = &state->command.stated;
     for (uint32_t slot = 0; slot < stated->slots_count; slot++) {
-        uint64_t confirmed = consumer_confirmed(stored, state->cluster, slot);
+        uint64_t confirmed_index = consumer_confirmed(stored, state->cluster, slot);
 
-        /* A confirmation is itself an entry of slot 0, and moves the feed's cursor. Such entries must not count, or
-         * each confirmation would cause another. The entries from run_after + 1 to run_last have changed only
-         * consumers, so a cursor that has reached them counts as being past them. */
-        if (slot == 0 && confirmed > 0 && confirmed >= state->all.run_after)
-            confirmed = MAX(confirmed, state->all.run_last);
-        if (stated->indexes[slot] > confirmed)
+        /* Storing a cursor appends an entry to slot 0's log, so the reader's next cursor is ahead again, even if
+         * nothing else has happened. Storing that one too would never end. The entries from run_after + 1 to run_last
+         * have changed only consumers, so a stored cursor that has reached them counts as being past them. */
+        if (slot == 0 && confirmed_index > 0 && confirmed_index >= state->all.run_after)
+            confirmed_index = MAX(confirmed_index, state->all.run_last);
+        if (stated->indexes[slot] > confirmed_index)
             return true;
     }
     return false;
@@ -387,15 +391,23 @@ static bool is_cursor_applied_here(struct request *req, const struct consumer *s
     return true;
 }
 
-/* Sets the action of a PUT's command to "create" or "confirm", and returns whether the command would change
- * anything. stored is NULL for a new consumer. A consumer from before a restore has another cluster id. It is
- * created again, but only by a request that brings a cursor (slots_count > 0). */
+/* Sets the action of a PUT's command to "create" or "confirm", and returns whether the command would change anything.
+ * stored is NULL for a new consumer. */
 static bool choose_action(struct consumers_request *state, const struct consumer_state *stored)
 {
-    if (stored == NULL || stored->stated.cluster != state->cluster) {
+    if (stored == NULL) {
         state->command.action = CONSUMER_CREATE;
-        return stored == NULL || state->command.stated.slots_count > 0;
+        return true;
     }
+
+    /* Restoring a backup gives the cluster a new id, and makes all stored cursors invalid. Such a consumer is created
+     * again, but only by a request that brings a new cursor. */
+    if (stored->stated.cluster != state->cluster) {
+        bool has_cursor = state->command.stated.slots_count > 0;
+        state->command.action = CONSUMER_CREATE;
+        return has_cursor;
+    }
+
     state->command.action = CONSUMER_CONFIRM;
     state->command.since_index = stored->since_index;
     return is_cursor_ahead(state, &stored->stated);
@@ -426,10 +438,15 @@ static void continue_put(struct request *req)
         if (bytes_is_equal(state->all.items[i].stated.name, req->name))
             stored = &state->all.items[i];
 
+    /* An existing consumer must keep its owner and its filter. */
     enum err err = stored == NULL ? OK : error_of(req, consumer_check_same(&stored->stated, stated), &why);
-    if (err != OK)
+    if (err != OK) {
         reply_problem(req, err, &why);
-    else if (!choose_action(state, stored)) /* nothing would change */
+        return;
+    }
+
+    bool would_change = choose_action(state, stored);
+    if (!would_change)
         read_lags(req, state, reply_consumer);
     else if (!is_right_feed(state, stored))
         reply_problem(req, error_of(req, CONSUMER_OTHER_CURSOR, &why), &why);
@@ -500,6 +517,7 @@ static enum err read_body(struct request *req, struct consumers_request *state, 
     return err == OK ? read_cursor(req, body, state, why) : err;
 }
 
+/* Handles the PUT of a consumer, which creates it or stores a later cursor for it. */
 void consumer_put_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -516,7 +534,7 @@ static void continue_delete(struct request *req)
     if (!take_consumers(req, state) || reply_if_missing(req, state))
         return;
 
-    /* A DELETE names no filter. With the stored one in the command, only the owner can differ. */
+    /* consumer_check_same compares the filter and the owner. A DELETE names no filter, so give it the stored one. */
     const struct consumer *stored = &state->shown[0]->stated;
     state->command.stated.channel_type = stored->channel_type;
     state->command.stated.channel_prefix = stored->channel_prefix;
@@ -532,8 +550,10 @@ void consumer_delete_run(struct request *req)
     struct why why = {.err = OK};
     struct consumers_request *state = new_change_state(req);
     state->command.action = CONSUMER_REMOVE;
+
+    /* An administrator may remove any consumer. A command without an owner matches every owner. */
     if (access_check_role(req, ROLE_ADMIN, /* why */ NULL) == OK)
-        state->command.stated.owner = BYTES_NONE; /* an administrator may remove the consumer of any owner */
+        state->command.stated.owner = BYTES_NONE;
 
     read_consumers_or_refuse(req, consumer_check_name(req->name, &why), &why, continue_delete);
 }

@@ -12,7 +12,7 @@
  * The status of a delete is found in rounds: a round reads the record and the proof, then the consumers, and then
  * asks the replicas. If the client waits for a state, rounds repeat. The lists use a slot scan (slot_scan.h), which
  * goes through the slots in order: its callback `ask` sets a slot's query, `visit` takes the answer of slot
- * scan->at, and `finish` runs at the end. The scope of a cursor is a hash that ties it to one list. */
+ * scan->slot, and `finish` runs at the end. The scope of a cursor is a hash that ties it to one list. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -52,24 +52,27 @@ enum { FIRST_PAUSE_MS = 20, LONGEST_PAUSE_MS = 250 };
 
 enum delete_state { UNKNOWN, PENDING, APPLIED, PURGED };
 
-/* Returns whether a replica has reported that it has purged the delete. Erasures are purged sooner than other
- * deletes, so a replica reports a log index for each of the two kinds. */
+/* Returns whether a replica has reported that it has purged the delete. A replica reports up to which log index it has
+ * purged: one index for deletes with the option `erase`, which are purged sooner, and one for the others. */
 static bool has_purged(const struct node_admin_item *item, const struct status_state *state)
 {
     return item->purged[purge_scope_of(state->record.origin.erases)] >= state->log_index;
 }
 
-/* Returns how far one replica has come with the delete. A replica that has never replied to the leader (`unheard`)
- * is UNKNOWN. One that did not answer this time (is_silent) is UNKNOWN too, unless it is known to lack the delete:
- * only the replica itself knows whether it has purged. */
+/* Returns how far one replica has come with the delete. item is the slot leader's report on that replica. */
 static enum delete_state replica_state_of(const struct node_admin_item *item, const struct status_state *state)
 {
-    bool has_applied = item->applied >= state->log_index || state->proof.is_applied;
     if (has_purged(item, state))
         return PURGED;
-    if (item->unheard || (has_applied && item->is_silent))
+    if (item->unheard) /* it has never replied to the leader */
         return UNKNOWN;
-    return has_applied ? APPLIED : PENDING;
+
+    bool has_applied = item->applied >= state->log_index || state->proof.is_applied;
+    if (!has_applied)
+        return PENDING;
+
+    /* Only the replica itself knows whether it has also purged. If it did not answer this time, that is open. */
+    return item->is_silent ? UNKNOWN : APPLIED;
 }
 
 /* Writes one item of `replicas`. blocked_by says what keeps the replica from purging; "": nothing. */
@@ -176,6 +179,8 @@ static void reply_or_wait(struct request *req)
     struct status_state *state = req->state;
     uint64_t now_ms = clock_mono_ms();
     state->has_asked_replicas = false;
+
+    /* Each pause is 1.5 times as long as the last. */
     state->pause_ms = MIN(MAX(state->pause_ms * 3 / 2, FIRST_PAUSE_MS), LONGEST_PAUSE_MS);
 
     if (must_wait(state) && now_ms < state->until_ms && !http_is_stopping(req->http))
@@ -188,8 +193,9 @@ static void reply_or_wait(struct request *req)
         refuse_certificate(req, state);
 }
 
-/* Returns whether the replicas' answers are ahead of the proof: all have applied the delete, or all have purged it,
- * and the proof does not say so. Their leader has then recorded it, so another read finds a newer proof. */
+/* Returns whether the proof is out of date: all replicas have answered that they have applied the delete, or purged it,
+ * but the proof does not say so. Replicas are asked only while the proof lacks the purge, so that needs no check
+ * here. */
 static bool are_answers_ahead_of_proof(const struct status_state *state)
 {
     bool are_applied = true, are_purged = true;
@@ -253,8 +259,9 @@ static void take_record(struct request *req)
     enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     state->record = answer.record;
     state->proof = answer.proof;
-    /* Use the same error as msg_get_delete, so that a token without access to the channel cannot tell that the delete
-     * exists. */
+
+    /* A token without access to the channel must not learn that the delete exists. So it gets the same error as for
+     * an unknown id (msg_get_delete). */
     if (err == OK && access_check_channel(req, state->record.channel, &why) != OK)
         err = why_set(&why, ERR_NOT_FOUND, "no delete has the id %u-%" PRIu64, req->slot, state->log_index);
 
@@ -300,7 +307,7 @@ static enum err read_wait(struct request *req, struct status_state *state, struc
     if (has_wait && state->wait == WAIT_NONE)
         return why_set(why, ERR_BAD_PARAMETER, "'wait_for' must be 'applied', 'purged' or 'confirmed'");
 
-    return confirmations_read_wait(req, /* needs_state */ true, &state->until_ms, why);
+    return confirmations_read_wait(req, /* needs_wait_for */ true, &state->until_ms, why);
 }
 
 /* Starts a request for the status of a delete or, with is_certificate, for its certificate. A certificate exists
@@ -315,7 +322,7 @@ static void start_status(struct request *req, bool is_certificate)
 
     enum err err = read_delete_id(req, state, &why);
     if (err == OK && is_certificate)
-        err = confirmations_read_wait(req, /* needs_state */ false, &state->until_ms, &why);
+        err = confirmations_read_wait(req, /* needs_wait_for */ false, &state->until_ms, &why);
     else if (err == OK)
         err = read_wait(req, state, &why);
 
@@ -358,7 +365,8 @@ static void write_record(struct buf *out, const struct msg_delete_record *record
     jwrite_member_u64(out, "channel_type", record->channel.type);
     jwrite_member_string(out, "channel_id", record->channel.id);
 
-    /* A forgotten channel was removed together with its name, so its number identifies it. */
+    /* An empty channel can be "forgotten": removed together with its name. Its records then have no id, and identify it
+     * by its number. `forgets` marks the last of them. */
     if (record->channel.id.len == 0) {
         jwrite_member_u64(out, "channel_number", record->trace.number);
         jwrite_member_bool(out, "forgets", record->trace.is_last);
@@ -450,12 +458,12 @@ static void ask_records(struct slot_scan *scan, uint32_t slot, uint32_t limit, s
     *ret = (struct msg_query){.kind = MSG_QUERY_DELETES, .deletes = state->query};
     ret->deletes.slot = slot;
     ret->deletes.limit = limit;
-    if (slot != scan->at)
+    if (slot != scan->slot)
         ret->deletes.since_index = 0;
 }
 
-/* The scan's `visit`: writes the next records of slot scan->at that match the channel filter, and notes where the
- * list continues. scan->left is the room that is left on the page. */
+/* The scan's `visit`: writes the next records of scan->slot that match the channel filter, and notes where the
+ * list continues. scan->items_left is the room that is left on the page. */
 static enum err take_records(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct list_state *state = (struct list_state *)scan;
@@ -469,8 +477,10 @@ static enum err take_records(struct request *req, struct slot_scan *scan, struct
     }
 
     struct msg_deletes found = answer.deletes;
-    if (found.count > scan->left) { /* another node was asked in advance, when the page had more room */
-        found.count = (uint32_t)scan->left;
+
+    /* If another node has answered, it was asked before earlier slots took room on the page. Drop what does not fit. */
+    if (found.count > scan->items_left) {
+        found.count = (uint32_t)scan->items_left;
         found.more = true;
         found.next_index = found.records[found.count - 1].log_index;
     }
@@ -478,7 +488,7 @@ static enum err take_records(struct request *req, struct slot_scan *scan, struct
     for (uint32_t i = 0; i < found.count; i++) {
         if (selection_has_channel(&state->channels, found.records[i].channel)) {
             write_item(req, &found.records[i]);
-            scan->left--;
+            scan->items_left--;
         }
     }
     arena_done(&arena);
@@ -496,7 +506,7 @@ static void finish_list(struct request *req)
 {
     struct list_state *state = req->state;
     struct cursor next = {.scope = state->scope};
-    next.numbers[CURSOR_SLOT] = state->scan.at;
+    next.numbers[CURSOR_SLOT] = state->scan.slot;
     next.numbers[CURSOR_SINCE_INDEX] = state->query.since_index;
 
     if (req->accepts == MEDIA_JSON) {
@@ -510,8 +520,8 @@ static void finish_list(struct request *req)
 static enum err read_filters(struct request *req, struct list_state *state, struct why *why)
 {
     struct msg_deletes_query *query = &state->query;
-    /* Expiries and edits have "automatic" records, which the list leaves out by default. A filter by operator or
-     * reason includes them, because it may name what only they have, such as operator=retention. */
+    /* Expiries and edits also write delete records. The list leaves out these "automatic" records by default. With a
+     * filter by operator or reason it includes them, or else operator=retention would find nothing. */
     bool includes_automatic = query_has(&req->query, "operator") || query_has(&req->query, "reason");
     enum err err = slot_scan_parse(req, &state->scan, why);
     if (err == OK)
@@ -556,10 +566,11 @@ static enum err read_channel_filter(struct request *req, struct list_state *stat
     /* An id and a type name a single channel, so only its slot has to be read. */
     req->channel = (struct channel){(uint8_t)type, channels->channel_id};
     err = channel_check(req->channel, why);
-    if (err == OK)
-        req->slot = channel_slot(req->channel, node_slot_count(http_node(req->http)));
-    state->has_channel = err == OK;
-    return err;
+    if (err != OK)
+        return err;
+    req->slot = channel_slot(req->channel, node_slot_count(http_node(req->http)));
+    state->has_channel = true;
+    return OK;
 }
 
 /* Chooses the slots to list: that of the channel, the one in the parameter `slot`, or all. */
@@ -583,8 +594,8 @@ static enum err set_slots(struct request *req, struct list_state *state, struct 
     if (!state->is_one_slot && query_has(&req->query, "since_index"))
         return why_set(why, ERR_BAD_PARAMETER,
                        "'since_index' is only allowed with 'slot', because each slot has its own log");
-    state->scan.at = state->is_one_slot ? (uint32_t)slot : 0;
-    state->scan.end = state->is_one_slot ? (uint32_t)slot + 1 : slots;
+    state->scan.slot = state->is_one_slot ? (uint32_t)slot : 0;
+    state->scan.end_slot = state->is_one_slot ? (uint32_t)slot + 1 : slots;
     return OK;
 }
 
@@ -597,7 +608,7 @@ static enum err read_cursor(struct request *req, struct list_state *state, struc
 
     /* A list of one slot has a scope of its own. Adding 1 sets slot 0 apart from the list of all slots. */
     if (state->is_one_slot)
-        state->scope += state->scan.at + 1;
+        state->scope += state->scan.slot + 1;
 
     if (!query_find(&req->query, "cursor", &text))
         return OK;
@@ -607,10 +618,10 @@ static enum err read_cursor(struct request *req, struct list_state *state, struc
     enum err err = cursor_parse(text, state->scope, &req->arena, &cursor, why);
     if (err != OK)
         return err;
-    if (cursor.numbers[CURSOR_SLOT] < state->scan.at || cursor.numbers[CURSOR_SLOT] >= state->scan.end)
+    if (cursor.numbers[CURSOR_SLOT] < state->scan.slot || cursor.numbers[CURSOR_SLOT] >= state->scan.end_slot)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' belongs to another list");
 
-    state->scan.at = (uint32_t)cursor.numbers[CURSOR_SLOT];
+    state->scan.slot = (uint32_t)cursor.numbers[CURSOR_SLOT];
     state->query.since_index = cursor.numbers[CURSOR_SINCE_INDEX];
     return OK;
 }

@@ -31,10 +31,11 @@ void delete_reply_write_ranges(struct buf *buf, const char *name, const struct r
  * other node knows only about itself and about the node that ran the command. */
 static bool has_applied(const struct request *req, const struct node_slot *slot, node_id node, uint64_t log_index)
 {
-    if (node == req->call.served_by)
+    if (node == req->call.served_by) /* it ran the command */
         return true;
     if (node == node_self(http_node(req->http)))
         return slot->holds && slot->digest_index >= log_index; /* it has a replica, and has applied that far */
+
     for (uint32_t i = 0; i < slot->replicas_count; i++)
         if (slot->replicas[i].node == node)
             return slot->replicas[i].applied_index >= log_index;

@@ -184,13 +184,13 @@ static enum err read_form(struct request *req, const struct jvalue *body, struct
     bool is_one_range = has_member(body, "start_seq") || has_member(body, "end_seq");
     state->request.has_plan = has_member(body, "ranges") && (has_member(body, "keep") || has_member(body, "before"));
     bool is_range_list = has_member(body, "ranges") && !state->request.has_plan;
-    int forms =
+    int forms_count =
         is_one_range + is_range_list + has_member(body, "seqs") + has_member(body, "keep") + has_member(body, "before");
-    if (forms != 1)
+    if (forms_count != 1)
         return why_set(why, ERR_BAD_PARAMETER,
                        "the body must have exactly one of 'start_seq' with 'end_seq', 'ranges', "
                        "'seqs', 'keep' and 'before', but has %d",
-                       forms);
+                       forms_count);
 
     if (is_one_range) {
         struct range range = {0, 0};
@@ -203,7 +203,8 @@ static enum err read_form(struct request *req, const struct jvalue *body, struct
     if (has_member(body, "seqs"))
         return read_seq_list(req, jvalue_find(body, "seqs"), /* are_ranges */ false, state, why);
 
-    /* read_seq_list sets the form to MSG_DELETE_RANGES, so a plan is read before `keep` or `before`. */
+    /* What remains is `keep` or `before`. Read a plan first, because read_seq_list also sets request.form, which the
+     * code below must overwrite. */
     if (state->request.has_plan) {
         enum err err = read_seq_list(req, jvalue_find(body, "ranges"), /* are_ranges */ true, state, why);
         if (err != OK)
@@ -308,6 +309,7 @@ static void reply_refusal(struct request *req, enum err err, struct why *why, co
     uint64_t last_seq = result->last_seq;
     if (err == ERR_HELD) {
         delete_parts_held_begin(req, &state->parts, result->hold);
+        /* If the hold was set between two parts, list what remains undeleted. */
         if (state->parts.deleted_count > 0)
             delete_reply_write_ranges(&req->out, "ranges", state->parts.left, state->parts.left_count);
         reply_problem_end(req);
@@ -341,8 +343,8 @@ static void reply_after_commands(struct request *req)
     if (reply_calls_error(req))
         return;
     assert(result != NULL);
-    /* No delete record was written, so the body has no log index. The header then says which state the reply
-     * describes. */
+    /* Normally the body has the log index of the delete's record. If the command wrote no record, only the header tells
+     * which state of the slot the reply describes, so it gets the command's own index. */
     if (!result->deleted.logged)
         reply_set_applied(req, result->log_index);
 
@@ -362,8 +364,9 @@ static void send_ranges(struct request *req, struct delete_state *state, const s
     delete_parts_send(req, &state->parts, reply_after_commands);
 }
 
-/* Checks If-Match against the channel's state, which is the second query of the read. Call this after the preview
- * was taken, so that its ranges cannot come from a newer state of the channel than the one that matched. */
+/* Checks If-Match against the channel's state, which is the second query of the read. Call this after the preview was
+ * taken. In the other order, a message could arrive between the two, and be deleted although the client has not seen
+ * it. */
 static enum err check_if_match(struct request *req, const struct etag *etag, struct why *why)
 {
     struct msg_answer answer;
@@ -371,8 +374,9 @@ static enum err check_if_match(struct request *req, const struct etag *etag, str
     return err == OK ? etag_check(etag, &answer.channel, why) : err;
 }
 
-/* Refuses a delete of given seqs in a forgotten channel, after its command has ended. The command was sent only to
- * record the demand (store/forgotten.h), so that no undo brings these messages back. */
+/* Replies to a delete of given seqs in a forgotten channel. Such a channel has no seqs, so the client gets
+ * ERR_END_BEYOND_LAST. A command was still sent, and has now ended: it has recorded the demand (store/forgotten.h), so
+ * that no undo brings these messages back. */
 static void refuse_beyond_last(struct request *req)
 {
     if (reply_calls_error(req))
@@ -399,30 +403,43 @@ static void delete_resolved(struct request *req)
         err = preview->err;
     reply_set_applied(req, answer.applied_index);
 
-    /* A request with a demand is sent even if its messages are gone already, so that no undo brings them back. It is
-     * sent even after ERR_END_BEYOND_LAST, which a delete of given seqs gets in a forgotten channel. */
+    /* Only a command can record a demand. So with a demand, one is sent even if nothing is left to delete. */
     bool has_preview = err == OK || err == ERR_END_BEYOND_LAST;
     bool has_demand = has_preview && !state->dry_run && preview->demand.last_seq != 0;
     if (has_demand)
         state->parts.origin.demand = preview->demand;
 
-    if (err != OK && has_demand)
+    /* In a forgotten channel, every seq is beyond the last one. Record the demand first, and refuse afterwards. */
+    if (err == ERR_END_BEYOND_LAST && has_demand) {
         delete_parts_send(req, &state->parts, refuse_beyond_last);
-    else if (err != OK)
+        return;
+    }
+    if (err != OK) {
         reply_refusal(req, err, &why, preview);
-    else if (state->dry_run || (preview->ranges_count == 0 && !has_demand))
+        return;
+    }
+
+    if (state->dry_run || (preview->ranges_count == 0 && !has_demand))
         reply_deleted(req, state, preview, /* log_index */ 0);
     else
         send_ranges(req, state, preview->ranges, preview->ranges_count);
 }
 
-/* Returns whether the channel must be read before the delete is sent. If not, applying the command makes all
- * decisions. `clamp` needs the read, because a reply with an unknown outcome lists ranges that must not cover later
- * messages. `erase` needs it so that a late retry does not write the name of an erased channel to the Raft log. */
+/* Returns whether the channel must be read before the delete is sent. A plain delete of a few given seqs needs no read,
+ * because the slot checks it when it applies the command. */
 static bool needs_read(const struct delete_state *state)
 {
-    return delete_parts_is_long(&state->request) || state->dry_run || state->request.clamp || state->request.erase ||
-           state->if_match.kind != ETAG_NONE;
+    /* If the outcome is unknown, the reply lists the ranges for a retry. They must already be cut at the last seq,
+     * or the retry would delete newer messages. */
+    if (state->request.clamp)
+        return true;
+
+    /* A command writes the channel's name to the Raft log. A late retry must not do that after the name was erased,
+     * so it first looks whether there is anything to send. */
+    if (state->request.erase)
+        return true;
+
+    return delete_parts_is_long(&state->request) || state->dry_run || state->if_match.kind != ETAG_NONE;
 }
 
 /* Starts a delete that has been parsed into state. If parsing has failed with err, replies with that. */

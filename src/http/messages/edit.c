@@ -58,8 +58,8 @@ static enum err read_json_body(struct request *req, struct message_input *item, 
 /* Builds state->command from the body and the query. */
 static enum err read_command(struct request *req, struct edit_state *state, struct why *why)
 {
-    struct command *ret = &state->command;
-    struct command_edit *edit = &ret->edit;
+    struct command *command = &state->command;
+    struct command_edit *edit = &command->edit;
     struct message_input item = {.err = OK};
     bool erases = false;
     enum err err = OK;
@@ -67,29 +67,33 @@ static enum err read_command(struct request *req, struct edit_state *state, stru
         err = read_json_body(req, &item, edit, &erases, why);
     else if (message_input_read_raw(req, &item) == OK)
         err = query_number(&req->query, "expected_version", 1, MESSAGE_VERSION_MAX - 1, &edit->expected_version, why);
-    if (item.err != OK) {
+    if (item.err != OK) { /* an invalid payload is reported in item */
         *why = *item.why;
         return item.err;
     }
+    if (err != OK)
+        return err;
 
     /* An edit must name the version that it replaces, so that a late retry cannot bring a replaced payload back. */
     bool has_etag = req->headers.if_match != NULL && strcmp(req->headers.if_match, "*") != 0;
     state->has_version = edit->expected_version != 0;
-    if (err == OK && !state->has_version && !has_etag)
-        err = why_set(why, ERR_BAD_PARAMETER,
-                      "'expected_version' is missing: it is 1 if the message was never edited. Or send the ETag of the "
-                      "message as 'If-Match'");
+    if (!state->has_version && !has_etag)
+        return why_set(
+            why, ERR_BAD_PARAMETER,
+            "'expected_version' is missing: it is 1 if the message was never edited. Or send the ETag of the "
+            "message as 'If-Match'");
 
     /* With only If-Match, 1 is a placeholder. check_and_send_edit sets the real version. */
     edit->expected_version = MAX(edit->expected_version, 1);
 
-    if (err == OK)
-        err = query_bool(&req->query, "erase", &erases, why);
+    err = query_bool(&req->query, "erase", &erases, why);
     if (err == OK)
         err = query_texts(&req->query, delete_origin_given(&edit->origin), why);
+    if (err != OK)
+        return err;
 
-    ret->kind = COMMAND_EDIT;
-    ret->flags = erases ? COMMAND_ERASE : 0;
+    command->kind = COMMAND_EDIT;
+    command->flags = erases ? COMMAND_ERASE : 0;
     edit->channel = req->channel;
     edit->seq = req->number;
     edit->payload = item.message.payload;
@@ -97,7 +101,7 @@ static enum err read_command(struct request *req, struct edit_state *state, stru
     memcpy(edit->salt, item.message.salt, sizeof(edit->salt));
     edit->origin.request_id = bytes_of_string(req->id);
     access_set_operator(req, &edit->origin);
-    return err == OK ? command_check(ret, why) : err;
+    return command_check(command, why);
 }
 
 /* Replies with err. version is the message's current one; only ERR_VERSION_MISMATCH reports it. */
@@ -119,7 +123,7 @@ static void reply_edited(struct request *req, const struct msg_edit_result *resu
     struct msg_message edited = {.message_id = state->message_id};
     struct buf *out = &req->out;
 
-    /* A message's ETag depends only on its id and its last edit. */
+    /* A message's ETag depends only on its id and its last edit, so `edited` needs no other fields. */
     edited.body.edits = (uint32_t)(result->version - 1);
     edited.body.edited_ms = result->edited_ms;
     etag_set_message(req, &edited, /* is_raw */ false);

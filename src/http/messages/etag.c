@@ -26,16 +26,17 @@ void etag_set_channel(struct request *req, const struct msg_channel *channel)
 
 void etag_set_sent(struct request *req, const struct etag *if_match, const struct msg_append_result *result)
 {
-    /* With an exact If-Match, keep the delete version that the client has named. For a retry, result has the
-     * channel's current one, which may count deletes that the client has not seen. */
+    /* The ETag must stand for a state that the client has seen. Normally result has that delete version. But for a
+     * retry it has the current one, which may count later deletes. So prefer the one that the client has named in
+     * If-Match. */
     format_channel_etag(req->etag, sizeof(req->etag), result->seq,
                         if_match->kind == ETAG_EXACT ? if_match->delete_version : result->delete_version,
                         /* is_held */ false);
 }
 
-/* Formats the ETag of a message: its id or, after an edit, a hash of the id and the last edit. The hash includes the
- * time of that edit, because a version number can be reused after a restore. is_raw: the ETag is for the bare
- * payload, not for JSON, and gets the suffix "r". */
+/* Formats the ETag of a message: its id or, after an edit, a hash of the id, the number of edits and the time of the
+ * last one. The number alone would not do: restoring a backup can take an edit back, and a different edit then gets the
+ * same number. is_raw: the ETag is for the bare payload, not for JSON, and gets the suffix "r". */
 static void format_message_etag(char *ret_text, size_t size, const struct msg_message *message, bool is_raw)
 {
     uint64_t number = message->message_id;
@@ -54,14 +55,14 @@ void etag_set_message(struct request *req, const struct msg_message *message, bo
 bool etag_matches_message(const struct request *req, const struct msg_message *message)
 {
     /* etag_read accepts a missing header, "*", and the ETag of a channel, which is what a send returns. */
-    struct etag sent;
-    if (etag_read(req, &sent, /* why */ NULL) == OK) {
-        if (sent.kind != ETAG_EXACT)
+    struct etag if_match;
+    if (etag_read(req, &if_match, /* why */ NULL) == OK) {
+        if (if_match.kind != ETAG_EXACT)
             return true;
 
         /* The ETag of a send has the message's seq as the channel's last seq. It stands for the message as it was
          * sent. */
-        return sent.last_seq == message->seq && message->body.edits == 0;
+        return if_match.last_seq == message->seq && message->body.edits == 0;
     }
 
     /* Otherwise If-Match must be the message's own ETag, of either form. */

@@ -39,17 +39,17 @@ static void write_missing_range(struct buf *out, const char *what, struct range 
  * message that follows it. */
 static void write_page(struct export *export, const struct msg_page *page, struct buf *out)
 {
-    uint32_t deleted_at = 0, damaged_at = 0;
+    uint32_t next_deleted = 0, next_damaged = 0;
     for (uint32_t i = 0; i <= page->messages_count; i++) {
         bool is_end = i == page->messages_count; /* an extra pass writes the ranges after the last message */
         uint64_t next_seq = is_end ? UINT64_MAX : page->messages[i].seq;
-        while (deleted_at < page->deleted_count && page->deleted[deleted_at].start < next_seq) {
-            struct range range = page->deleted[deleted_at++];
+        while (next_deleted < page->deleted_count && page->deleted[next_deleted].start < next_seq) {
+            struct range range = page->deleted[next_deleted++];
             export->deleted += range.end - range.start + 1;
             write_missing_range(out, "deleted_range", range);
         }
-        while (damaged_at < page->damaged_count && page->damaged[damaged_at].start < next_seq) {
-            struct range range = page->damaged[damaged_at++];
+        while (next_damaged < page->damaged_count && page->damaged[next_damaged].start < next_seq) {
+            struct range range = page->damaged[next_damaged++];
             export->damaged += range.end - range.start + 1;
             write_missing_range(out, "damaged_range", range);
         }
@@ -84,6 +84,7 @@ static enum stream_next write_next_part(struct request *req)
     if (http_is_stopping(req->http))
         return STREAM_BREAKS;
 
+    /* 0 means that all pages have been sent. */
     if (export->next_seq_to_send == 0) {
         export->is_done = true;
         write_totals(export, &req->out);
@@ -132,11 +133,12 @@ static void begin_stream(struct request *req)
         return;
     }
 
-    /* The end is fixed now, so that the export ends even if the channel keeps growing. */
+    /* The end is fixed now, so that the export ends even if the channel keeps growing. end_seq is 0 if the client gave
+     * none. */
     if (export->end_seq == 0 || export->end_seq > channel.last_seq)
         export->end_seq = channel.last_seq;
 
-    /* The range is empty, so only the totals are sent. */
+    /* An empty range has no pages. With 0, the stream sends only the totals. */
     if (export->next_seq_to_send > export->end_seq)
         export->next_seq_to_send = 0;
 

@@ -47,10 +47,10 @@ enum {
 
 /* A "lane": the stream's state for one slot, in addition to the cursor. */
 struct lane {
-    uint64_t sent_id;         /* feed_progress.sent_id (msg/feed.h), which the cursor does not store */
-    uint64_t paused_until_ms; /* the slot is not read before this time */
-    uint64_t due_ms;          /* the slot is read at this time even if it has not changed */
-    uint32_t failures;        /* consecutive failed reads */
+    uint64_t sent_id;          /* feed_progress.sent_id (msg/feed.h), which the cursor does not store */
+    uint64_t paused_until_ms;  /* the slot is not read before this time */
+    uint64_t periodic_read_ms; /* the slot is read at this time even if it has not changed */
+    uint32_t failures;         /* consecutive failed reads */
     /* is_behind: the slot may have unsent events. needs_scan: it can only continue with a scan of its channels
      * (msg/feed.h). is_remote: another node read its last batch. */
     bool is_behind, needs_scan, is_remote;
@@ -73,7 +73,7 @@ struct feed {
     uint32_t next_slot;   /* where the next round begins */
     uint32_t round_width; /* maximum number of slots in the next round */
     uint32_t calls_count; /* number of slots (calls) in the current round; 0: no round */
-    uint32_t turn;        /* turns so far in the current round, which cycles through its slots */
+    uint32_t turns_taken; /* turns so far in the current round, which cycles through its slots */
     uint64_t round_end_ms;
     struct node_call calls[ROUND_SLOTS];
     struct msg_query queries[ROUND_SLOTS];
@@ -220,8 +220,10 @@ static void add_read(struct request *req, struct feed *feed, uint32_t slot, uint
     call->read.queries = query;
     call->read.queries_count = 1;
 
-    /* Replace the request's deadline by a shorter one, except in the second try of check_slots. */
-    if (max_items != VALIDATE_ONLY || !feed->uses_full_timeout)
+    /* A READ gets a short timeout, so that one unavailable slot does not hold up the others. It keeps the request's
+     * full timeout only if check_slots tries again because no slot at all has answered. */
+    bool is_second_check = max_items == VALIDATE_ONLY && feed->uses_full_timeout;
+    if (!is_second_check)
         call->deadline_ms = clock_mono_ms() + read_timeout_ms(req, &feed->lanes[slot]);
 }
 
@@ -255,6 +257,8 @@ static void advance_past_batch(struct feed *feed, const struct node_call *call, 
 {
     struct lane *lane = &feed->lanes[call->slot];
     uint64_t now_ms = clock_mono_ms();
+
+    /* A cursor event has the cursor and the flag `caught_up`. Note if either may have changed. */
     bool has_progress = batch->next.index != feed->cursor.slots[call->slot].index || batch->count > 0;
     bool is_or_was_behind = batch->more || lane->is_behind;
     if (has_progress || is_or_was_behind)
@@ -273,7 +277,7 @@ static void advance_past_batch(struct feed *feed, const struct node_call *call, 
      * node did the read. */
     *lane = (struct lane){.sent_id = batch->next.sent_id,
                           .paused_until_ms = batch->more ? 0 : now_ms + GATHER_MS,
-                          .due_ms = now_ms + CHECK_EVERY_MS,
+                          .periodic_read_ms = now_ms + CHECK_EVERY_MS,
                           .is_behind = batch->more,
                           .needs_scan = batch->needs_scan,
                           .is_remote = call->answer != NULL};
@@ -289,12 +293,12 @@ static enum err write_batch(struct request *req, struct feed *feed, const struct
     for (uint32_t i = 0; i < batch.count; i++)
         write_event(req, call->slot, &batch.events[i]);
 
-    /* The slot pauses for a fixed time if its query has failed, and for longer with each failure if its READ has. */
     if (err == OK)
         advance_past_batch(feed, call, &batch);
-    else
-        note_failure(feed, call->slot,
-                     call->err == OK ? READ_TIMEOUT_STEP_MS : read_timeout_ms(req, &feed->lanes[call->slot]));
+    else if (call->err != OK) /* the slot is unavailable: pause for longer with each failure */
+        note_failure(feed, call->slot, /* pause_ms */ read_timeout_ms(req, &feed->lanes[call->slot]));
+    else /* the READ has succeeded, but getting the batch has failed */
+        note_failure(feed, call->slot, /* pause_ms */ READ_TIMEOUT_STEP_MS);
 
     arena_done(&arena);
     return is_cursor_wrong(err) ? err : OK;
@@ -307,11 +311,12 @@ static bool can_read_again(const struct feed *feed, const struct node_call *call
     return lane->is_behind && lane->failures == 0 && !lane->is_remote && !lane->needs_scan;
 }
 
-/* Returns whether a slot that has not had its first turn has an answer from another node. Such an answer must not be
- * kept for a later part: it has payloads, which may be deleted meanwhile. */
+/* Returns whether another node has sent a batch for a slot that has not had its turn yet. A local batch is read only at
+ * its turn, but this one already contains payloads. They could be deleted before the client takes the next part, so the
+ * batch must not be kept that long. */
 static bool has_unsent_remote_answer(const struct feed *feed)
 {
-    for (uint32_t i = feed->turn; i < feed->calls_count; i++)
+    for (uint32_t i = feed->turns_taken; i < feed->calls_count; i++)
         if (feed->calls[i].answer != NULL)
             return true;
     return false;
@@ -322,16 +327,16 @@ static bool has_unsent_remote_answer(const struct feed *feed)
  * ROUND_SLOTS. */
 static void end_round(struct feed *feed)
 {
-    if (feed->turn < feed->calls_count) {
-        feed->next_slot = feed->calls[feed->turn].slot;
-        feed->round_width = feed->turn + 1;
+    if (feed->turns_taken < feed->calls_count) {
+        feed->next_slot = feed->calls[feed->turns_taken].slot;
+        feed->round_width = feed->turns_taken + 1;
     } else {
         feed->round_width = MIN(2 * feed->round_width, ROUND_SLOTS);
     }
 
     for (uint32_t i = 0; i < feed->calls_count; i++)
         node_call_free_result(&feed->calls[i]);
-    feed->calls_count = feed->turn = 0;
+    feed->calls_count = feed->turns_taken = 0;
 }
 
 /* Writes the next part of the stream, with at most one batch from each slot of the round. Ends the round when it has
@@ -339,16 +344,16 @@ static void end_round(struct feed *feed)
 static enum err continue_round(struct request *req, struct feed *feed, struct why *why)
 {
     enum err err = OK;
-    if (feed->turn == 0)
+    if (feed->turns_taken == 0)
         feed->round_end_ms = clock_mono_ms() + ROUND_MS;
-    bool has_time = feed->turn == 0 || clock_mono_ms() < feed->round_end_ms;
+    bool has_time = feed->turns_taken == 0 || clock_mono_ms() < feed->round_end_ms;
 
     /* Every slot gets a first turn, for its READ. Later turns are for the slots that can be read again without one. */
-    for (uint32_t i = 0; i < feed->calls_count; i++, feed->turn++) {
+    for (uint32_t i = 0; i < feed->calls_count; i++, feed->turns_taken++) {
         if (!has_time || err != OK || req->out.len >= PART_BYTES)
             break;
-        uint32_t at = feed->turn % feed->calls_count;
-        bool is_first_turn = feed->turn < feed->calls_count;
+        uint32_t at = feed->turns_taken % feed->calls_count;
+        bool is_first_turn = feed->turns_taken < feed->calls_count;
         if (!is_first_turn && !can_read_again(feed, &feed->calls[at]))
             continue;
 
@@ -358,7 +363,7 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
     }
 
     /* The round continues in the next part if a slot still waits for its first turn, or can be read again. */
-    bool has_more = feed->turn < feed->calls_count;
+    bool has_more = feed->turns_taken < feed->calls_count;
     for (uint32_t i = 0; i < feed->calls_count; i++)
         has_more |= can_read_again(feed, &feed->calls[i]);
     if (err != OK || !has_time || !has_more || has_unsent_remote_answer(feed))
@@ -374,8 +379,9 @@ static bool has_changes(struct request *req, const struct feed *feed, uint32_t s
            node_has_changed(http_node(req->http), slot, /* any channel */ 0, feed->cursor.slots[slot].index);
 }
 
-/* Returns whether a slot may begin a scan. A cursor can record only one scan. If that is the scan of an unavailable
- * slot, and an available slot needs one, drops it from the cursor. */
+/* Returns whether a slot may begin a scan. A cursor can record only one scan, so normally a slot must wait while
+ * another has one. But the scan of an unavailable slot must not hold up the others: it is dropped from the cursor if an
+ * available slot needs to scan. */
 static bool make_room_for_scan(struct feed *feed)
 {
     struct feed_scan *scan = &feed->cursor.scan;
@@ -401,16 +407,17 @@ static bool should_read(struct request *req, const struct feed *feed, uint32_t s
         return false;
     if (lane->needs_scan && !may_scan)
         return false;
-    return now_ms >= lane->due_ms || has_changes(req, feed, slot);
+    return now_ms >= lane->periodic_read_ms || has_changes(req, feed, slot);
 }
 
-/* Prepares the READs of the next round, and counts them in feed->asked. That stays 0 if no slot needs a read. */
+/* Prepares the READs of the next round, and counts them in feed->calls_count. That stays 0 if no slot needs a read. The
+ * search continues where the last round stopped, so that every slot gets its turn. */
 static void begin_round(struct request *req, struct feed *feed, uint64_t now_ms)
 {
-    uint32_t count = feed->cursor.slot_count, first = feed->next_slot;
+    uint32_t slots_count = feed->cursor.slot_count, first_slot = feed->next_slot;
     bool may_scan = make_room_for_scan(feed);
-    for (uint32_t i = 0; i < count && feed->calls_count < feed->round_width; i++) {
-        uint32_t slot = (first + i) % count;
+    for (uint32_t i = 0; i < slots_count && feed->calls_count < feed->round_width; i++) {
+        uint32_t slot = (first_slot + i) % slots_count;
         struct lane *lane = &feed->lanes[slot];
         if (!should_read(req, feed, slot, may_scan, now_ms))
             continue;
@@ -422,7 +429,7 @@ static void begin_round(struct request *req, struct feed *feed, uint64_t now_ms)
         add_read(req, feed, slot, BATCH_ITEMS, /* may_scan */ lane->needs_scan);
         if (lane->needs_scan)
             may_scan = false; /* only one scan at a time */
-        feed->next_slot = (slot + 1) % count;
+        feed->next_slot = (slot + 1) % slots_count;
     }
 }
 
@@ -437,7 +444,7 @@ static uint64_t cursor_due_ms(const struct feed *feed)
 static void wait_for_changes(struct request *req, struct feed *feed, uint64_t now_ms)
 {
     uint64_t wake_ms = cursor_due_ms(feed);
-    uint32_t count = 0;
+    uint32_t interests_count = 0;
     for (uint32_t slot = 0; slot < feed->cursor.slot_count; slot++) {
         const struct lane *lane = &feed->lanes[slot];
         if (!feed->cursor.slots[slot].is_included)
@@ -447,12 +454,15 @@ static void wait_for_changes(struct request *req, struct feed *feed, uint64_t no
             continue;
         }
 
-        /* Wake up for the slot's periodic read. A slot that is behind here waits to begin a scan, not for a change. */
-        wake_ms = MIN(wake_ms, MAX(lane->due_ms, now_ms + GATHER_MS));
+        wake_ms = MIN(wake_ms, MAX(lane->periodic_read_ms, now_ms + GATHER_MS));
+
+        /* Watch the slots that have caught up. One that is behind would have been read by now, unless it waits for
+         * another slot's scan to end; a change would not help it. */
         if (!lane->is_behind)
-            feed->interests[count++] = (struct request_interest){.slot = slot, .index = feed->cursor.slots[slot].index};
+            feed->interests[interests_count++] =
+                (struct request_interest){.slot = slot, .index = feed->cursor.slots[slot].index};
     }
-    request_wait_changes(req, feed->interests, count, wake_ms, /* next */ NULL);
+    request_wait_changes(req, feed->interests, interests_count, wake_ms, /* next */ NULL);
 }
 
 static enum err check_access(struct request *req, const struct feed *feed, struct why *why)
@@ -460,6 +470,11 @@ static enum err check_access(struct request *req, const struct feed *feed, struc
     struct selection selection = {.channel_type = type_filter_of(feed->filter.type),
                                   .channel_prefix = feed->filter.prefix};
     return access_check_selection(req, &selection, why);
+}
+
+static bool is_in_round(const struct feed *feed)
+{
+    return feed->calls_count > 0;
 }
 
 /* The stream's callback, which runs whenever the client can take more data. Writes the next part, or waits for the
@@ -473,15 +488,16 @@ static enum stream_next write_next_part(struct request *req)
     if (http_is_stopping(req->http) || check_access(req, feed, &why) != OK)
         return STREAM_ENDS;
 
-    enum err err = feed->calls_count > 0 ? continue_round(req, feed, &why) : OK;
+    enum err err = is_in_round(feed) ? continue_round(req, feed, &why) : OK;
     if (err != OK)
         return events_fail(req, err, &why);
 
     /* The first part always has a cursor event. */
     uint64_t now_ms = clock_mono_ms();
-    if (feed->cursor_written_ms == 0)
+    bool is_first_part = feed->cursor_written_ms == 0;
+    if (is_first_part)
         events_write_retry(req);
-    if (feed->cursor_written_ms == 0 || now_ms >= cursor_due_ms(feed)) {
+    if (is_first_part || now_ms >= cursor_due_ms(feed)) {
         write_cursor_event(req, feed);
         feed->has_cursor_news = false;
         feed->cursor_written_ms = now_ms;
@@ -489,11 +505,12 @@ static enum stream_next write_next_part(struct request *req)
 
     if (req->out.len > 0)
         return STREAM_WROTE;
-    if (feed->calls_count > 0)
+    if (is_in_round(feed))
         return STREAM_AGAIN;
 
+    /* A round begins only if some slot needs a read. */
     begin_round(req, feed, now_ms);
-    if (feed->calls_count > 0)
+    if (is_in_round(feed))
         request_wait_calls(req, feed->calls, feed->calls_count, /* next */ NULL);
     else
         wait_for_changes(req, feed, now_ms);
@@ -501,22 +518,25 @@ static enum stream_next write_next_part(struct request *req)
 }
 
 /* ---- starting -------------------------------------------------------------------------------- */
-/* Takes the result of one READ of check_slots, and prepares the slot's lane. Returns an error only if the request
- * must be refused. For from=now, a slot that does not answer starts at the log index that this node has applied.
- * That is safe: the index can only be too low, so no event is missed. */
+/* Takes the result of one READ of check_slots, and prepares the slot's lane. Returns an error only if the request must
+ * be refused. Otherwise a slot that has failed is just marked as unavailable. */
 static enum err take_check_answer(struct request *req, struct feed *feed, const struct node_call *call, struct why *why)
 {
     struct feed_batch batch = {0};
     enum err err = read_batch(req, call, &req->arena, &batch, why);
-    uint64_t now_index = err == OK ? batch.applied_index : node_applied_index(http_node(req->http), call->slot);
     if (is_cursor_wrong(err))
         return err;
-    if (err != OK && feed->begins_now && now_index == 0) /* this node cannot tell where "now" is in the slot */
-        return err;
+
+    /* from=now starts at the slot's applied log index. If the slot did not answer, use the index that this node has
+     * applied. That can only be too low, so no event is missed. */
+    if (feed->begins_now) {
+        uint64_t now_index = err == OK ? batch.applied_index : node_applied_index(http_node(req->http), call->slot);
+        if (err != OK && now_index == 0) /* this node knows nothing of the slot either */
+            return err;
+        feed->cursor.slots[call->slot].index = now_index;
+    }
 
     feed->lanes[call->slot].failures = 0; /* a failure in the first try of check_slots no longer counts */
-    if (feed->begins_now)
-        feed->cursor.slots[call->slot].index = now_index;
     feed->any_slot_answered |= err == OK;
     feed->lanes[call->slot].is_behind = true; /* so that a round reads the slot */
     if (err != OK)
@@ -530,12 +550,15 @@ static void check_slots(struct request *req)
 {
     struct feed *feed = req->state;
     struct why why = {.err = OK};
+
+    /* Take the answers of the previous group, if there was one. */
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < feed->calls_count; i++)
         err = take_check_answer(req, feed, &feed->calls[i], &why);
 
     /* If no slot has answered within the short timeout, try them all once more with the full one. */
-    if (feed->next_slot == feed->cursor.slot_count && !feed->any_slot_answered && !feed->uses_full_timeout) {
+    bool has_tried_all = feed->next_slot == feed->cursor.slot_count;
+    if (has_tried_all && !feed->any_slot_answered && !feed->uses_full_timeout) {
         feed->uses_full_timeout = true;
         feed->next_slot = 0;
     }

@@ -8,7 +8,7 @@
  * and then runs its handler update.decide. After a change, update.done runs when all slots have the copy.
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. A slot scan (slot_scan.h) goes through the slots
- * in order: its callback `ask` sets a slot's query, `visit` takes the answer of slot scan->at, and `finish` runs at
+ * in order: its callback `ask` sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at
  * the end. A dry run reports what a request would do, and changes nothing. */
 #include <string.h>
 
@@ -91,7 +91,7 @@ static void ask_revision(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
     *ret = (struct msg_query){.kind = MSG_QUERY_RULES, .slot = slot};
 }
 
-/* The list's `visit`: lowers oldest_revision to that of slot scan->at. A slot that cannot be read does not fail the
+/* The list's `visit`: lowers oldest_revision to that of scan->slot. A slot that cannot be read does not fail the
  * list. */
 static enum err take_revision(struct request *req, struct slot_scan *scan, struct why *why)
 {
@@ -139,8 +139,8 @@ static void read_revisions(struct request *req)
         return;
     }
 
-    start_scan(req, (struct slot_scan){.end = node_slot_count(http_node(req->http)),
-                                       .left = 1, /* never decreases, so every slot is visited */
+    start_scan(req, (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
+                                       .items_left = 1, /* never decreases, so every slot is visited */
                                        .ask = ask_revision,
                                        .visit = take_revision,
                                        .finish = reply_list,
@@ -166,7 +166,7 @@ static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
                                            .type = type_filter_get(hold->channel_type),
                                            .prefix = hold->channel_id.len > 0 ? hold->channel_id : hold->channel_prefix,
                                            .limit = limit}};
-    if (slot == scan->at)
+    if (slot == scan->slot)
         ret->channels.after = state->after;
 }
 
@@ -192,7 +192,7 @@ static void add_covered_channels(struct holds_state *state, const struct msg_cha
     }
 }
 
-/* The dry run's `visit`: counts the next channels of slot scan->at. */
+/* The dry run's `visit`: counts the next channels of scan->slot. */
 static enum err take_channels(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct msg_answer answer;
@@ -220,8 +220,8 @@ static void reply_covered_counts(struct request *req)
 /* Starts the dry run of setting a hold: counts the channels and messages that it would cover. */
 static void count_covered(struct request *req)
 {
-    start_scan(req, (struct slot_scan){.end = node_slot_count(http_node(req->http)),
-                                       .left = HTTP_PIECE_ITEMS, /* channels in one query; never decreases */
+    start_scan(req, (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
+                                       .items_left = HTTP_PIECE_ITEMS, /* channels in one query; never decreases */
                                        .ask = ask_channels,
                                        .visit = take_channels,
                                        .finish = reply_covered_counts,
@@ -353,8 +353,8 @@ void hold_put_run(struct request *req)
     rules_update_begin(req);
 }
 
-/* Replies to the dry run of lifting a hold, with the channels and messages that retention limits and ttls would
- * delete without it. */
+/* Replies to the dry run of lifting a hold. A hold also keeps messages from expiring, so the reply counts the messages
+ * that would expire without it, and their channels. */
 static void reply_expiring_counts(struct request *req)
 {
     const struct holds_state *state = req->state;

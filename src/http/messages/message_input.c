@@ -203,8 +203,8 @@ static enum err read_channel(struct request *req, struct message_input *item, co
  * message at once. name is for the error. */
 static enum err parse_time(const char *name, struct bytes text, uint64_t *ret_ms, struct why *why)
 {
-    /* number_parse admits only digits, so times_parse cannot see a date or a duration. It only checks that the
-     * number is plausible. */
+    /* times_parse refuses a number that is implausible as milliseconds. But it also accepts dates and durations, so
+     * number_parse first ensures that the text has only digits. */
     if (number_parse(text, UINT64_MAX, ret_ms) && *ret_ms != 0 && times_parse(text, /* now_ms */ 0, ret_ms))
         return OK;
     return why_set(why, ERR_BAD_PARAMETER,
@@ -314,12 +314,13 @@ static enum err read_hole(struct request *req, struct message_input *item, const
                            (int)member->key.len, (const char *)member->key.data);
 
     /* The body is parsed only down to the members of a message, so the range is still text. */
-    enum err err = jvalue_parse(hole->raw, /* node_depth */ 1, &req->arena, &hole, why);
-    if (err == OK && hole->kind == JVALUE_OBJECT)
-        err = json_fields_number(hole, "start_seq", 1, ORIGINAL_SEQ_MAX, &original->seq, NULL, why);
-    if (err == OK && hole->kind == JVALUE_OBJECT)
-        err = json_fields_number(hole, "end_seq", 1, ORIGINAL_SEQ_MAX, &original->end_seq, NULL, why);
-    if (err == OK && (original->seq == 0 || original->end_seq == 0 || hole->count != 2))
+    const struct jvalue *range = NULL;
+    enum err err = jvalue_parse(hole->raw, /* node_depth */ 1, &req->arena, &range, why);
+    if (err == OK && range->kind == JVALUE_OBJECT)
+        err = json_fields_number(range, "start_seq", 1, ORIGINAL_SEQ_MAX, &original->seq, NULL, why);
+    if (err == OK && range->kind == JVALUE_OBJECT)
+        err = json_fields_number(range, "end_seq", 1, ORIGINAL_SEQ_MAX, &original->end_seq, NULL, why);
+    if (err == OK && (original->seq == 0 || original->end_seq == 0 || range->count != 2))
         err = why_set(why, ERR_BAD_PARAMETER, "'%s' must be an object with 'start_seq' and 'end_seq'", name);
     if (err == OK && original->seq > original->end_seq)
         err = why_set(why, ERR_BAD_RANGE, "the range starts at %" PRIu64 ", but ends at %" PRIu64, original->seq,
@@ -332,8 +333,8 @@ static enum err read_hole(struct request *req, struct message_input *item, const
     return err == OK ? access_check_member(req, item->channel, name, ROLE_DELETE, why) : err;
 }
 
-/* Clears item, and gives it the channel of the request's path and a random salt. The salt keeps a hash of the
- * message from revealing its text after a delete. */
+/* Clears item, and gives it the channel of the request's path and a random salt. A hash of the message can outlive its
+ * delete. The salt goes into that hash, so that nobody can use it to confirm a guess of the text. */
 static void init_item(struct request *req, struct message_input *item)
 {
     memset(item, 0, sizeof(*item));
@@ -349,8 +350,8 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
     if (value->kind != JVALUE_OBJECT)
         return fail_must_be(req, item, "message", "a JSON object");
 
-    /* The route lists the members that a message may have. An exported message has 'message_id', so that gets a
-     * hint. */
+    /* The route lists the members that a message may have. 'message_id' is not among them, and suggests that the client
+     * sends the lines of an export. So that error gets a hint. */
     const struct route *route = req->route;
     struct why why;
     const char *members = route->message_members != NULL ? route->message_members : route->members;
@@ -362,14 +363,17 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
         return fail_with_why(req, item, &why);
 
     err = with_channel ? read_channel(req, item, value) : OK;
+    if (err != OK)
+        return err;
+
+    /* An item of an import may be a hole instead of a message. */
     const struct jvalue *hole = jvalue_find(value, "deleted_range");
     if (hole == NULL)
         hole = jvalue_find(value, "skipped_range");
-    if (err == OK && hole != NULL)
+    if (hole != NULL)
         return read_hole(req, item, value, hole, &why) == OK ? OK : fail_with_why(req, item, &why);
 
-    if (err == OK)
-        err = read_payload(req, item, value);
+    err = read_payload(req, item, value);
     if (err == OK)
         err = read_text_member(req, item, value, "from_uid", MESSAGE_FROM_UID_MAX_BYTES, &item->message.from_uid);
     if (err == OK)

@@ -38,10 +38,10 @@ struct page_state {
     uint32_t seqs_count;
     bool has_client_msg_no;
     struct bytes client_msg_no, from_uid;
-    uint64_t next_seq;            /* where a request with seqs or client_msg_no continues; 0: at the beginning */
-    uint32_t search_reads;        /* number of reads so far in the search by client_msg_no */
-    struct msg_position earlier;  /* position of the previous page; history 0: none */
-    struct msg_position position; /* of this page */
+    uint64_t next_seq;     /* where a request with seqs or client_msg_no continues; 0: at the beginning */
+    uint32_t search_reads; /* number of reads so far in the search by client_msg_no */
+    struct msg_position previous_position; /* position of the previous page; history 0: none */
+    struct msg_position position;          /* of this page */
 };
 
 /* The meaning of cursor.numbers: the seq at which the next page begins, and the bounds of the request's range. */
@@ -77,7 +77,7 @@ static enum err refuse_both(const struct query *query, const char *a, const char
 static enum err read_bounds(struct request *req, struct page_state *state, struct why *why)
 {
     struct msg_page_query *query = &state->query;
-    uint64_t after = HTTP_MAX_INTEGER, before = 0;
+    uint64_t after_seq = HTTP_MAX_INTEGER, before_seq = 0;
     enum err err = refuse_both(&req->query, "start_seq", "after_seq", why);
     if (err == OK)
         err = refuse_both(&req->query, "end_seq", "before_seq", why);
@@ -86,9 +86,9 @@ static enum err read_bounds(struct request *req, struct page_state *state, struc
     if (err == OK)
         err = query_number(&req->query, "end_seq", 1, HTTP_MAX_INTEGER, &query->to_seq, why);
     if (err == OK)
-        err = query_number(&req->query, "after_seq", 0, HTTP_MAX_INTEGER, &after, why);
+        err = query_number(&req->query, "after_seq", 0, HTTP_MAX_INTEGER, &after_seq, why);
     if (err == OK)
-        err = query_number(&req->query, "before_seq", 1, HTTP_MAX_INTEGER, &before, why);
+        err = query_number(&req->query, "before_seq", 1, HTTP_MAX_INTEGER, &before_seq, why);
     if (err != OK)
         return err;
 
@@ -97,8 +97,8 @@ static enum err read_bounds(struct request *req, struct page_state *state, struc
     bool has_before = query_has(&req->query, "before_seq");
     uint64_t start_seq = query->from_seq != 0 ? query->from_seq : 1;
     uint64_t end_seq = query->to_seq != 0 ? query->to_seq : HTTP_MAX_INTEGER;
-    uint64_t from = has_after ? after + 1 : start_seq;
-    uint64_t to = has_before ? before - 1 : end_seq;
+    uint64_t from = has_after ? after_seq + 1 : start_seq;
+    uint64_t to = has_before ? before_seq - 1 : end_seq;
     if (from > to) {
         /* Exclusive bounds next to each other select nothing. Any other reversed range is an error. */
         bool has_exclusive_bound = has_after || has_before;
@@ -166,9 +166,9 @@ static enum err check_forms(const struct query *query, struct why *why)
     static const char *const range_parameters[] = {"start_seq", "end_seq", "after_seq", "before_seq",
                                                    "since",     "until",   "order",     "limit"};
     static const char *const forms[] = {"seqs", "client_msg_no", "cursor"};
-    enum err both = refuse_both(query, "seqs", "client_msg_no", why);
-    if (both != OK)
-        return both;
+    enum err both_err = refuse_both(query, "seqs", "client_msg_no", why);
+    if (both_err != OK)
+        return both_err;
 
     for (size_t i = 0; i < ARRAY_LEN(forms); i++) {
         if (!query_has(query, forms[i]))
@@ -206,7 +206,7 @@ static enum err read_cursor(struct request *req, struct page_state *state, struc
     enum err err = cursor_parse(text, cursor_scope_of(req, state), &req->arena, &cursor, why);
     if (err != OK)
         return err;
-    if (position_parse(cursor.name, req->channel, &state->earlier, /* why */ NULL) != OK)
+    if (position_parse(cursor.name, req->channel, &state->previous_position, /* why */ NULL) != OK)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
 
     state->next_seq = cursor.numbers[CURSOR_NEXT];
@@ -215,7 +215,8 @@ static enum err read_cursor(struct request *req, struct page_state *state, struc
     query->descending = (cursor.numbers[CURSOR_FLAGS] & CURSOR_DESCENDING) != 0;
     query->newest = (cursor.numbers[CURSOR_FLAGS] & CURSOR_NEWEST) != 0;
 
-    /* The next seq replaces the bound from which the pages move away. */
+    /* Narrow the range to what is left. If it was 1 to 100 and the next seq is 51, pages that go up continue with 51 to
+     * 100, and pages that go down with 1 to 51. */
     query->from_seq = cursor.numbers[goes_down ? CURSOR_FROM : CURSOR_NEXT];
     query->to_seq = cursor.numbers[goes_down ? CURSOR_NEXT : CURSOR_TO];
     query->since_ms = cursor.numbers[CURSOR_SINCE];
@@ -223,14 +224,13 @@ static enum err read_cursor(struct request *req, struct page_state *state, struc
     return OK;
 }
 
-/* Returns whether an ascending page begins at its lower bound. Otherwise it ends at its upper bound, or at the
- * newest message. `order=asc` without any bound asks for the oldest messages. */
+/* Returns whether an ascending page takes the first messages of its range, and not the last ones. It does if the
+ * request has a lower bound, or has `order=asc` and no bound at all. */
 static bool begins_at_start(const struct query *query)
 {
-    if (query_has(query, "start_seq") || query_has(query, "after_seq") || query_has(query, "since"))
-        return true;
-    return query_has(query, "order") && !query_has(query, "end_seq") && !query_has(query, "before_seq") &&
-           !query_has(query, "until");
+    bool has_lower_bound = query_has(query, "start_seq") || query_has(query, "after_seq") || query_has(query, "since");
+    bool has_upper_bound = query_has(query, "end_seq") || query_has(query, "before_seq") || query_has(query, "until");
+    return has_lower_bound || (query_has(query, "order") && !has_upper_bound);
 }
 
 /* Reads all parameters that select the messages of the page. */
@@ -268,8 +268,8 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
-/* Adds the edits of the messages to a hash, with their times, because a version number can be reused after a
- * restore. */
+/* Adds the versions of the edited messages to a hash. Restoring a backup can take an edit back, and a different edit
+ * then gets the same version. So the time of the edit is hashed too. */
 static uint64_t hash_edits(uint64_t hash, const struct msg_message *messages, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
@@ -286,16 +286,18 @@ static uint64_t hash_edits(uint64_t hash, const struct msg_message *messages, ui
  * Payloads need not be hashed, because only an edit changes them. */
 static void set_page_etag(struct request *req, const struct msg_page *page)
 {
-    enum { FIRST_MESSAGE = 5, LAST_MESSAGE, PARTS };
-    uint64_t parts[PARTS] = {page->first_seq, page->last_seq, page->messages_count, page->more, page->next_seq};
+    enum { FIRST_MESSAGE = 5, LAST_MESSAGE, NUMBERS_COUNT };
+    uint64_t numbers[NUMBERS_COUNT] = {page->first_seq, page->last_seq, page->messages_count, page->more,
+                                       page->next_seq};
     if (page->messages_count > 0) {
-        parts[FIRST_MESSAGE] = page->messages[0].seq;
-        parts[LAST_MESSAGE] = page->messages[page->messages_count - 1].seq;
+        numbers[FIRST_MESSAGE] = page->messages[0].seq;
+        numbers[LAST_MESSAGE] = page->messages[page->messages_count - 1].seq;
     }
 
-    uint64_t hash = hash64_of(bytes_of(parts, sizeof(parts)), ETAG_SEED);
+    uint64_t hash = hash64_of(bytes_of(numbers, sizeof(numbers)), ETAG_SEED);
 
-    /* With deleted ranges, the seqs of the messages have gaps, so each seq is hashed. */
+    /* Normally the seqs are consecutive, so the first and the last stand for all. With deleted ranges they have gaps,
+     * so each seq is hashed. */
     if (page->deleted_count > 0) {
         hash = hash64_of(bytes_of(page->deleted, page->deleted_count * sizeof(*page->deleted)), hash);
         for (uint32_t i = 0; i < page->messages_count; i++)
@@ -408,11 +410,12 @@ static uint64_t covered_seq(const struct page_state *state, const struct msg_pag
     if (is_range && query->until_ms == 0)
         return query->to_seq == 0 ? page->last_seq : MIN(query->to_seq, page->last_seq);
 
-    /* Otherwise only the messages of the page tell how far it reaches. */
-    uint64_t ret = query->from_seq == 0 ? 0 : MIN(query->from_seq - 1, page->last_seq);
+    /* With `until`, `seqs` or a search, it is the highest seq on the page. An empty page covers only what lies before
+     * its range. */
+    uint64_t highest_seq = query->from_seq == 0 ? 0 : MIN(query->from_seq - 1, page->last_seq);
     for (uint32_t i = 0; i < page->messages_count; i++)
-        ret = MAX(ret, page->messages[i].seq);
-    return ret;
+        highest_seq = MAX(highest_seq, page->messages[i].seq);
+    return highest_seq;
 }
 
 /* Sets state->position to the position of a client that has this page, and the earlier pages of its cursor. */
@@ -420,21 +423,26 @@ static void set_position(struct request *req, struct page_state *state, const st
 {
     struct msg_position *position = &state->position;
     uint64_t history = node_history(http_node(req->http));
-    *position = state->earlier;
-
-    /* The first page gives the position its log index. Later pages can only lower it. A position from before a
-     * restore keeps its old history, so that `channels:sync` refuses it. */
-    if (position->history == 0)
+    bool is_first_page = state->previous_position.history == 0;
+    if (is_first_page)
         *position = (struct msg_position){history, .index = page->applied_index};
-    else if (position->history == history)
-        /* this page may come from a replica that is behind the one of the previous page */
-        position->index = MIN(position->index, page->applied_index);
+    else
+        *position = state->previous_position;
     position->seq = MAX(position->seq, covered_seq(state, page));
 
-    /* The client has an edited message as of this page's log index. seen_index keeps it from continuing on a replica
-     * that is further behind, which could return an older version. */
+    /* If the cluster was restored since the first page, the log indexes cannot be compared. The position keeps its old
+     * history, so that `channels:sync` refuses it. */
+    if (position->history != history)
+        return;
+
+    /* `channels:sync` reports the deletes after position->index, so that must be the oldest state that any page has
+     * shown. Usually that is the first page, but a later one may come from a replica that lags. */
+    position->index = MIN(position->index, page->applied_index);
+
+    /* If the page has an edited message, a replica that is behind this page could send its older version. seen_index
+     * keeps the client from continuing on such a replica. */
     for (uint32_t i = 0; i < page->messages_count; i++)
-        if (page->messages[i].body.edits != 0 && position->history == history)
+        if (page->messages[i].body.edits != 0)
             position->seen_index = MAX(position->seen_index, page->applied_index);
 }
 
@@ -489,12 +497,12 @@ static void take_page(struct request *req)
         return;
 
     enum err err = get_page(req, state, &page, &why);
-    if (err == OK && continue_search(req, state, &page))
-        return;
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
+    if (continue_search(req, state, &page))
+        return;
 
     reply_set_applied(req, page.applied_index);
     set_page_etag(req, &page);

@@ -129,8 +129,9 @@ static void reply_after_change(struct request *req)
     reply_rule(req, exists ? &state->rule : NULL);
 }
 
-/* Checks that the caller may add another rule. The limit of a limited token counts the rules for its channels that
- * any limited token has set. */
+/* Checks that the caller may add another rule. The cluster has at most RULES_MAX, and a limited token at most
+ * LIMITED_RULES_MAX. A rule does not record which token has set it, only whether that was a limited one. So all such
+ * rules within the caller's channels count as the caller's. */
 static enum err check_rule_limit(struct request *req, const struct retention_rules *all, struct why *why)
 {
     uint32_t limited_count = 0;
@@ -146,9 +147,9 @@ static enum err check_rule_limit(struct request *req, const struct retention_rul
     return OK;
 }
 
-/* Changes the list in state->update.all. Drops the rule at index `at` if replaces is set. For a PUT, inserts
- * state->rule there. */
-static void change_list(struct request *req, struct rules *state, uint32_t at, bool replaces)
+/* Applies the request to the list in state->update.all. A PUT inserts state->rule at index `at`. drops_old: the rule
+ * that is now at that index is removed, because a PUT replaces it or a DELETE names it. */
+static void change_list(struct request *req, struct rules *state, uint32_t at, bool drops_old)
 {
     struct retention_rules *all = &state->update.all;
     struct retention_rule *items = arena_alloc(&req->arena, (all->count + 1) * sizeof(*items));
@@ -156,13 +157,33 @@ static void change_list(struct request *req, struct rules *state, uint32_t at, b
     for (uint32_t i = 0; i <= all->count; i++) { /* `at` can be one past the last rule */
         if (i == at && !state->removes)
             items[count++] = state->rule;
-        bool is_dropped = i == at && replaces;
+        bool is_dropped = i == at && drops_old;
         if (i < all->count && !is_dropped)
             items[count++] = all->items[i];
     }
 
     all->items = items;
     all->count = count;
+}
+
+/* Checks that the caller may make its PUT or DELETE. old is the stored rule with the requested name, or NULL.
+ * is_visible: that rule exists, and the caller may see it. */
+static enum err check_change(struct request *req, const struct retention_rule *old, bool is_visible, struct why *why)
+{
+    const struct rules *state = req->state;
+    if (is_visible && !old->is_of_limited_token && !access_is_unlimited(req))
+        return why_set(why, ERR_FORBIDDEN,
+                       "a token for all channels has set the rule '%.*s', and only such a token can change it",
+                       (int)req->name.len, (const char *)req->name.data);
+    if (state->removes)
+        return OK;
+
+    if (old == NULL)
+        return check_rule_limit(req, &state->update.all, why);
+    if (!is_visible)
+        return why_set(why, ERR_FORBIDDEN, "a rule for other channels has the name '%.*s': use another name",
+                       (int)req->name.len, (const char *)req->name.data);
+    return OK;
 }
 
 /* The `decide` of a PUT or DELETE: refuses it, makes the dry run, or changes the list and sends it to the slots. */
@@ -179,23 +200,14 @@ static void check_and_change(struct request *req)
     if (state->removes)
         state->rule = is_visible ? all->items[at] : (struct retention_rule){0};
 
-    enum err err = OK;
-    if (is_visible && !all->items[at].is_of_limited_token && !access_is_unlimited(req))
-        err = why_set(&why, ERR_FORBIDDEN,
-                      "a token for all channels has set the rule '%.*s', and only such a token can change it",
-                      (int)req->name.len, (const char *)req->name.data);
-    else if (!state->removes && !exists)
-        err = check_rule_limit(req, all, &why);
-    else if (!state->removes && !is_visible)
-        err = why_set(&why, ERR_FORBIDDEN, "a rule for other channels has the name '%.*s': use another name",
-                      (int)req->name.len, (const char *)req->name.data);
-
+    enum err err = check_change(req, exists ? &all->items[at] : NULL, is_visible, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
     } else if (state->is_dry_run) {
         rules_update_count(req, &(struct msg_rules_query){.counts = true, .rule = state->rule}, reply_dry_run);
     } else if (state->removes && !is_visible) {
-        /* Send the copies anyway: this may be the retry of a removal whose copies did not arrive. */
+        /* There is nothing to remove. But an earlier DELETE may have reached only slot 0, so the other slots still get
+         * a copy of the list. */
         rules_update_copy(req);
     } else {
         change_list(req, state, at, exists);

@@ -5,7 +5,7 @@
  * revision rises with each change. A proposal is the command that asks slot 0 to store the next revision. The
  * request's state begins with a struct rules_update, whose handler `decide` runs after each read of the rules, and
  * `done` when all slots have a change. A dry run counts what a change would delete, with a slot scan (slot_scan.h):
- * its callback `ask` sets a slot's query, and `visit` takes the answer of slot scan->at. */
+ * its callback `ask` sets a slot's query, and `visit` takes the answer of scan->slot. */
 #include "http/messages/rules_update.h"
 
 #include <string.h>
@@ -93,20 +93,21 @@ void rules_update_propose(struct request *req)
 
 /* ---- dry runs --------------------------------------------------------------------------------- */
 
-/* The dry run's `ask`: sets the query that counts in a slot. Only slot scan->at continues after an earlier answer:
- * at the channel `next`, and within it at the place `ttls`. */
+/* The dry run's `ask`: sets the query that counts in a slot. A large slot takes several queries. So for the slot being
+ * visited, the query continues where the last answer has stopped: `next` is the channel, and `ttls` the progress among
+ * its messages with a time to live. */
 static void ask_count(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct rules_update *update = (const struct rules_update *)scan;
     (void)limit; /* the answer is a count */
     *ret = (struct msg_query){.kind = MSG_QUERY_RULES, .slot = slot, .rules = update->query};
-    if (slot == scan->at) {
+    if (slot == scan->slot) {
         ret->rules.after = update->counted.next;
         ret->rules.ttls = update->counted.ttls;
     }
 }
 
-/* The dry run's `visit`: adds the answer of slot scan->at to the sums, and notes where that slot continues. */
+/* The dry run's `visit`: adds the answer of scan->slot to the sums, and notes where that slot continues. */
 static enum err add_count(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct rules_update *update = (struct rules_update *)scan;
@@ -135,9 +136,9 @@ void rules_update_count(struct request *req, const struct msg_rules_query *query
 {
     struct rules_update *update = req->state;
     update->query = *query;
-    update->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
+    update->scan = (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                       .consistency = NODE_LINEARIZABLE,
-                                      .left = 1, /* never decreases, so every slot is visited */
+                                      .items_left = 1, /* never decreases, so every slot is visited */
                                       .ask = ask_count,
                                       .visit = add_count,
                                       .finish = next,

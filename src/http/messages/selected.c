@@ -6,7 +6,7 @@
  * any node can report the job (http/cluster/delete_jobs.c).
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. A slot scan (slot_scan.h) goes through the slots
- * in order: its callback `ask` sets a slot's query, `visit` takes the answer of slot scan->at, and `finish` runs at
+ * in order: its callback `ask` sets a slot's query, `visit` takes the answer of scan->slot, and `finish` runs at
  * the end. A channel is held while a legal hold forbids deletes and edits in it. A blocked user cannot send. An
  * erasure is a job that also removes the messages' bytes from the files at once. The salt is a random secret with
  * which the selector's names are hashed, so that the cluster can drop the names while the client can still show what
@@ -41,14 +41,14 @@ struct count_state {
     struct channel examples[EXAMPLES_MAX]; /* the first channels that match; ids in the arena */
 };
 
-/* The scan's `ask`: sets the query that counts in a slot. Only slot scan->at continues after an earlier answer. */
+/* The scan's `ask`: sets the query that counts in a slot. Only scan->slot continues after an earlier answer. */
 static void ask_counts(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct count_state *state = (const struct count_state *)scan;
     (void)limit; /* the answer is a count */
     *ret = (struct msg_query){.kind = MSG_QUERY_SELECTED, .slot = slot, .selected = state->walk.query};
     ret->selected.slot = slot;
-    if (slot != scan->at) {
+    if (slot != scan->slot) {
         ret->selected.next = (struct channel){0};
         ret->selected.next_seq = 0;
     }
@@ -72,7 +72,7 @@ static void count_channel(struct request *req, struct count_state *state, const 
     state->bytes += found->bytes;
 }
 
-/* The scan's `visit`: adds the next answer of slot scan->at to the counts. */
+/* The scan's `visit`: adds the next answer of scan->slot to the counts. */
 static enum err take_counts(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct count_state *state = (struct count_state *)scan;
@@ -112,7 +112,8 @@ static void reply_counts(struct request *req)
 {
     const struct count_state *state = req->state;
     struct buf *out = &req->out;
-    /* A block concerns all channels, so a limited token does not see it. */
+    /* If the selector names one user, the reply also says whether that user is blocked. A block concerns all channels,
+     * so a limited token does not see it. */
     bool shows_block = selection_count_users(&state->walk.query.selection) == 1 && access_is_unlimited(req);
 
     buf_put_u8(out, '{');
@@ -135,9 +136,9 @@ static void reply_counts(struct request *req)
  * must begin with it. */
 static void prepare_count(struct request *req, struct count_state *state, const struct selection *selection)
 {
-    state->scan = (struct slot_scan){.end = node_slot_count(http_node(req->http)),
+    state->scan = (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                      .consistency = NODE_LINEARIZABLE,
-                                     .left = 1, /* never decreases, so every slot is visited */
+                                     .items_left = 1, /* never decreases, so every slot is visited */
                                      .ask = ask_counts,
                                      .visit = take_counts,
                                      .finish = reply_counts,
@@ -186,7 +187,8 @@ struct deletion {
 static enum err take_salt(struct request *req, struct bytes salt, struct bytes before, struct why *why)
 {
     struct deletion *deletion = req->state;
-    if (before.len > 0 && before.data[0] == '-')
+    bool is_relative = before.len > 0 && before.data[0] == '-'; /* like "-30d" */
+    if (is_relative)
         return why_set(why, ERR_BAD_PARAMETER,
                        "with a 'salt', 'before' must be an absolute time, so that a retry continues the same job: "
                        "give RFC 3339 or milliseconds since 1970");
@@ -260,13 +262,14 @@ static void set_job_id(struct request *req, const char *salt, struct command *co
 
     (void)snprintf(req->job, sizeof(req->job), DELETE_JOBS_PREFIX "%.*s", DELETE_JOBS_DIGITS, (const char *)hash.data);
     job->job = bytes_of_string(req->job);
-    /* Note the channel prefix of a limited token. This comes after the hash, so that the id does not depend on the
-     * kind of token. */
+
+    /* The job also records the channel prefix to which the caller's token is limited, if any. That is set after the
+     * hash, so that the id does not depend on it. */
     access_set_token_prefix(req, &job->selection);
 }
 
-/* Sends the command that begins the job to all slots, and then replies. Only a request with the client's own salt
- * can be a retry. */
+/* Sends the command that begins the job to all slots, and then replies. The job's id depends on the salt, so the job
+ * can already exist only if the client has brought its own salt. */
 static void begin_in_slots(struct request *req)
 {
     struct deletion *deletion = req->state;
@@ -294,10 +297,9 @@ static void begin_job(struct request *req)
     }
     set_job_id(req, deletion->salt, &deletion->command);
 
-    /* A job waits for the consumers (registered readers of the change feed) that may have its messages. Some jobs
-     * later drop their channel id or prefix, and can then no longer tell which consumers these are. So such a job
-     * notes the excluded consumers now. That comes after set_job_id, so that a retry has the same id whatever the
-     * consumers are. */
+    /* The consumers (registered readers of the change feed) of the selected channels must confirm the job's deletes. If
+     * the job will drop its channel id or prefix when it ends, it must note now which consumers are not concerned. That
+     * comes after set_job_id, so that a retry has the same id even if the consumers have changed. */
     if (selection_loses_channels(&deletion->command.delete_job.selection))
         confirmations_ask(req, note_excluded_consumers);
     else
@@ -312,13 +314,14 @@ static enum err take_counts_or_give_up(struct request *req, struct slot_scan *sc
     bool can_count = clock_mono_ms() < deletion->count_until_ms && slot_scan_call(scan)->err == OK;
     deletion->is_counted = can_count && take_counts(req, scan, why) == OK;
     if (!deletion->is_counted) {
-        scan->left = 0; /* together with `more`, ends the scan and runs its `finish` */
+        scan->items_left = 0; /* together with `more`, ends the scan and runs its `finish` */
         scan->more = true;
     }
     return OK;
 }
 
-/* Counts the matching messages for at most COUNT_MAX_MS, and then begins the job. */
+/* Begins an erasure. Its reply tells the client how many messages match, so they are counted first, for at most
+ * COUNT_MAX_MS. */
 static void count_and_begin(struct request *req, struct deletion *deletion)
 {
     prepare_count(req, &deletion->count, &deletion->command.delete_job.selection);

@@ -29,28 +29,28 @@ enum { CURSOR_TYPE, CURSOR_SEQ, CURSOR_MESSAGES, CURSOR_CHANNELS };
 
 struct selected_export {
     struct selection_walk walk;
-    /* Slot `at` is being exported, and `end` is the number of slots. In the slots below confirmed_end, a linearizable
-     * read has confirmed that this node is up to date. */
-    uint32_t at, confirmed_end, end;
+    /* `slot` is being exported. In the slots below confirmed_end, a linearizable read has confirmed that this node is
+     * up to date. */
+    uint32_t slot, confirmed_end, slots_count;
     bool is_confirming, is_done;
     uint64_t scope;
     struct stream_query reader;
     struct node_call *calls;
 };
 
-/* Starts confirming the next slots, from export->at on, with one linearizable read each. Runs next when they have
+/* Starts confirming the next slots, from export->slot on, with one linearizable read each. Runs next when they have
  * ended; in the stream, next is NULL and the stream's callback runs again. */
 static void start_confirming(struct request *req, struct selected_export *export, request_handler *next)
 {
-    uint32_t count = export->end - export->at;
+    uint32_t count = export->slots_count - export->slot;
     if (count > HTTP_LIST_SLOTS_AT_ONCE)
         count = HTTP_LIST_SLOTS_AT_ONCE;
 
     req->timed_from_ms = clock_mono_ms(); /* restarts the request's timeout */
     for (uint32_t i = 0; i < count; i++)
-        request_prepare_read(req, &export->calls[i], export->at + i, NODE_LINEARIZABLE);
+        request_prepare_read(req, &export->calls[i], export->slot + i, NODE_LINEARIZABLE);
 
-    export->confirmed_end = export->at + count;
+    export->confirmed_end = export->slot + count;
     export->is_confirming = true;
     request_wait_calls(req, export->calls, count, next);
 }
@@ -60,7 +60,7 @@ static void start_confirming(struct request *req, struct selected_export *export
 static const struct node_call *finish_confirming(struct selected_export *export)
 {
     export->is_confirming = false;
-    for (uint32_t i = 0; i < export->confirmed_end - export->at; i++)
+    for (uint32_t i = 0; i < export->confirmed_end - export->slot; i++)
         if (export->calls[i].err != OK && export->calls[i].err != ERR_UNREADY)
             return &export->calls[i];
     return NULL;
@@ -94,17 +94,17 @@ static void write_totals(const struct selected_export *export, struct buf *out)
     buf_append_string(out, "}\n");
 }
 
-/* Reads the next messages of slot export->at and writes them, and moves on to the next slot after the last of them.
+/* Reads the next messages of export->slot and writes them, and moves on to the next slot after the last of them.
  * If it sets *ret_waits, the read has not ended yet, and it must be called again. */
 static enum err export_next_messages(struct request *req, struct selected_export *export, bool *ret_waits,
                                      struct why *why)
 {
     struct stream_query *reader = &export->reader;
-    req->slot = export->at;
+    req->slot = export->slot;
     reader->queries_count = 1;
     reader->queries[0] =
-        (struct msg_query){.kind = MSG_QUERY_SELECTED, .slot = export->at, .selected = export->walk.query};
-    reader->queries[0].selected.slot = export->at;
+        (struct msg_query){.kind = MSG_QUERY_SELECTED, .slot = export->slot, .selected = export->walk.query};
+    reader->queries[0].selected.slot = export->slot;
     enum err err = stream_query_read(req, reader, ret_waits, why);
     if (err != OK || *ret_waits)
         return err;
@@ -119,7 +119,7 @@ static enum err export_next_messages(struct request *req, struct selected_export
 
     selection_walk_pass(&export->walk, found);
     if (!found->more) {
-        export->at++;
+        export->slot++;
         reader->by_call = false; /* try this node's store again: the next slot may have a replica here */
     }
     return OK;
@@ -153,12 +153,12 @@ static enum stream_next write_next_part(struct request *req)
             return break_stream(req, failed->err, failed->why.text);
     }
 
-    if (export->at == export->end) {
+    if (export->slot == export->slots_count) {
         export->is_done = true;
         write_totals(export, &req->out);
         return STREAM_WROTE;
     }
-    if (export->at == export->confirmed_end) {
+    if (export->slot == export->confirmed_end) {
         start_confirming(req, export, /* next */ NULL);
         return STREAM_WAITS;
     }
@@ -208,7 +208,7 @@ static enum err read_cursor(struct request *req, struct selected_export *export,
     selection_walk_seek(&export->walk, channel, cursor.numbers[CURSOR_SEQ]);
     export->walk.messages = cursor.numbers[CURSOR_MESSAGES];
     export->walk.channels = cursor.numbers[CURSOR_CHANNELS];
-    export->at = channel_slot(channel, export->end);
+    export->slot = channel_slot(channel, export->slots_count);
     return OK;
 }
 
@@ -217,17 +217,17 @@ static void start_export(struct request *req, const struct selection *selection)
 {
     struct why why = {.err = OK};
     struct selected_export *export = req->state = arena_zero(&req->arena, sizeof(*export));
-    export->end = node_slot_count(http_node(req->http));
+    export->slots_count = node_slot_count(http_node(req->http));
     export->calls = arena_alloc(&req->arena, HTTP_LIST_SLOTS_AT_ONCE * sizeof(*export->calls));
     export->reader.may_forward = true; /* another node reads a slot that this one cannot read */
     export->reader.confirms = true;    /* such reads are linearizable too */
 
     export->walk.query.selection = *selection;
-    enum err err = read_cursor(req, export, &why);
     export->walk.query.wants = MSG_SELECTED_MESSAGES;
     export->walk.query.rows_max = PART_ROWS;
     export->walk.query.max_bytes = PART_MAX_BYTES;
 
+    enum err err = read_cursor(req, export, &why);
     if (err != OK)
         reply_problem(req, err, &why);
     else

@@ -60,8 +60,12 @@ static enum err check_all_or_condition(const struct jvalue *body, bool has_condi
 {
     bool is_all = false;
     enum err err = json_fields_bool(body, "all", &is_all, why);
-    if (err != OK || is_all != has_condition)
+    if (err != OK)
         return err;
+
+    bool has_exactly_one = is_all != has_condition;
+    if (has_exactly_one)
+        return OK;
     return why_set(
         why, ERR_BAD_PARAMETER,
         "the body must have either \"all\":true, or at least one of 'from_uid', 'from_uids', 'channel_type', "

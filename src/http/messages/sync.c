@@ -147,6 +147,7 @@ static void make_groups(struct request *req, struct sync *sync, const struct msg
 {
     uint32_t slot_count = node_slot_count(http_node(req->http)), groups_count = 0;
     uint16_t counts[SLOTS_MAX] = {0}, group_of_slot[SLOTS_MAX];
+    bool has_group[SLOTS_MAX] = {false};
 
     /* Count the channels of each slot first, so that the arrays get their exact sizes. */
     for (uint32_t i = 0; i < sync->entries_count; i++) {
@@ -160,16 +161,16 @@ static void make_groups(struct request *req, struct sync *sync, const struct msg
     sync->groups = arena_zero(request_scratch(req), groups_count * sizeof(*sync->groups));
     sync->calls = arena_alloc(request_scratch(req), groups_count * sizeof(*sync->calls));
 
-    /* The first channel of a slot creates the group. A count of 0 then says that the group exists. */
+    /* Fill the groups. The first channel of a slot creates its group. */
     for (uint32_t i = 0; i < sync->entries_count; i++) {
         struct synced_channel *entry = &sync->entries[i];
         uint32_t slot = channel_slot(entry->channel, slot_count);
         if (entry->why != NULL)
             continue;
-        if (counts[slot] != 0) {
+        if (!has_group[slot]) {
             group_of_slot[slot] = (uint16_t)sync->groups_count;
             add_group(req, sync, slot, counts[slot]);
-            counts[slot] = 0;
+            has_group[slot] = true;
         }
         struct synced_slot *group = &sync->groups[group_of_slot[slot]];
         uint32_t at = group->query.changes.readers_count++;
@@ -263,7 +264,8 @@ static void unpack_after_wait(struct request *req, struct sync *sync)
 
     make_groups(req, sync, readers);
 
-    /* The interests are in the order of the groups, one for each channel, and have their group's applied index. */
+    /* Recover up to which log index each group was read. wait_for_changes has stored that index in the interests, group
+     * by group, with one interest for each channel. */
     uint32_t first_interest = 0;
     for (uint32_t i = 0; i < sync->groups_count; i++) {
         struct synced_slot *group = &sync->groups[i];
@@ -336,7 +338,8 @@ static void fail_group(struct request *req, struct synced_slot *group, enum err 
     why.err = err;
     group->has_failed = true;
 
-    /* The first entry gets a copy of the error, which the others share. */
+    /* The first entry gets a copy of the error, which the others share. fail_entry would keep an earlier error, so
+     * clear that first. */
     group->entries[0]->why = NULL;
     fail_entry(req, group->entries[0], &why);
     for (uint32_t i = 1; i < group->query.changes.readers_count; i++)
@@ -407,35 +410,39 @@ static void read_group(struct request *req, struct sync *sync, struct synced_slo
 
     group->query.changes.max_bytes = MSG_PAGE_MAX_BYTES - sync->bytes;
 
-    /* call->answer is set only if another node did the read. */
+    /* An answer that another node has sent stays in memory until the reply. Count it, for is_wait_over. */
     if (call != NULL && call->answer != NULL)
         sync->remote_bytes += call->answer->len;
     enum err err = call != NULL ? node_answer(node, call, /* query */ 0, arena, &answer, &why)
                                 : node_ask(node, &group->query, arena, &answer, &why);
     if (err == OK)
         take_changes(req, sync, group, &answer.changes);
-    else if (err == ERR_UNREADY && call == NULL)
+    else if (err == ERR_UNREADY && call == NULL) /* this node has no usable replica, so another must answer */
         group->needs_call = true;
     else
         fail_group(req, group, err, why);
 }
 
-/* Goes through the entries after a pass, and returns whether any has a change. If the request has waited
- * (is_reader), checks access again, because the tokens may have been reloaded. Shortens the wait if an entry has an
- * error. */
+/* Goes through the entries after a pass, and returns whether any has a change. It may also fail entries, and move
+ * sync->wait_end_ms earlier. */
 static bool review_entries(struct request *req, struct sync *sync)
 {
-    bool ret = false;
+    bool has_change = false;
     for (uint32_t i = 0; i < sync->entries_count; i++) {
         struct synced_channel *entry = &sync->entries[i];
         struct why why;
-        if (req->is_reader && access_check_channel(req, entry->channel, &why) != OK)
+
+        /* The tokens may have been reloaded during a wait, so check the access again. */
+        bool has_waited = req->is_reader;
+        if (has_waited && access_check_channel(req, entry->channel, &why) != OK)
             fail_entry(req, entry, &why);
+
+        /* Report an error soon, but not at once, so that a client that asks again does not spin. */
         if (entry->why != NULL)
             sync->wait_end_ms = MIN(sync->wait_end_ms, req->started_us / 1000 + ERROR_WAIT_MS);
-        ret |= entry->change != NULL;
+        has_change |= entry->change != NULL;
     }
-    return ret;
+    return has_change;
 }
 
 static void run_pass(struct request *req);
@@ -456,8 +463,8 @@ static bool start_reads(struct request *req, struct sync *sync, bool is_first)
         struct node_call *call = &sync->calls[count++];
         request_prepare_read(req, call, group->query.changes.slot, is_first ? NODE_LINEARIZABLE : NODE_LEADER);
 
-        /* Another node cannot know how much room the other groups leave, so each query gets an even share of the
-         * reply. */
+        /* The query may go to another node, which cannot know how much room the other groups leave in the reply. So
+         * each query gets an even share. */
         group->query.changes.max_bytes = MAX(MSG_PAGE_MAX_BYTES / sync->groups_count, REMOTE_MIN_BYTES);
         group->call = call;
         call->read.queries = &group->query;
@@ -551,7 +558,8 @@ void sync_run(struct request *req)
 
     req->is_long = true; /* a pass may wait for the disk */
 
-    /* Without a group, because no channel is valid, there is nothing to read before the first pass. */
+    /* Normally the first pass runs when the READs have ended. If no channel is valid, there are none, and it runs
+     * now. */
     if (!start_reads(req, sync, /* is_first */ true))
         run_pass(req);
 }

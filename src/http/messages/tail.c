@@ -81,7 +81,8 @@ static void write_record_event(struct request *req, const struct msg_delete_reco
  * the rules). */
 static void write_change_events(struct request *req, struct tail_stream *tail, const struct msg_change *change)
 {
-    /* `during` is the position of a client that has only some of the edits and deleted ranges. */
+    /* A position cannot say that a client has only some of the edits and deleted ranges. So all but the last of these
+     * events have the id `during`, from which a client that reconnects gets them all again. */
     struct msg_position during = msg_change_during(change, tail->reader.position);
     for (uint32_t i = 0; i < change->edited_count; i++) {
         bool is_last_before_messages =
@@ -116,7 +117,8 @@ static void write_head_event(struct request *req, const struct tail_stream *tail
     jwrite_member_u64(out, "applied_index", channel->applied_index);
     jwrite_member_u64(out, "served_by", tail->source.served_by);
 
-    /* With by_call, another node has answered the read, so it does not matter whether this node knows a leader. */
+    /* has_leader tells the client whether the channel's Raft log has a leader. If another node has answered the read
+     * (by_call), it does not matter whether this node knows one. */
     jwrite_member_bool(out, "has_leader", tail->source.by_call || !node_lacks_leader(http_node(req->http), req->slot));
     buf_put_u8(out, '}');
     event_end(req);
@@ -146,7 +148,8 @@ static enum stream_next write_next_part(struct request *req)
     if (http_is_stopping(req->http))
         return STREAM_ENDS;
 
-    /* The queries must not change while a READ call has them. */
+    /* Also ask for the channel's state if a `head` event is due. But if this run only takes the result of a READ, the
+     * queries must stay as they were sent. */
     if (!source->is_calling)
         source->queries_count = now_ms >= tail->head_due_ms ? QUERIES_WITH_HEAD : QUERIES_WITHOUT_HEAD;
     enum err err = stream_query_read(req, source, &waits, &why);
@@ -167,8 +170,8 @@ static enum stream_next write_next_part(struct request *req)
         write_head_event(req, tail, &source->answers[HEAD_QUERY].channel);
     }
 
-    req->is_long =
-        changes->items[0].more; /* a stream that is behind continues on a thread that may wait for the disk */
+    /* A stream that is behind continues on a thread that may wait for the disk. */
+    req->is_long = changes->items[0].more;
     if (req->out.len > 0)
         return STREAM_WROTE;
     if (changes->items[0].more)

@@ -95,6 +95,7 @@ static bool find_caller(struct request *req, struct bytes token)
 unsigned access_token_roles(struct request *req)
 {
     const char *header = req->headers.authorization;
+    /* Look up the token, unless access_check has already done that. This sets req->caller. */
     bool is_known = req->caller.name != NULL;
     if (!is_known && header != NULL && !req->headers.has_two_authorizations)
         is_known = find_caller(req, token_of_header(header));
@@ -278,8 +279,9 @@ enum err access_check_again(struct request *req, struct why *why)
     if (!access_is_outdated(req))
         return OK;
 
+    bool is_about_one_channel = req->channel.id.len > 0;
     enum err err = access_check(req, why);
-    if (err == OK && req->channel.id.len > 0)
+    if (err == OK && is_about_one_channel)
         err = access_check_channel(req, req->channel, why);
     return err;
 }
@@ -353,10 +355,10 @@ void access_audit(const struct request *req, const char *remote)
  * new second begins, event loops that run at the same time may write a few more. */
 static bool may_write_line(struct access *access, uint64_t now_us, uint64_t *ret_left_out)
 {
-    uint64_t second = now_us / 1000000, before = atomic_load(&access->line_second);
+    uint64_t second = now_us / 1000000, counted_second = atomic_load(&access->line_second);
 
     /* Only the first thread that sees a new second restarts the count. */
-    if (before != second && atomic_compare_exchange_strong(&access->line_second, &before, second))
+    if (counted_second != second && atomic_compare_exchange_strong(&access->line_second, &counted_second, second))
         atomic_store(&access->lines, 0);
 
     if (atomic_fetch_add(&access->lines, 1) >= HTTP_ACCESS_LINES_MAX) {

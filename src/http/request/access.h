@@ -61,10 +61,13 @@ MUST_USE enum err access_check_member(struct request *req, struct channel channe
 /* Checks that one of the caller's grants (tokens.h) covers all channels that the selection can match.
  * Errors: ERR_FORBIDDEN */
 MUST_USE enum err access_check_selection(struct request *req, const struct selection *selection, struct why *why);
-/* For a delete job of a limited token: sets selection->token_prefix to the channel prefix of the grant that covers
- * the selection. A job drops its channel names when it ends, but keeps this prefix, so that it need not wait for
- * consumers of other prefixes. Sets nothing if the grant is not limited, or if the prefix is the selection's whole
- * channel id, which an ended job must not keep. */
+/* For a delete job that a limited token starts: sets selection->token_prefix to the channel prefix of the grant that
+ * covers the selection.
+ *
+ * A job reports whether the consumers (named clients that follow changes) of its channels have seen its deletes. When
+ * the job ends, it erases the channel names in its selection. The token's prefix remains, and still tells which
+ * consumers are not concerned. A prefix that equals the selected channel id would preserve that name, so it is not
+ * set. */
 void access_set_token_prefix(const struct request *req, struct selection *selection);
 /* Sets the operator of a delete (who ordered it, as the delete log shows) to the name of the caller's token, if
  * there is one. That overrides an operator named in the request, which cannot be trusted. */

@@ -31,9 +31,9 @@ struct issuing {
     uint64_t retry_until_ms; /* monotonic time after which the nodes are not asked again */
 };
 
-/* Decodes the signed statement in a node's answer into *ret. Returns false if the node has signed nothing, or not
- * what this node expects: it may not know yet that a node has left the cluster, or that the channel and its name
- * were removed. */
+/* Decodes the signed statement in a node's answer into *ret. Returns false if the node has signed nothing, or has
+ * signed other facts than this node knows. That happens if one of the two lags, and has not yet learned that a node has
+ * left the cluster or that the channel was removed. */
 static bool decode_valid_statement(struct request *req, const struct node_call *call, struct arena *arena,
                                    struct certificate_part *ret)
 {
@@ -41,16 +41,16 @@ static bool decode_valid_statement(struct request *req, const struct node_call *
     if (call->err != OK || !node_attested_decode(blob_bytes(call->answer), arena, ret))
         return false;
 
-    /* Fill in the delete record and the list of removed nodes as this node knows them. The signature then matches
-     * only if the signer has used the same record and list. */
+    /* The signature also covers the delete record and the list of removed nodes. Take both from this node, so that the
+     * signature matches only if the signer agrees on them. */
     struct certificate_statement *statement = &ret->statement;
     statement->record = issuing->record;
     statement->removed = issuing->cluster.removed;
     statement->removed_count = issuing->cluster.removed_count;
 
     /* A statement is about either a job or a single delete. */
-    bool has_subject = (statement->job == NULL) != (issuing->record == NULL);
-    return statement->slots_count > 0 && has_subject && certificate_is_signed(ret);
+    bool has_one_subject = (statement->job == NULL) != (issuing->record == NULL);
+    return statement->slots_count > 0 && has_one_subject && certificate_is_signed(ret);
 }
 
 /* Orders the parts by node id, for qsort. */

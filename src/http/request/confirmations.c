@@ -26,11 +26,12 @@ void confirmations_ask(struct request *req, request_handler *next)
     req->call.read.queries = &query;
     req->call.read.queries_count = 1;
 
-    /* A request can wait longer than its timeout, so each call gets its own deadline. */
+    /* A client that waits for confirmations may ask to wait longer than the request timeout. So the timeout of this
+     * call counts from now. */
     req->call.deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
 
-    /* Without is_long, the event loop would put the large answer into the request's arena (exchange_read_ahead), where
-     * it would stay until the request ends. */
+    /* The answer is large, and `next` frees it right after use. is_long keeps the event loop from reading it in advance
+     * into the request's arena (exchange_read_ahead), where it would stay until the request ends. */
     req->is_long = true;
     request_wait_calls(req, &req->call, 1, next);
 }

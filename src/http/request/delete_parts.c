@@ -63,7 +63,7 @@ static void part_done(struct request *req)
 
     /* The slot may have stopped before the end of the ranges, so end_seq says how far this part got. */
     struct msg_delete_result *deleted = &result->deleted;
-    parts->is_unchecked = false;
+    parts->is_unchecked = false; /* the slot has accepted the ranges, so none ends above the last seq */
     drop_ranges_through(parts, deleted->end_seq);
     parts->deleted_count += deleted->deleted_count;
     parts->already_deleted += deleted->already_deleted;
@@ -92,8 +92,8 @@ static void send_part(struct request *req)
     uint32_t count = MIN(parts->left_count, HTTP_DELETED_AT_ONCE);
     struct command command = {
         .kind = COMMAND_DELETE,
-        /* COMMAND_CLAMP: if the channel was removed after the ranges were checked, the command deletes nothing
-         * instead of failing */
+        /* Normally the ranges were already checked against the channel's last seq. If the channel has been removed
+         * since, COMMAND_CLAMP makes the command delete nothing instead of failing. */
         .flags = parts->flags | (parts->is_unchecked ? 0 : COMMAND_CLAMP),
         .delete_ = {.channel = req->channel, .ranges = parts->left, .ranges_count = count, .origin = parts->origin}};
 
@@ -115,10 +115,10 @@ void delete_parts_held_begin(struct request *req, const struct delete_parts *par
 
 bool delete_parts_is_long(const struct msg_delete_request *request)
 {
-    uint64_t seqs = 0;
-    for (uint32_t i = 0; i < request->ranges_count && seqs <= HTTP_DELETED_AT_ONCE; i++)
-        seqs += request->ranges[i].end - request->ranges[i].start + 1;
-    return request->form != MSG_DELETE_RANGES || seqs > HTTP_DELETED_AT_ONCE;
+    uint64_t seqs_count = 0;
+    for (uint32_t i = 0; i < request->ranges_count && seqs_count <= HTTP_DELETED_AT_ONCE; i++)
+        seqs_count += request->ranges[i].end - request->ranges[i].start + 1;
+    return request->form != MSG_DELETE_RANGES || seqs_count > HTTP_DELETED_AT_ONCE;
 }
 
 void delete_parts_send(struct request *req, struct delete_parts *parts, request_handler *next)

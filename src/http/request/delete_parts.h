@@ -30,9 +30,9 @@ struct delete_parts {
     request_handler *next;
 };
 
-/* Returns true if the delete may have to read many rows of earlier deletes from the store: it covers many seqs, or
- * does not name its seqs. The caller then sets req->is_long, so that the next handlers run on a thread that may wait
- * for the disk. */
+/* Returns whether preparing the delete may need many reads from the store. That is so if it names more than
+ * HTTP_DELETED_AT_ONCE seqs, or does not name its seqs at all, as in a delete by time. The caller then sets
+ * req->is_long, so that the next handlers run on a thread that may wait for the disk. */
 bool delete_parts_is_long(const struct msg_delete_request *request);
 /* Sends the commands, and runs next when all ranges are deleted or a command has failed. req->call is then the call
  * of the last command. If all commands succeeded, its result has the ranges and counts of the whole delete. */

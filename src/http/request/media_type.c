@@ -30,8 +30,7 @@ static bool equals_ignoring_case(struct slice slice, const char *text)
     return slice.len == strlen(text) && strncasecmp(slice.at, text, slice.len) == 0;
 }
 
-/* Ignores case. */
-static bool has_prefix(struct slice slice, const char *prefix)
+static bool has_prefix_ignoring_case(struct slice slice, const char *prefix)
 {
     size_t len = strlen(prefix);
     return slice.len >= len && strncasecmp(slice.at, prefix, len) == 0;
@@ -93,7 +92,7 @@ static enum match match_range(struct slice range, enum media media)
  * counts as q=1. */
 static int parse_quality(struct slice parameter)
 {
-    if (!has_prefix(parameter, "q="))
+    if (!has_prefix_ignoring_case(parameter, "q="))
         return -1;
 
     /* The first digit is worth 1000, the next one 100, and so on. */
@@ -162,7 +161,7 @@ static bool has_unsupported_charset(const char *at, const char *end)
 {
     while (at < end) {
         struct slice parameter = take_until(&at, end, ';');
-        if (!has_prefix(parameter, "charset="))
+        if (!has_prefix_ignoring_case(parameter, "charset="))
             continue;
 
         size_t name_len = strlen("charset=");

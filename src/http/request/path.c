@@ -59,20 +59,20 @@ static size_t scheme_len(struct bytes target)
 
 struct bytes path_origin_form(struct bytes target)
 {
-    size_t start = scheme_len(target), end = start;
-    if (start == 0)
+    size_t host_start = scheme_len(target), host_end = host_start;
+    if (host_start == 0)
         return target;
 
     /* Skip the host and the port. */
-    while (end < target.len && memchr("/?#", target.data[end], 3) == NULL)
-        end++;
-    if (end == start)
+    while (host_end < target.len && memchr("/?#", target.data[host_end], 3) == NULL)
+        host_end++;
+    if (host_end == host_start)
         return target;
 
     /* A target without a path means '/', whatever its query. */
-    if (end == target.len || target.data[end] == '?')
+    if (host_end == target.len || target.data[host_end] == '?')
         return bytes_of_string("/");
-    return bytes_of(target.data + end, target.len - end);
+    return bytes_of(target.data + host_end, target.len - host_end);
 }
 
 enum err path_parse(struct bytes target, struct arena *arena, struct path *ret, struct why *why)

@@ -77,8 +77,9 @@ static void slice_done(struct request *req)
         return;
     }
 
-    /* While min_index is not reached, wait for another slice. Once it is, make one last call with all the time left.
-     * Each linearizable call gets a new Raft read index, so on a lagging replica short calls might never succeed. */
+    /* While min_index is not reached, wait for another slice. Once it is, make one last call with all the time left: a
+     * linearizable call also waits for all writes that were committed before it began. On a lagging replica, each new
+     * slice would have a later target, and might time out again. */
     options->is_last_call = call->applied_index >= options->min_index;
     start_slice(req, options);
 }

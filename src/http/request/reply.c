@@ -308,7 +308,7 @@ bool reply_etag_matches(const char *header, const char *tag)
     /* If-None-Match uses the weak comparison, which ignores the prefix "W/" on both sides. */
     if (strncmp(tag, "W/", 2) == 0)
         tag += 2;
-    size_t len = strlen(tag);
+    size_t tag_len = strlen(tag);
 
     /* The header is a list of tags, separated by commas. '*' matches any tag. */
     while (*at != '\0') {
@@ -318,13 +318,13 @@ bool reply_etag_matches(const char *header, const char *tag)
         if (strncmp(at, "W/", 2) == 0)
             at += 2;
 
-        size_t item = strcspn(at, ",");
-        size_t trimmed = item;
-        while (trimmed > 0 && (at[trimmed - 1] == ' ' || at[trimmed - 1] == '\t'))
-            trimmed--;
-        if (trimmed == len && memcmp(at, tag, len) == 0)
+        size_t item_len = strcspn(at, ",");
+        size_t trimmed_len = item_len;
+        while (trimmed_len > 0 && (at[trimmed_len - 1] == ' ' || at[trimmed_len - 1] == '\t'))
+            trimmed_len--;
+        if (trimmed_len == tag_len && memcmp(at, tag, tag_len) == 0)
             return true;
-        at += item;
+        at += item_len;
     }
     return false;
 }

@@ -53,14 +53,14 @@ struct msg_query *request_ask(struct request *req, enum msg_query_kind kind)
 enum err request_answer(struct request *req, const struct node_call *call, uint32_t at, struct msg_answer *ret,
                         struct why *why)
 {
-    const struct local_answer *all = exchange_of(req)->answers;
-    if (all == NULL || call != &req->call)
+    /* The event loop may have run the queries of req->call in advance (exchange_read_ahead). */
+    const struct local_answer *read_ahead = exchange_of(req)->answers;
+    if (read_ahead == NULL || call != &req->call)
         return node_answer(http_node(req->http), call, at, &req->arena, ret, why);
 
-    /* exchange_read_ahead has already run the queries of this call. */
     assert(at < call->read.queries_count);
-    *ret = all[at].answer;
-    return all[at].err == OK ? OK : why_set(why, all[at].err, "%s", all[at].why.text);
+    *ret = read_ahead[at].answer;
+    return read_ahead[at].err == OK ? OK : why_set(why, read_ahead[at].err, "%s", read_ahead[at].why.text);
 }
 
 void request_prepare_command(struct request *req, struct node_call *call, uint32_t slot, struct blob *command)
@@ -74,7 +74,7 @@ void request_wait_calls(struct request *req, struct node_call *calls, uint32_t c
     struct exchange *ex = exchange_of(req);
     assert(count > 0 && !ex->waits);
     ex->waits = true;
-    ex->wake_ms = 0;
+    ex->wake_ms = 0; /* no timer: only the end of the calls ends this wait */
     req->calls = calls;
     req->calls_count = count;
     ex->next = next;
@@ -138,12 +138,12 @@ struct arena *request_scratch(struct request *req)
 enum err request_reserve(struct request *req, uint64_t bytes, struct why *why)
 {
     struct exchange *ex = exchange_of(req);
-    uint64_t before = ex->reserved_bytes;
-    ex->reserved_bytes = MAX(before, bytes);
+    uint64_t old_reserved_bytes = ex->reserved_bytes;
+    ex->reserved_bytes = MAX(old_reserved_bytes, bytes);
 
     enum err err = request_check_memory(req, why);
     if (err != OK)
-        ex->reserved_bytes = before;
+        ex->reserved_bytes = old_reserved_bytes;
     return err;
 }
 

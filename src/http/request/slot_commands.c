@@ -18,11 +18,11 @@ enum { PAUSE_MS = 50 }; /* before a command is sent again to slots that were too
 struct slot_commands {
     const struct command *command;
     uint32_t group_size;
-    void *caller_state; /* req->state of the caller */
-    uint32_t at, end;   /* slots from `at` to end - 1 have not been sent the command yet */
+    void *caller_state;              /* req->state of the caller */
+    uint32_t next_slot, slots_count; /* the slots from next_slot on have not been sent the command yet */
     /* The slots of the current group that have not applied the command yet. */
     uint32_t pending[HTTP_COMMAND_SLOTS_AT_ONCE], pending_count;
-    uint64_t until_ms; /* monotonic time after which the group is not tried again */
+    uint64_t retry_until_ms; /* monotonic time after which the group is not tried again */
     struct node_call *calls;
     request_handler *next;
 };
@@ -30,20 +30,20 @@ struct slot_commands {
 static void send_to_pending(struct request *req);
 static void send_group(struct request *req);
 
-/* Replies when a slot has failed; `applied` other slots have applied the command. If that is none, or the error is a
+/* Replies when a slot has failed; `applied_count` other slots have applied the command. If that is none, or the error is a
  * fault of the server, the reply has the error of the failed call. Otherwise it has ERR_OUTCOME_UNKNOWN, and asks
  * the client to repeat the request. */
-static void reply_failure(struct request *req, const struct node_call *failed, uint32_t applied)
+static void reply_failure(struct request *req, const struct node_call *failed, uint32_t applied_count)
 {
     const struct slot_commands *state = req->state;
-    if (applied == 0 || err_kind(failed->err) == ERR_KIND_BROKEN) {
+    if (applied_count == 0 || err_kind(failed->err) == ERR_KIND_BROKEN) {
         reply_call_error(req, failed);
         return;
     }
 
     struct why why;
     why_set(&why, ERR_OUTCOME_UNKNOWN, "this was done in %u of %u slots, but not in slot %u: repeat the request (%s)",
-            applied, state->end, failed->slot, failed->why.text);
+            applied_count, state->slots_count, failed->slot, failed->why.text);
     reply_problem_begin(req, ERR_OUTCOME_UNKNOWN, &why);
     jwrite_member_u64(&req->out, "slot", failed->slot);
     if (req->job[0] != '\0')
@@ -86,15 +86,15 @@ static void group_done(struct request *req)
 
     /* A command that is applied in only some slots leaves its client with an unknown outcome. So once any slot has
      * applied it, the request waits for busy slots instead of failing. */
-    uint32_t applied = state->at - state->pending_count;
+    uint32_t applied_count = state->next_slot - state->pending_count;
     uint64_t now_ms = clock_mono_ms();
-    bool may_retry = are_all_busy && applied > 0 && now_ms < state->until_ms;
+    bool may_retry = are_all_busy && applied_count > 0 && now_ms < state->retry_until_ms;
     if (failed == NULL)
         send_group(req);
     else if (may_retry && !http_is_stopping(req->http))
         request_wait_until(req, now_ms + PAUSE_MS, send_to_pending);
     else
-        reply_failure(req, failed, applied);
+        reply_failure(req, failed, applied_count);
 }
 
 /* Sends the command to the slots of the current group that have not applied it yet. */
@@ -111,16 +111,16 @@ static void send_to_pending(struct request *req)
 static void send_group(struct request *req)
 {
     struct slot_commands *state = req->state;
-    if (state->at == state->end) {
+    if (state->next_slot == state->slots_count) {
         req->state = state->caller_state;
         state->next(req);
         return;
     }
 
     state->pending_count = 0;
-    while (state->at < state->end && state->pending_count < state->group_size)
-        state->pending[state->pending_count++] = state->at++;
-    state->until_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
+    while (state->next_slot < state->slots_count && state->pending_count < state->group_size)
+        state->pending[state->pending_count++] = state->next_slot++;
+    state->retry_until_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
     send_to_pending(req);
 }
 
@@ -132,8 +132,8 @@ static enum err reserve_group(struct request *req, const struct command *command
     uint64_t bytes = encoded->len;
     blob_unref(encoded);
 
-    uint32_t most = MIN(node_slot_count(http_node(req->http)), (uint32_t)HTTP_COMMAND_SLOTS_AT_ONCE);
-    *ret_size = (uint32_t)MIN(most, MAX(HTTP_COMMAND_BYTES_AT_ONCE / bytes, 1));
+    uint32_t max_size = MIN(node_slot_count(http_node(req->http)), (uint32_t)HTTP_COMMAND_SLOTS_AT_ONCE);
+    *ret_size = (uint32_t)MIN(max_size, MAX(HTTP_COMMAND_BYTES_AT_ONCE / bytes, 1));
     return request_reserve(req, *ret_size * bytes, why);
 }
 
@@ -146,8 +146,9 @@ void slot_commands_send(struct request *req, const struct command *command, uint
 {
     struct why why = {.err = OK};
     struct slot_commands *state = arena_alloc(&req->arena, sizeof(*state));
-    *state = (struct slot_commands){.command = command, .caller_state = req->state, .at = first_slot, .next = next};
-    state->end = node_slot_count(http_node(req->http));
+    *state =
+        (struct slot_commands){.command = command, .caller_state = req->state, .next_slot = first_slot, .next = next};
+    state->slots_count = node_slot_count(http_node(req->http));
 
     enum err err = reserve_group(req, command, &state->group_size, &why);
     if (err != OK) {

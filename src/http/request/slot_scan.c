@@ -5,7 +5,7 @@
  * Terms: A slot is a shard of the channels, with its own Raft log. A READ call waits until this node's store is up
  * to date, or lets another node answer the request's queries. A scan builds one page of the list. A group is the
  * slots whose calls run at the same time, not a Raft group. To visit a slot is to add its next items to the page;
- * scan->at is the slot being visited. */
+ * scan->slot is the slot being visited. */
 #include "http/request/slot_scan.h"
 
 #include <string.h>
@@ -19,10 +19,10 @@
 /* Returns how many items the next read of a slot may return. */
 static uint32_t next_read_limit(const struct slot_scan *scan)
 {
-    return scan->left < HTTP_PIECE_ITEMS ? (uint32_t)scan->left : HTTP_PIECE_ITEMS;
+    return scan->items_left < HTTP_PIECE_ITEMS ? (uint32_t)scan->items_left : HTTP_PIECE_ITEMS;
 }
 
-/* Runs the callback scan->visit, which adds the next items of slot `at` to the page. Checks the memory limit
+/* Runs the callback scan->visit, which adds the next items of scan->slot to the page. Checks the memory limit
  * afterwards. */
 static enum err visit_slot(struct request *req, struct slot_scan *scan, struct why *why)
 {
@@ -30,12 +30,12 @@ static enum err visit_slot(struct request *req, struct slot_scan *scan, struct w
         return why_set(why, ERR_STOPPING, "the server is stopping");
 
     enum err err = scan->visit(req, scan, why);
-    if (scan->is_unbounded)
+    if (scan->is_unbounded) /* restart the request timeout */
         req->timed_from_ms = clock_mono_ms();
 
     /* Free another node's answer at once. Otherwise the request would grow with the number of slots, and with each
      * scan that it repeats. */
-    exchange_free_answer(exchange_of(req), &scan->calls[scan->at - scan->group]);
+    exchange_free_answer(exchange_of(req), &scan->calls[scan->slot - scan->group_start]);
     return err == OK ? request_check_memory(req, why) : err;
 }
 
@@ -44,8 +44,8 @@ static void reads_done(struct request *req);
 /* Prepares the READ call and the query for one slot of the current group. */
 static void prepare_slot_read(struct request *req, struct slot_scan *scan, uint32_t slot)
 {
-    struct node_call *call = &scan->calls[slot - scan->group];
-    struct msg_query *query = &scan->queries[slot - scan->group];
+    struct node_call *call = &scan->calls[slot - scan->group_start];
+    struct msg_query *query = &scan->queries[slot - scan->group_start];
     request_prepare_read(req, call, slot, scan->consistency);
     scan->ask(scan, slot, next_read_limit(scan), query);
     call->read.queries = query;
@@ -54,7 +54,7 @@ static void prepare_slot_read(struct request *req, struct slot_scan *scan, uint3
 
 static bool is_page_full(const struct request *req, const struct slot_scan *scan)
 {
-    return scan->left == 0 || req->out.len >= HTTP_REPLY_MAX_BYTES;
+    return scan->items_left == 0 || req->out.len >= HTTP_REPLY_MAX_BYTES;
 }
 
 /* Visits the slots of the current group until the page is full, then finishes or starts the next group. */
@@ -62,7 +62,7 @@ static void visit_group(struct request *req)
 {
     struct slot_scan *scan = req->state;
     struct why why = {.err = OK};
-    while (scan->at < scan->group_end) {
+    while (scan->slot < scan->group_end) {
         if (is_page_full(req, scan)) {
             scan->more = true; /* even if a slot has just ended, because later slots may have items */
             break;
@@ -82,15 +82,16 @@ static void visit_group(struct request *req)
 
         /* If the slot has more items in this node's store, the next iteration reads them without a new call. */
         if (!scan->more) {
-            scan->at++;
+            scan->slot++;
         } else if (is_remote && !is_page_full(req, scan)) { /* ask the other node for the slot's next items */
-            prepare_slot_read(req, scan, scan->at);
-            request_wait_calls(req, &scan->calls[scan->at - scan->group], 1, reads_done);
+            prepare_slot_read(req, scan, scan->slot);
+            request_wait_calls(req, &scan->calls[scan->slot - scan->group_start], 1, reads_done);
             return;
         }
     }
 
-    if (scan->at >= scan->end || scan->more)
+    /* Here `more` means that the page is full. */
+    if (scan->slot >= scan->end_slot || scan->more)
         scan->finish(req);
     else
         slot_scan_start(req);
@@ -107,7 +108,7 @@ static void reads_done(struct request *req)
 void slot_scan_start(struct request *req)
 {
     struct slot_scan *scan = req->state;
-    uint32_t count = scan->end - scan->at;
+    uint32_t count = scan->end_slot - scan->slot;
     if (count == 0) {
         scan->finish(req);
         return;
@@ -130,9 +131,9 @@ void slot_scan_start(struct request *req)
     memset(scan->queries, 0, count * sizeof(*scan->queries));
     /* the handlers read the store, so they must run on a disk-read thread, even after request_yield */
     req->is_long = true;
-    scan->group = scan->at;
-    scan->group_end = scan->at + count;
-    for (uint32_t slot = scan->at; slot < scan->group_end; slot++)
+    scan->group_start = scan->slot;
+    scan->group_end = scan->slot + count;
+    for (uint32_t slot = scan->slot; slot < scan->group_end; slot++)
         prepare_slot_read(req, scan, slot);
     request_wait_calls(req, scan->calls, count, reads_done);
 }
@@ -148,22 +149,22 @@ void slot_scan_restart(struct request *req, struct slot_scan *scan, struct slot_
 
 const struct node_call *slot_scan_call(const struct slot_scan *scan)
 {
-    return &scan->calls[scan->at - scan->group];
+    return &scan->calls[scan->slot - scan->group_start];
 }
 
 enum err slot_scan_answer(struct request *req, struct slot_scan *scan, struct arena *arena, struct msg_answer *ret,
                           struct why *why)
 {
     /* The page may have filled up since the call was prepared, so set the query again with the current limit. */
-    scan->ask(scan, scan->at, next_read_limit(scan), &scan->queries[scan->at - scan->group]);
+    scan->ask(scan, scan->slot, next_read_limit(scan), &scan->queries[scan->slot - scan->group_start]);
     return node_answer(http_node(req->http), slot_scan_call(scan), /* query */ 0, arena, ret, why);
 }
 
 enum err slot_scan_parse(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct read_options options;
-    scan->left = HTTP_LIST_DEFAULT_ITEMS;
-    enum err err = query_number(&req->query, "limit", 1, HTTP_LIST_MAX_ITEMS, &scan->left, why);
+    scan->items_left = HTTP_LIST_DEFAULT_ITEMS;
+    enum err err = query_number(&req->query, "limit", 1, HTTP_LIST_MAX_ITEMS, &scan->items_left, why);
     if (err == OK)
         err = read_options_parse(req, &options, why);
     if (err == OK)

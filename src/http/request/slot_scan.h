@@ -12,19 +12,19 @@
 #include "http/request/request.h"
 
 struct slot_scan {
-    uint32_t at, end;          /* the slots from `at` to end - 1 remain to be visited */
-    uint32_t group, group_end; /* the current group has the slots from `group` to group_end - 1 */
+    uint32_t slot, end_slot;         /* `slot` is being visited; the scan ends before end_slot */
+    uint32_t group_start, group_end; /* the current group has the slots from group_start to group_end - 1 */
     enum node_consistency consistency;
-    uint64_t left; /* items that still fit on the page */
-    /* `visit` sets this if slot `at` has more items. When `finish` runs, it means that the list has another page. */
+    uint64_t items_left; /* items that still fit on the page; the scan ends early if `visit` lowers it to 0 */
+    /* `visit` sets this if scan->slot has more items. When `finish` runs, it means that the list has another page. */
     bool more;
     struct node_call *calls;   /* in arena; calls of the current group */
     struct msg_query *queries; /* in arena; their queries */
     uint32_t capacity;         /* of `calls` and `queries`, which every group uses again */
-    /* Sets the query for at most limit items of a slot. For slot `at` it continues where the list
+    /* Sets the query for at most limit items of a slot. For scan->slot it continues where the list
      * stopped, for later slots it starts at the beginning. */
     void (*ask)(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret);
-    /* Gets the next items of slot `at` with slot_scan_answer, and adds them to the page. It must copy what it
+    /* Gets the next items of scan->slot with slot_scan_answer, and adds them to the page. It must copy what it
      * keeps of them. An error ends the request. */
     enum err (*visit)(struct request *req, struct slot_scan *scan, struct why *why);
     request_handler *finish; /* writes the end of the reply */
@@ -33,11 +33,11 @@ struct slot_scan {
     bool is_unbounded;
 };
 
-/* Gets the next items of slot `at`, allocated in arena, at most as many as still fit on the page. If another node ran
+/* Gets the next items of scan->slot, allocated in arena, at most as many as still fit on the page. If another node ran
  * the query, it used an earlier limit, so the answer may have more items than fit. */
 MUST_USE enum err slot_scan_answer(struct request *req, struct slot_scan *scan, struct arena *arena,
                                    struct msg_answer *ret, struct why *why);
-const struct node_call *slot_scan_call(const struct slot_scan *scan); /* the call for slot `at` */
+const struct node_call *slot_scan_call(const struct slot_scan *scan); /* the call for scan->slot */
 
 /* Starts the scan, or its next group of slots. req->state must begin with the struct slot_scan. */
 void slot_scan_start(struct request *req);

@@ -68,6 +68,8 @@ static enum err finish_call(struct request *req, struct stream_query *reader, st
         return why_set(why, call->err, "%s", call->why.text);
 
     bool is_remote = call->answer != NULL;
+
+    /* The exchange keeps the other node's answer until this part of the stream is written. */
     ex->part_answer = call->answer;
     enum err err = is_remote ? decode_answers(req, reader, why) : read_local_store(req, reader, why);
     call->answer = NULL; /* ex->part_answer owns it now */
@@ -77,9 +79,8 @@ static enum err finish_call(struct request *req, struct stream_query *reader, st
     return err;
 }
 
-/* Returns whether the answer may have payloads of messages. Only a query for changes can tell that it has none, as
- * for a stream that follows an idle channel. Such an answer may come from a replica that is not current, so the
- * stream can go on reporting that its node has no leader. */
+/* Returns whether the answer may have payloads of messages, which only a current replica may send. The one answer that
+ * is known to have none is that of a query for changes which found no new or edited message. */
 static bool may_have_payloads(const struct stream_query *reader)
 {
     if (reader->queries[0].kind != MSG_QUERY_CHANGES)

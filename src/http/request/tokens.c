@@ -183,8 +183,8 @@ static enum err parse_prefix(struct token_line *line, struct bytes text, struct 
 /* Parses one role, like "read", or a role with its channels, like "delete@2/room-". */
 static enum err parse_grant(struct token_line *line, struct bytes text, struct token_grant *grant)
 {
-    const uint8_t *at = text.len > 0 ? memchr(text.data, '@', text.len) : NULL;
-    size_t role_len = at == NULL ? text.len : (size_t)(at - text.data);
+    const uint8_t *at_sign = text.len > 0 ? memchr(text.data, '@', text.len) : NULL;
+    size_t role_len = at_sign == NULL ? text.len : (size_t)(at_sign - text.data);
     struct bytes role = bytes_of(text.data, role_len);
 
     *grant = (struct token_grant){0};
@@ -197,11 +197,11 @@ static enum err parse_grant(struct token_line *line, struct bytes text, struct t
         return refuse_line(line, "unknown role '%s'; use read, write, delete, admin or metrics",
                            excerpt_of(line, role));
 
-    if (at == NULL)
+    if (at_sign == NULL)
         return OK;
     if (grant->role == ROLE_ADMIN || grant->role == ROLE_METRICS)
         return refuse_line(line, "the role '%s' cannot be limited to channels", token_role_name(grant->role));
-    return parse_prefix(line, bytes_of(at + 1, text.len - role_len - 1), grant);
+    return parse_prefix(line, bytes_of(at_sign + 1, text.len - role_len - 1), grant);
 }
 
 /* Parses a list of grants, separated by commas, into token. */
@@ -286,9 +286,9 @@ static const struct token *find_newest(const struct tokens *tokens, const char *
     return NULL;
 }
 
-/* Checks that token has the same grants, in any order, as the earlier lines with its name. The consumers and jobs
- * that a client creates belong to the name, so all secrets of the name share them. With other roles, one secret
- * could see what it may not read, or be locked out of its own work. */
+/* Checks that token has the same grants, in any order, as the earlier lines with its name. What a client creates, such
+ * as a delete job, belongs to the name of its token, and so to all secrets of that name. If their grants differed, one
+ * secret could see a job on channels that it may not read. */
 static enum err check_same_grants(const struct tokens *tokens, const struct token_line *line, const struct token *token)
 {
     const struct token *earlier = find_newest(tokens, token->name);
@@ -459,16 +459,16 @@ enum err token_make(const char *name, const char *roles, char ret_token[TOKEN_TE
 
     /* Append the random bytes in base 32, five bits for each character. */
     static const char alphabet[] = "0123456789abcdefghjkmnpqrstvwxyz";
-    unsigned bits = 0, held = 0; /* `bits` has `held` bits that are not written yet */
-    for (size_t i = 0; i < sizeof(random) || held > 0;) {
-        if (held < 5 && i < sizeof(random)) {
+    unsigned bits = 0, bits_count = 0; /* `bits` has `bits_count` bits that are not written yet */
+    for (size_t i = 0; i < sizeof(random) || bits_count > 0;) {
+        if (bits_count < 5 && i < sizeof(random)) {
             bits = bits << 8 | random[i++];
-            held += 8;
+            bits_count += 8;
         }
-        unsigned take = MIN(held, 5);
-        token[len++] = alphabet[(bits >> (held - take)) & 31];
-        held -= take;
-        bits &= (1u << held) - 1;
+        unsigned taken_count = MIN(bits_count, 5);
+        token[len++] = alphabet[(bits >> (bits_count - taken_count)) & 31];
+        bits_count -= taken_count;
+        bits &= (1u << bits_count) - 1;
     }
     token[len] = '\0';
 
@@ -493,7 +493,7 @@ enum err tokens_drop_old_secrets(const char *path, struct bytes text, const char
     if (newest_line == 0)
         return why_set(why, ERR_BAD_PARAMETER, "%s has no token with the name '%s'", path, name);
 
-    /* Copy the other lines as they are, with their comments. */
+    /* Copy every line as it is, with its comment, except the older lines of this name. */
     for (unsigned number = 1; text.len > 0; number++) {
         const uint8_t *end = memchr(text.data, '\n', text.len);
         size_t len = end == NULL ? text.len : (size_t)(end - text.data) + 1;

@@ -112,24 +112,24 @@ void exchange_read_ahead(struct exchange *ex)
         return;
 
     /* If any row is not in memory, give up: needs_disk stays set, and a disk-read thread runs all queries. */
-    struct local_answer *all = arena_alloc(&req->arena, count * sizeof(*all));
+    struct local_answer *answers = arena_alloc(&req->arena, count * sizeof(*answers));
     for (uint32_t i = 0; i < count; i++) {
-        all[i].why.err = OK;
-        all[i].err =
-            node_try_ask(http_node(req->http), &req->call.read.queries[i], &req->arena, &all[i].answer, &all[i].why);
-        if (all[i].err == ERR_WOULD_WAIT)
+        answers[i].why.err = OK;
+        answers[i].err = node_try_ask(http_node(req->http), &req->call.read.queries[i], &req->arena, &answers[i].answer,
+                                      &answers[i].why);
+        if (answers[i].err == ERR_WOULD_WAIT)
             return;
     }
 
-    ex->answers = all;
+    ex->answers = answers;
     ex->needs_disk = false;
 }
 
 uint64_t exchange_memory(const struct exchange *ex)
 {
-    uint64_t answer = ex->part_answer == NULL ? 0 : ex->part_answer->len;
+    uint64_t part_answer_bytes = ex->part_answer == NULL ? 0 : ex->part_answer->len;
     return ex->body_buf.len + ex->req.out.len + ex->req.arena.used + ex->scratch.used + ex->remote_answers_bytes +
-           answer + ex->watch_bytes + ex->reserved_bytes;
+           part_answer_bytes + ex->watch_bytes + ex->reserved_bytes;
 }
 
 void exchange_end_part(struct exchange *ex)
@@ -166,14 +166,14 @@ void exchange_free_all_but_reply(struct exchange *ex)
         return;
 
     /* The arena is large. Replace it by a new one that has only the strings for the access log and the audit log. */
-    struct arena before = ex->req.arena;
+    struct arena old_arena = ex->req.arena;
     arena_init(&ex->req.arena);
     ex->req.target = arena_copy(&ex->req.arena, ex->req.target);
     if (ex->req.caller.name != NULL)
         ex->req.caller.name = arena_string(&ex->req.arena, bytes_of_string(ex->req.caller.name));
     if (ex->req.audit_fields != NULL)
         ex->req.audit_fields = arena_string(&ex->req.arena, bytes_of_string(ex->req.audit_fields));
-    arena_done(&before);
+    arena_done(&old_arena);
 }
 
 static void uncount_reader(struct exchange *ex)
@@ -214,15 +214,17 @@ void exchange_end(struct exchange *ex)
     ex->req.is_reader = false;
 }
 
-/* mailbox->waiting counts the requests that the loop still expects back. It is decremented last, because the loop
- * and its mailbox may be freed as soon as it is 0. */
 void exchange_give_back(struct exchange *ex, uint32_t kind)
 {
     struct mailbox *mailbox = ex->mailbox;
     ex->mail.kind = kind;
     mailbox_add(mailbox, &ex->mail);
-    /* After MAIL_ANSWERED, on_notification (server/http.c) wakes the loop, once for all finished requests. */
+
+    /* Wake the loop. Calls often end in batches, so for them on_notification (server/http.c) does that, once for the
+     * whole batch. */
     if (kind != MAIL_ANSWERED)
         mailbox_deliver(mailbox);
+
+    /* This must come last: a stopping loop may free its mailbox as soon as it expects no more requests back. */
     atomic_fetch_sub(&mailbox->waiting, 1);
 }

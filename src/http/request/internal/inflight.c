@@ -57,20 +57,20 @@ void inflight_set(struct exchange *ex, uint64_t bytes)
     add_to_shared(ex, difference);
 }
 
-/* Raises the amount that one request contributes to *sum from `counted` to `bytes`, and never lowers it. Returns
+/* Raises the amount that one request contributes to *sum from `counted_bytes` to `bytes`, and never lowers it. Returns
  * false if the sum would exceed max, unless may_exceed_if_alone is set and no other request contributes. Sets
- * *ret_others to the amount of all other requests. */
-static bool raise_sum(atomic_uint_fast64_t *sum, uint64_t counted, uint64_t bytes, uint64_t max,
-                      bool may_exceed_if_alone, uint64_t *ret_others)
+ * *ret_others_bytes to the amount of all other requests. */
+static bool raise_sum(atomic_uint_fast64_t *sum, uint64_t counted_bytes, uint64_t bytes, uint64_t max,
+                      bool may_exceed_if_alone, uint64_t *ret_others_bytes)
 {
     uint64_t used = atomic_load(sum);
     do {
-        *ret_others = used - counted;
-        bool fits = *ret_others < max && bytes <= max - *ret_others;
-        bool is_exempt = may_exceed_if_alone && *ret_others == 0;
+        *ret_others_bytes = used - counted_bytes;
+        bool fits = *ret_others_bytes < max && bytes <= max - *ret_others_bytes;
+        bool is_exempt = may_exceed_if_alone && *ret_others_bytes == 0;
         if (!fits && !is_exempt)
             return false;
-    } while (!atomic_compare_exchange_weak(sum, &used, *ret_others + (MAX(bytes, counted))));
+    } while (!atomic_compare_exchange_weak(sum, &used, *ret_others_bytes + (MAX(bytes, counted_bytes))));
     return true;
 }
 
@@ -88,18 +88,21 @@ static enum err take_shared(struct exchange *ex, uint64_t bytes, struct why *why
 {
     struct http_shared *http = ex->req.http;
     uint64_t max = HTTP_TUNED(http, max_inflight_bytes);
-    uint64_t counted = ex->counted_bytes, others;
+    uint64_t counted_bytes = ex->counted_bytes, others_bytes;
 
-    /* Reserve the bytes in the server's budget first. What addresses use above their share does not count. */
+    /* Reserve the bytes in the server's budget first. Streams can push an address above its share. That must not take
+     * memory from other addresses, so the limit is raised by the excess. */
     uint64_t excess = atomic_load(&http->excess_bytes);
-    if (!raise_sum(&http->inflight_bytes, counted, bytes, max + excess, /* may_exceed_if_alone */ false, &others))
-        return refuse_shared("requests and replies", others, max, "", why);
+    if (!raise_sum(&http->inflight_bytes, counted_bytes, bytes, max + excess, /* may_exceed_if_alone */ false,
+                   &others_bytes))
+        return refuse_shared("requests and replies", others_bytes, max, "", why);
 
     /* One address gets only three quarters, so that it cannot lock out the others. Its only request may be larger. */
-    if (!raise_sum(&ex->address->bytes, counted, bytes, address_share(max), /* may_exceed_if_alone */ true, &others)) {
-        if (bytes > counted)
-            atomic_fetch_sub(&http->inflight_bytes, bytes - counted);
-        return refuse_shared("requests and replies of this client address", others, max,
+    if (!raise_sum(&ex->address->bytes, counted_bytes, bytes, address_share(max), /* may_exceed_if_alone */ true,
+                   &others_bytes)) {
+        if (bytes > counted_bytes) /* undo the reservation above */
+            atomic_fetch_sub(&http->inflight_bytes, bytes - counted_bytes);
+        return refuse_shared("requests and replies of this client address", others_bytes, max,
                              ", and the last quarter is for others", why);
     }
     return OK;
@@ -108,31 +111,31 @@ static enum err take_shared(struct exchange *ex, uint64_t bytes, struct why *why
 /* inflight_take for a request without a valid token. All such requests share one small budget. */
 static enum err take_anonymous(struct exchange *ex, uint64_t bytes, struct why *why)
 {
-    uint64_t others;
+    uint64_t others_bytes;
     if (raise_sum(&ex->req.http->anonymous_bytes, ex->counted_bytes, bytes, HTTP_ANONYMOUS_BYTES,
-                  /* may_exceed_if_alone */ false, &others))
+                  /* may_exceed_if_alone */ false, &others_bytes))
         return OK;
-    return why_set(why, ERR_BUSY, "requests without a token use %" PRIu64 " of their %d bytes; retry later", others,
-                   HTTP_ANONYMOUS_BYTES);
+    return why_set(why, ERR_BUSY, "requests without a token use %" PRIu64 " of their %d bytes; retry later",
+                   others_bytes, HTTP_ANONYMOUS_BYTES);
 }
 
 /* inflight_take for an operator. */
 static enum err take_for_operator(struct exchange *ex, uint64_t bytes, struct why *why)
 {
-    uint64_t others, more = MAX(bytes, ex->counted_bytes) - ex->counted_bytes;
+    uint64_t others_bytes, added_bytes = MAX(bytes, ex->counted_bytes) - ex->counted_bytes;
 
     /* Operators have a separate budget. Memory from it also counts in the shared sums, but is not subject to
      * their limits. */
     if (raise_sum(&ex->req.http->operator_bytes, ex->counted_bytes, bytes, HTTP_OPERATOR_BYTES,
-                  /* may_exceed_if_alone */ false, &others)) {
-        add_to_shared(ex, more);
+                  /* may_exceed_if_alone */ false, &others_bytes)) {
+        add_to_shared(ex, added_bytes);
         return OK;
     }
 
     /* Beyond that budget, an operator competes with the clients. */
     enum err err = take_shared(ex, bytes, why);
     if (err == OK)
-        atomic_fetch_add(&ex->req.http->operator_bytes, more);
+        atomic_fetch_add(&ex->req.http->operator_bytes, added_bytes);
     return err;
 }
 
