@@ -75,14 +75,15 @@ node_id announce_find_leader(const struct node *node, slot_id slot)
     return atomic_load(&group->holds) ? group->leader : 0;
 }
 
-/* Records `id` as the slot's announced leader; 0 means that no leader is known. Reports arrive at different times,
- * and a new leader of slot 0 has none yet, so a slot can seem leaderless for a second or two. A node without a
- * replica treats this gap as a leadership transfer, and sets handover_ms to the start of that transfer: now if the
- * former leader is up, and otherwise the last contact with it. */
+/* Records `id` as the slot's announced leader; 0 means that no leader is known. */
 static void set_reported_leader(struct group *group, node_id id)
 {
     if (group->reported_leader == id)
         return;
+
+    /* Reports arrive at different times, so a healthy slot can seem leaderless for a second or two. A node without a
+     * replica cannot ask Raft, so it assumes a transfer of leadership, which does not count as an outage. handover_ms
+     * is the start of that transfer: now, or the last contact with the former leader if that is down. */
     const struct peer *former = node_find_peer(group->node, group->reported_leader);
     bool loses_leader = id == 0 && former != NULL;
     if (loses_leader && !atomic_load(&group->holds)) {
@@ -102,12 +103,12 @@ static void note_settled(struct node *node)
 
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
         if ((local_report_bits(&node->groups[slot]) & REPORT_SETTLED) != 0)
-            membership->slots[slot].settled = revision;
+            membership->slots[slot].settled_revision = revision;
         for (uint32_t i = 0; i < membership->reports_count; i++) {
             const struct report *report = &membership->reports[i];
             bool is_current = is_fresh(node, report) && report->revision == revision;
             if (is_current && (report->slots[slot] & REPORT_SETTLED) != 0)
-                membership->slots[slot].settled = revision;
+                membership->slots[slot].settled_revision = revision;
         }
     }
 }
@@ -117,7 +118,7 @@ uint32_t announce_count_settled(const struct node *node)
     const struct membership *membership = node->membership;
     uint32_t ret = 0;
     for (slot_id slot = 0; slot < node->groups_count; slot++)
-        ret += membership->slots[slot].settled == membership->table.revision;
+        ret += membership->slots[slot].settled_revision == membership->table.revision;
     return ret;
 }
 
@@ -128,7 +129,7 @@ uint32_t announce_count_settled_moves(const struct node *node)
     uint32_t ret = 0;
     for (uint32_t i = 0; i < operation->moves_count; i++) {
         slot_id slot = operation->moves[i].slot;
-        ret += slot < node->groups_count && membership->slots[slot].settled == membership->table.revision;
+        ret += slot < node->groups_count && membership->slots[slot].settled_revision == membership->table.revision;
     }
     return ret;
 }
@@ -186,9 +187,10 @@ static struct blob *encode_announcement(const struct node *node, bool has_table,
     struct buf buf = BUF_INIT, table = BUF_INIT, cluster = BUF_INIT;
     buf_put_le64(&buf, members->revision);
 
-    uint32_t slots = node->groups[0].role == RAFT_LEADER ? node->groups_count : 0;
-    buf_put_varint(&buf, slots);
-    for (slot_id slot = 0; slot < slots; slot++)
+    /* Only the leader of slot 0 collects the reports of all nodes, so any other node sends an empty list. */
+    uint32_t leaders_count = node->groups[0].role == RAFT_LEADER ? node->groups_count : 0;
+    buf_put_varint(&buf, leaders_count);
+    for (slot_id slot = 0; slot < leaders_count; slot++)
         buf_put_varint(&buf, announce_find_leader(node, slot));
 
     if (has_table)
@@ -217,14 +219,15 @@ static void announce(struct node *node, struct report *report)
     bool is_blank = peer != NULL && notes_of(node, peer)->is_blank;
     bool may_lack_table = is_blank || report->revision != revision;
 
+    /* The cluster identity, which a blank node gets, includes the table of revision 0. So that is never sent alone. */
+    bool has_table = may_lack_table && revision != 0;
+
     struct announcement *announcement = alloc_zero(sizeof(*announcement));
     announcement->node = node;
     announcement->to = report->node;
     struct node_call *call = &announcement->call;
     call->kind = NODE_CALL_ANNOUNCE;
-    /* Revision 0 is not sent as the current table: a blank node gets it together with the cluster identity. */
-    call->command =
-        encode_announcement(node, /* has_table */ revision != 0 && may_lack_table, /* has_cluster */ is_blank);
+    call->command = encode_announcement(node, has_table, /* has_cluster */ is_blank);
     call->deadline_ms = node->now_ms + TIMEOUT_MS;
     call->priv.started_us = node_now_us(node);
     call->on_done = announcement_done;
@@ -257,13 +260,12 @@ static bool is_other_and_up(const struct node *node, node_id id)
     return id != node->options.id && node_peer_is_up(node, id);
 }
 
-/* Announces the current table to each peer that is up and may lack it. Nodes that do not lead slot 0 do this too,
- * because a peer that is joining or was down may not know the leader of slot 0, and would refuse that leader's
- * connection. */
+/* On a node that does not lead slot 0, announces the current table to each peer that is up and may lack it. Normally
+ * the leader does that. But a peer that is joining or was down may have a table that does not list the leader yet. */
 static void send_table_to_peers(struct node *node)
 {
     uint64_t revision = node->membership->table.revision;
-    if (revision == 0)
+    if (revision == 0) /* no peer can have an older table */
         return;
 
     for (uint32_t i = 0; i < node->peers_count; i++) {
@@ -373,6 +375,21 @@ static bool accepts_table_from_stranger(const struct node *node, node_id from, c
     return table->revision > node->membership->table.revision && members_find(table, from) != NULL;
 }
 
+/* Encodes this node's report (see the top of the file). The caller owns the result. */
+static struct blob *encode_report(struct node *node)
+{
+    uint8_t *slots = arena_alloc(&node->scratch, node->groups_count);
+    for (slot_id slot = 0; slot < node->groups_count; slot++)
+        slots[slot] = local_report_bits(&node->groups[slot]);
+
+    struct buf buf = BUF_INIT;
+    buf_put_le64(&buf, node->membership->table.revision);
+    buf_put_block(&buf, bytes_of(slots, node->groups_count));
+    struct blob *ret = blob_copy(buf_bytes(&buf));
+    buf_done(&buf);
+    return ret;
+}
+
 /* Handles an announcement that has arrived from another node, and answers it with this node's report. */
 void member_announcement(struct group *group, struct node_call *call)
 {
@@ -397,7 +414,7 @@ void member_announcement(struct group *group, struct node_call *call)
         return;
     }
 
-    table.revision = has_table ? revision : 0;
+    table.revision = has_table ? revision : 0; /* an encoded table does not include its revision */
 
     /* A blank node takes the announcement as an invitation to join the cluster, and sends no report. */
     if (members_is_blank(node)) {
@@ -413,17 +430,10 @@ void member_announcement(struct group *group, struct node_call *call)
         return;
     }
 
+    /* Adopt the table first, so that the report confirms its revision. */
     if (has_table)
         table_adopt(node, &table);
 
-    /* Answer with this node's report. It has the revision of the table that was just adopted. */
-    uint8_t *slots = arena_alloc(&node->scratch, node->groups_count);
-    for (slot_id slot = 0; slot < node->groups_count; slot++)
-        slots[slot] = local_report_bits(&node->groups[slot]);
-    struct buf buf = BUF_INIT;
-    buf_put_le64(&buf, node->membership->table.revision);
-    buf_put_block(&buf, bytes_of(slots, node->groups_count));
-    call->answer = blob_copy(buf_bytes(&buf));
-    buf_done(&buf);
+    call->answer = encode_report(node);
     waiter_finish(node, call, OK, NULL);
 }

@@ -58,7 +58,7 @@ void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *ca
     while (plan->moves_count < moves_max) {
         /* Find the move with the greatest gain, which is the difference between the numbers of slots that the two
          * nodes lead. A gain of 1 would only swap these numbers. */
-        uint32_t best = 0, best_gain = 1;
+        uint32_t best_slot = 0, best_gain = 1;
         uint8_t best_to = BALANCE_NO_NODE;
         for (uint32_t i = 0; i < slots_count; i++) {
             if (slots[i].leader == BALANCE_NO_NODE)
@@ -66,7 +66,7 @@ void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *ca
             uint8_t to = find_candidate(&slots[i], capacity, plan);
             uint32_t from_leads = plan->nodes[slots[i].leader].after;
             if (to != BALANCE_NO_NODE && from_leads > plan->nodes[to].after + best_gain) {
-                best = i;
+                best_slot = i;
                 best_to = to;
                 best_gain = from_leads - plan->nodes[to].after;
             }
@@ -74,16 +74,16 @@ void balance_plan(struct balance_slot *slots, uint32_t slots_count, uint32_t *ca
         if (best_to == BALANCE_NO_NODE)
             return;
 
-        /* Add the move to the plan. */
-        struct node_leader_count *from = &plan->nodes[slots[best].leader];
+        struct node_leader_count *from = &plan->nodes[slots[best_slot].leader];
         struct node_leader_count *to = &plan->nodes[best_to];
         assert(from->after >= to->after + 2); /* so no later move reverses this one */
         assert(capacity[best_to] > 0);
-        plan->moves[plan->moves_count++] = (struct node_leader_move){.slot = best, .from = from->node, .to = to->node};
+        plan->moves[plan->moves_count++] =
+            (struct node_leader_move){.slot = best_slot, .from = from->node, .to = to->node};
         from->after--;
         to->after++;
         capacity[best_to]--;
-        slots[best].leader = BALANCE_NO_NODE; /* one move per slot */
+        slots[best_slot].leader = BALANCE_NO_NODE; /* one move per slot */
     }
 }
 
@@ -129,15 +129,15 @@ static bool may_retry(const struct node *node, const struct peer_notes *notes)
 /* Records that a leadership transfer to the peer has failed, and doubles the delay before the next attempt. */
 static void note_failure(const struct node *node, struct peer_notes *notes)
 {
-    if (may_retry(node, notes)) { /* transfers that were started together count as one failure */
+    /* A failure during the delay comes from a transfer that was started before it. That does not double it again. */
+    if (may_retry(node, notes)) {
         uint64_t wait_ms = MAX(2 * notes->failed_wait_ms, RETRY_MS);
         notes->failed_wait_ms = MIN(wait_ms, RETRY_MAX_MS);
     }
     notes->failed_ms = node->now_ms;
 }
 
-/* Checks the results of the leadership transfers that this node has started. A transfer has failed if it is over and
- * this node leads the slot. A transfer that has succeeded ends the delay after earlier failures to that peer. */
+/* Checks the results of the leadership transfers that this node has started (handed_to). */
 static void check_transfer_results(struct node *node)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
@@ -155,6 +155,7 @@ static void check_transfer_results(struct node *node)
         if (is_open)
             continue;
 
+        /* If this node still leads, the transfer has failed. If the peer leads, its earlier failures are forgotten. */
         const struct peer *peer = node_find_peer(node, slot->handed_to);
         if (peer != NULL) {
             struct peer_notes *notes = notes_of(node, peer);
@@ -201,15 +202,15 @@ static void add_candidates(const struct group *group, const struct node_leader_p
     bool is_busy = status.transferring || status.config_pending;
     for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_progress_status *peer = &status.peers[i];
-        uint8_t node = find_node_index(plan, peer->peer);
+        uint8_t node_index = find_node_index(plan, peer->peer);
         bool is_disk_low = peer->has_reported_disk && peer->disk_free_mb < low_mb;
-        if (node != BALANCE_NO_NODE && is_disk_low)
-            capacity[node] = 0;
+        if (node_index != BALANCE_NO_NODE && is_disk_low)
+            capacity[node_index] = 0;
 
         bool is_up_to_date =
             peer->active && peer->state == RAFT_REPLICATE && peer->match + LAG_MAX >= status.last.index;
         if (!is_busy && is_up_to_date && peer->may_lead)
-            add_candidate(slot, node);
+            add_candidate(slot, node_index);
     }
 }
 
@@ -252,6 +253,26 @@ static bool leads_too_many(const struct node *node, const struct node_leader_pla
     return false;
 }
 
+/* Sets the leader of each of `slots`, and counts in the plan how many slots each node leads. Returns false if the
+ * counts are not reliable yet. */
+static bool count_leaders(const struct node *node, struct balance_slot *slots, struct node_leader_plan *plan)
+{
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        const struct group *group = &node->groups[i];
+        bool holds = atomic_load(&group->holds);
+
+        /* For a slot of which it has no replica, this node learns the leader from reports (announce.c). These can be
+         * missing for a moment, and handover_ms says since when. The other nodes would then seem to lead too few slots,
+         * and would be given more without need. */
+        bool is_unreported = !holds && group->reported_leader == 0;
+        bool is_recent = group->handover_ms != 0 && node->now_ms - group->handover_ms < UP_MS;
+        if (is_unreported && is_recent)
+            return false;
+        set_leader(&slots[i], holds ? group->leader : group->reported_leader, plan);
+    }
+    return true;
+}
+
 void balance_each_second(struct node *node)
 {
     check_transfer_results(node);
@@ -268,23 +289,8 @@ void balance_each_second(struct node *node)
         capacity[plan.nodes_count++] = capacity_of(node, &node->peers[i]);
     }
 
-    /* Count the slots that each node leads. */
     struct balance_slot *slots = arena_zero(&node->scratch, node->groups_count * sizeof(*slots));
-    for (uint32_t i = 0; i < node->groups_count; i++) {
-        const struct group *group = &node->groups[i];
-        bool holds = atomic_load(&group->holds);
-
-        /* This node has no replica of the slot, and has lately lost track of its leader, as happens when this node
-         * has just become the leader of slot 0. Wait until the other nodes have reported which slots they lead
-         * (announce.c). Otherwise this node would count too few slots for them, and transfer slot 0 again. */
-        bool is_unreported = !holds && group->reported_leader == 0;
-        bool is_recent = group->handover_ms != 0 && node->now_ms - group->handover_ms < UP_MS;
-        if (is_unreported && is_recent)
-            return;
-        set_leader(&slots[i], holds ? group->leader : group->reported_leader, &plan);
-    }
-
-    if (!leads_too_many(node, &plan, capacity))
+    if (!count_leaders(node, slots, &plan) || !leads_too_many(node, &plan, capacity))
         return;
 
     /* Only the slots that this node leads get candidates, because only a leader can start a transfer. */

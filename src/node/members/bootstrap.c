@@ -91,9 +91,9 @@ static enum err save_membership(struct node *node, const struct cluster_identity
     if (err != OK)
         return err;
 
-    /* A restore needs these values to read the Raft log of this directory. The first regular flush may be days away,
-     * so flush now: in an SST file, the values survive a loss of RocksDB's write-ahead log. A full disk is no error
-     * here, because a later flush writes them. */
+    /* So far the values are only in RocksDB's write-ahead log. If that is lost, 'lethed restore' still needs them to
+     * read this directory. So flush them to an SST file now; the first regular flush may be days away. A full disk is
+     * no error here, because a later flush writes them. */
     err = store_flush(node->store, why);
     return err == ERR_DISK_FULL ? OK : err;
 }
@@ -130,7 +130,7 @@ static void join_cluster(struct node *node, node_id id, const struct cluster_ide
     log_info("node", "the data directory belongs to a cluster now", "identity=%s node=%u nodes=%u",
              LOG_QUOTED(cluster_identity_text(identity).text), (unsigned)id, table_count_live(table));
 
-    /* Withdraw the reason for not being ready that report_why_blank has set, and tell the network layer. */
+    /* /readyz has said so far why the node is blank. Clear that text, and tell the network layer the new identity. */
     members_notice(node, "");
     node->world.set_identity(node->world.arg, identity);
     table_set(node, table);
@@ -173,18 +173,23 @@ enum err bootstrap_read(struct store *store, struct cluster_identity *ret, struc
     return read_identity(store, STORE_SLOT_CLUSTER, ret, ret_first, why);
 }
 
-enum err bootstrap_boot(struct node *node, struct why *why)
+/* Finds out whether a restore from a backup has made this data directory. Such a node may still have to add the other
+ * nodes (grow.c). A restore leaves the identity of the old cluster in the store; only its presence matters here. */
+static enum err read_is_restored(struct node *node, struct why *why)
 {
-    struct membership *membership = node->membership;
-
-    /* A restore leaves the identity of the old cluster in the store. Its presence shows that this node was restored,
-     * and may still have to add the other nodes (grow.c). */
     struct members unused_table = {0};
     struct cluster_identity predecessor;
     enum err err = read_identity(node->store, STORE_SLOT_PREDECESSOR, &predecessor, &unused_table, why);
     members_done(&unused_table);
-    membership->growth.is_restored = err == OK;
-    if (err != OK && err != ERR_NOT_FOUND)
+    node->membership->growth.is_restored = err == OK;
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+enum err bootstrap_boot(struct node *node, struct why *why)
+{
+    struct membership *membership = node->membership;
+    enum err err = read_is_restored(node, why);
+    if (err != OK)
         return err;
 
     /* A node that already belongs to a cluster needs only its stored identity and id. */
@@ -195,12 +200,12 @@ enum err bootstrap_boot(struct node *node, struct why *why)
     if (err != ERR_NOT_FOUND)
         return err;
 
-    /* The data directory is blank. With other nodes in 'cluster.members', it stays so until they have connected. */
-    bool is_alone = node->options.members_count == 1 || node->options.trusts_founders;
-    if (!is_alone)
+    /* The data directory is blank. With other nodes in 'cluster.members', it stays so until they have connected. Tests
+     * skip that wait with trusts_founders. */
+    bool may_create_now = node->options.members_count == 1 || node->options.trusts_founders;
+    if (!may_create_now)
         return OK;
 
-    /* Create the cluster now. */
     table_from_options(node, &membership->first);
     bool is_placed = placement_plan(&membership->first, node->options.slot_count);
     assert(is_placed);
@@ -272,12 +277,12 @@ static void create_cluster(struct node *node)
     members_done(&table);
 }
 
-/* Reports why this node is still blank, in /readyz and, after LOG_AFTER_MS, in the log. `missing` and has_data are
- * the results of find_blocking_node. */
-static void report_why_blank(struct node *node, node_id missing, bool has_data)
+/* Reports why this node is still blank, in /readyz and, after LOG_AFTER_MS, in the log. blocking_id is the node that
+ * keeps a cluster from beginning, or 0. That node has data if has_data is set, and is otherwise not connected. */
+static void report_why_blank(struct node *node, node_id blocking_id, bool has_data)
 {
     char text[NODE_NOTICE_MAX_BYTES];
-    const struct peer *peer = node_find_peer(node, missing);
+    const struct peer *peer = node_find_peer(node, blocking_id);
     if (node_rejection(node) == ERR_NEW_DIRECTORY) {
         (void)snprintf(text, sizeof(text), "%s", node->membership->rejected_for);
     } else if (node->membership->growth.caller[0] != 0 && !has_data) {
@@ -326,13 +331,13 @@ void bootstrap_tick(struct node *node)
     /* Do not create a cluster if there is a caller, or if this node has a rejection. It may then belong to a cluster
      * that still exists. */
     bool has_data = false;
-    node_id missing = find_blocking_node(node, &has_data);
+    node_id blocking_id = find_blocking_node(node, &has_data);
     bool has_caller = node->membership->growth.caller[0] != 0;
     bool may_have_cluster = has_caller || node_rejection(node) != OK;
-    if (missing == 0 && is_first_by_name(node) && !may_have_cluster)
+    if (blocking_id == 0 && is_first_by_name(node) && !may_have_cluster)
         create_cluster(node);
     else
-        report_why_blank(node, missing, has_data);
+        report_why_blank(node, blocking_id, has_data);
 }
 
 /* ---- an offer of a cluster ------------------------------------------------------------------- */

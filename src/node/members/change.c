@@ -228,9 +228,10 @@ static enum err edit_row(struct members *table, node_id id, enum err (*edit)(str
     return edit(row, why);
 }
 
-/* For a replacement under the same name: in `next`, gives member `id` the state and the slots of its namesake `old`,
- * and also that member's zone if `id` has none. No other replica moves, so the change does not depend on other
- * nodes, which may have lost their disks too. */
+/* Lets the member `id` take over from `old`, which has the same name. In `next`, `id` gets the state and the slots of
+ * `old`, and its zone if `id` has none.
+ *
+ * A new plan could also move replicas to other nodes, which may have lost their disks too, so none is made. */
 static void inherit_slots(const struct node *node, const struct members_row *old, struct members *next, node_id id)
 {
     assert(old->id != id);
@@ -379,9 +380,9 @@ static bool is_leaving(const struct members *table, node_id id)
     return members_find(table, id)->state == MEMBERS_LEAVING;
 }
 
-/* Checks `next`, the table after a cancel. If the cancel takes back a replacement under the same name, the old
- * member must be up, and its successor must be leaving in `next`. Both members have the same address, so only one of
- * them can be running. */
+/* Checks `next`, the table after a cancel, for replacements under the same name that the cancel takes back. The old
+ * member gets its slots again, so it must be up. And its successor must leave: the two have the same address, so they
+ * cannot both run. */
 static enum err check_old_member_can_return(const struct node *node, const struct members *next, struct why *why)
 {
     const struct members *table = &node->membership->table;
@@ -429,13 +430,13 @@ static bool has_majority_up(const struct node *node, const struct members_place 
     return count_up(node, place) > place->count / 2u;
 }
 
-/* Whether the running operation is still moving the slot, and a majority is up among the nodes that the slot comes
- * from. These nodes may still be its voters. */
+/* Whether the slot is still moving, and a majority is up among the nodes that it comes from. The table has the new
+ * place from the start of an operation, but the old nodes may still be the slot's voters. */
 static bool has_majority_in_old_place(const struct node *node, slot_id slot)
 {
     const struct membership *membership = node->membership;
     const struct members_operation *operation = &membership->table.operation;
-    bool is_settled = membership->slots[slot].settled == membership->table.revision;
+    bool is_settled = membership->slots[slot].settled_revision == membership->table.revision;
     if (operation->state != MEMBERS_OPERATION_RUNNING || is_settled)
         return false;
 
@@ -551,19 +552,20 @@ static enum err check_no_running_operation(const struct node *node, const struct
     if (change->dry_run || may_interrupt(node, change))
         return OK;
 
-    /* If the last operation is done, all slots are settled, even if a new leader of slot 0 has not been told so yet. */
+    /* A new leader of slot 0 does not know yet which slots are settled, and would count them as moving below. But if
+     * no operation is unfinished, none is moving. */
     if (operation->state == MEMBERS_OPERATION_NONE || operation->state == MEMBERS_OPERATION_DONE)
         return OK;
 
-    uint32_t moving = node->groups_count - announce_count_settled(node);
-    if (moving == 0)
+    uint32_t moving_count = node->groups_count - announce_count_settled(node);
+    if (moving_count == 0)
         return OK;
 
     bool is_cancelled = operation->state == MEMBERS_OPERATION_CANCELLED;
     return why_set(why, ERR_CONFLICT,
                    "an earlier change is in progress (job 'members-%" PRIu64
                    "'%s): %u of %u slots are still moving; wait until it is done%s",
-                   operation->revision, is_cancelled ? ", which was cancelled" : "", moving, node->groups_count,
+                   operation->revision, is_cancelled ? ", which was cancelled" : "", moving_count, node->groups_count,
                    is_cancelled ? "" : ", or cancel it");
 }
 
@@ -686,15 +688,18 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
 
 /* ---- proposing it ---------------------------------------------------------------------------- */
 
-/* Whether this leader's log may have a table that is not applied yet. Only leaders propose tables, so such a table is
- * from an earlier term, or is the last one that this node has proposed. Other entries do not matter: in a busy slot,
- * some are always waiting to be applied. */
+/* Whether this leader's log may have a table that is not applied yet. Waiting until the whole log is applied would not
+ * work, because a busy slot always has unapplied entries. */
 static bool may_have_unapplied_table(const struct node *node)
 {
     const struct group *group = &node->groups[0];
     struct raft_status status;
     raft_status(group->raft, &status);
+
+    /* Only leaders propose tables. Those of earlier leaders are applied once an entry of the current term is. */
     bool has_applied_earlier_terms = raft_term_at(group->raft, group->applied) == status.term;
+
+    /* This leader remembers where its own last table is in the log. */
     const struct raft_pos *proposed = &node->membership->proposed;
     bool has_open_proposal = proposed->term == status.term && proposed->index > group->applied;
     return !has_applied_earlier_terms || has_open_proposal;
@@ -791,6 +796,8 @@ static void propose_and_answer(struct group *group, struct node_call *call, cons
 
     log_info("node", "changing the member table", "what=%d node=%u replaces=%u", (int)change->what,
              (unsigned)change->id, (unsigned)change->replaces);
+
+    /* The call waits until the entry at this position is applied. */
     call->priv.index = pos.index;
     call->priv.term = pos.term;
     waiter_add_command(group, call);
@@ -896,7 +903,7 @@ enum err change_add_configured(struct node *node, const bool *is_chosen, struct 
     copy_as_next_revision(node, &next);
     (void)change_update_row(node, members_find(&next, node->options.id));
 
-    /* Add a row for each chosen node. An operation names only one node, so `change` keeps the last one. */
+    /* Add a row for each chosen node. The operation below can name only one node, and gets the last one in `change`. */
     for (uint32_t i = 0; i < node->options.members_count && err == OK; i++) {
         const struct node_member *member = &node->options.members[i];
         if (is_chosen[i] && !table_knows_name(table, member->name)) {
@@ -945,8 +952,8 @@ static bool have_all_connected(const struct members *table)
 }
 
 /* Fills in `next`, a copy of the initial table, with what the members have reported about themselves. Returns
- * whether to propose it as revision 1. That is so when there are several members and all have connected, so that the
- * table records their incarnations. */
+ * whether to propose it as revision 1. Its purpose is to record the incarnations of all members, so it waits until all
+ * have connected. A single node does not need it. */
 static bool make_first_revision(const struct node *node, struct members *next)
 {
     if (members_is_single(node))

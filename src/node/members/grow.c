@@ -122,8 +122,9 @@ static void on_added(struct node_call *call, void *arg)
     free(call);
 }
 
-/* Asks the leader of slot 0 to add the listed node `member`. A restored cluster that already has several nodes grows
- * in this way, because another node may be its leader by now. */
+/* Adds the listed node `member` to a restored cluster that already has several nodes. Only the leader of slot 0 can
+ * change the member table, and that may be another node by now. So this submits the same request as an operator would.
+ * on_added gets the result. */
 static void add_one(struct node *node, const struct node_member *member)
 {
     assert(!node->membership->growth.is_adding);
@@ -171,9 +172,9 @@ static void probe_listed_node(struct node *node, uint32_t at)
     assert(at < node->options.members_count);
     assert(node->membership->growth.probe_number == 0); /* one probe at a time */
     const struct node_member *member = &node->options.members[at];
-    uint64_t number = ++node->membership->probes;
+    uint64_t number = ++node->membership->probes_count;
     bool is_sent = node->world.probe(node->world.arg, number, member->address);
-    node->membership->growth.probed_at = at;
+    node->membership->growth.probed_index = at;
     node->membership->growth.probe_number = is_sent ? number : 0;
 }
 
@@ -224,35 +225,12 @@ static void note_unknown_member(struct node *node, node_id id, bool is_probed)
     }
 }
 
-/* Handles another node that has data, if this node is the only member. `theirs` is the identity of that node's
- * cluster. is_probed says that a probe has found the node; otherwise it has called. The comment at the top of the
- * file lists the cases. */
-static void handle_node_with_data(struct node *node, node_id id, const char *name,
-                                  const struct cluster_identity *theirs, bool is_probed)
+/* Raises the alarm other_cluster for the node `name`. That node has a copy of this data directory (is_copy), or else
+ * data of the cluster `theirs`. is_probed says that a probe has found the node; otherwise it has called. */
+static void raise_other_cluster(struct node *node, const char *name, const struct cluster_identity *theirs,
+                                bool is_copy, bool is_probed)
 {
     const struct cluster_identity *ours = &node->membership->identity;
-    struct growth *growth = &node->membership->growth;
-    if (!is_alone(node))
-        return;
-
-    /* The other node belongs to this cluster. If it also has this node's id, it has a copy of this data directory. */
-    bool is_copy = cluster_identity_is_same(theirs, ours) && id == node->options.id;
-    if (cluster_identity_is_same(theirs, ours) && !is_copy) {
-        note_unknown_member(node, id, is_probed);
-        return;
-    }
-
-    /* A restore has made this cluster from the other one. restored.c handles that case. */
-    if (cluster_identity_is_later(ours, theirs))
-        return;
-
-    /* Begin a dispute, or prolong it. A saved alarm, one that outlasts a restart, needs no renewal. */
-    if (is_probed)
-        (void)snprintf(growth->disputed_name, sizeof(growth->disputed_name), "%s", name);
-    growth->disputed_ms = node->now_ms;
-    if (alarm_is_saved(node, NODE_ALARM_OTHER_CLUSTER))
-        return;
-
     struct buf text = BUF_INIT;
     if (is_copy) {
         buf_printf(&text,
@@ -273,6 +251,39 @@ static void handle_node_with_data(struct node *node, node_id id, const char *nam
     else
         alarm_hold(node, NODE_ALARM_OTHER_CLUSTER, "%s", buf_string(&text));
     buf_done(&text);
+}
+
+/* Handles another node that has data, if this node is the only member. `theirs` is the identity of that node's
+     * cluster. is_probed says that a probe has found the node; otherwise it has called. */
+static void handle_node_with_data(struct node *node, node_id id, const char *name,
+                                  const struct cluster_identity *theirs, bool is_probed)
+{
+    const struct cluster_identity *ours = &node->membership->identity;
+    struct growth *growth = &node->membership->growth;
+    if (!is_alone(node))
+        return;
+
+    /* A node of this cluster with this node's id has a copy of this data directory, which counts as another cluster.
+     * With another id, it may be an unknown member. */
+    bool is_copy = cluster_identity_is_same(theirs, ours) && id == node->options.id;
+    if (cluster_identity_is_same(theirs, ours) && !is_copy) {
+        note_unknown_member(node, id, is_probed);
+        return;
+    }
+
+    /* A restore has made this cluster from the other one. restored.c handles that case. */
+    if (cluster_identity_is_later(ours, theirs))
+        return;
+
+    /* Begin a dispute, or prolong it. The name lets a later probe end the dispute, if that node is then blank. */
+    if (is_probed)
+        (void)snprintf(growth->disputed_name, sizeof(growth->disputed_name), "%s", name);
+    growth->disputed_ms = node->now_ms;
+
+    /* An alarm that is saved on disk stays until it is cleared, so it need not be raised again. */
+    if (alarm_is_saved(node, NODE_ALARM_OTHER_CLUSTER))
+        return;
+    raise_other_cluster(node, name, theirs, is_copy, is_probed);
     if (!atomic_load(&node->is_disputed))
         refuse_writes(node);
 }
@@ -283,8 +294,8 @@ void node_called(struct node *node, node_id from, const char *name, const struct
     struct membership *membership = node->membership;
     struct growth *growth = &membership->growth;
 
-    /* While this node is blank, or soon after a blank start, remember a caller that the table does not know. It may
-     * be a member of a cluster whose listed nodes have all lost their disks. */
+    /* If all listed nodes have lost their disks, they would begin a new cluster, although a member that was added later
+     * still has the data. So a node that is blank, or was a moment ago, remembers a caller that its table lacks. */
     bool has_just_started_blank = growth->was_blank && node->now_ms - membership->started_ms < YOUNG_MS;
     bool is_new = members_is_blank(node) || has_just_started_blank;
     if (is_new && !table_knows_name(&membership->table, name)) {
@@ -323,9 +334,6 @@ static void check_earlier_caller(struct node *node)
  * not, records why. */
 static bool handle_probe_answer(struct node *node, const struct node_member *member, const struct node_found *found)
 {
-    struct why why = {0};
-    enum err err = probe_check(node, member->name, member->address, found, &why);
-
     /* A restore has made one of the two clusters from the other. */
     if (found->is_answered && cluster_identity_is_relative(&found->identity, node_identity(node))) {
         restored_found_relative(node, member, &found->identity, found->standing);
@@ -334,16 +342,15 @@ static bool handle_probe_answer(struct node *node, const struct node_member *mem
         return false;
     }
 
-    /* The listed node is not blank. */
-    bool is_listed_node = found->is_answered && strcmp(found->name, member->name) == 0;
-    if (is_listed_node && !cluster_identity_is_none(&found->identity)) {
-        note_obstacle(node, why.text);
-        handle_node_with_data(node, found->node, member->name, &found->identity, /* is_probed */ true);
-        return false;
-    }
-
+    struct why why = {0};
+    enum err err = probe_check(node, member->name, member->address, found, &why);
     if (err != OK) {
         note_obstacle(node, why.text);
+
+        /* A node with data is more than an obstacle: this node's own data may be the wrong one. */
+        bool is_listed_node = found->is_answered && strcmp(found->name, member->name) == 0;
+        if (is_listed_node && !cluster_identity_is_none(&found->identity))
+            handle_node_with_data(node, found->node, member->name, &found->identity, /* is_probed */ true);
         return false;
     }
 
@@ -361,6 +368,31 @@ static bool handle_probe_answer(struct node *node, const struct node_member *mem
     return true;
 }
 
+/* Called when each missing node has been probed. Adds the addable ones, if this node may do so. */
+static void finish_round(struct node *node)
+{
+    struct growth *growth = &node->membership->growth;
+    growth->has_probed_all = true;
+
+    bool may_have_old_directory = growth->unknown_member.id != 0;
+    if (may_have_old_directory || node->membership->restored.is_stopped || node->is_failed)
+        return;
+
+    /* A restored cluster that a node has joined may stop the old cluster (restored.c). An unused node must not gain
+     * that right before the wait after startup is over (may_serve), because the old nodes may still call. */
+    if (node->membership->restored.is_unused && !growth->may_serve)
+        return;
+
+    /* Addable nodes are blank, so none of them has another cluster's data any more. */
+    if (growth->are_all_addable && is_alone(node))
+        end_dispute(node);
+
+    /* Normally all missing nodes must be addable. A restored node adds those that are. */
+    bool may_add_some = growth->is_restored && !atomic_load(&node->is_disputed);
+    if (growth->are_all_addable || may_add_some)
+        add_found(node);
+}
+
 bool grow_found(struct node *node, uint64_t number, const struct node_found *found)
 {
     struct growth *growth = &node->membership->growth;
@@ -368,35 +400,16 @@ bool grow_found(struct node *node, uint64_t number, const struct node_found *fou
         return false;
 
     growth->probe_number = 0;
-    growth->is_addable[growth->probed_at] = handle_probe_answer(node, &node->options.members[growth->probed_at], found);
-    growth->are_all_addable &= growth->is_addable[growth->probed_at];
+    growth->is_addable[growth->probed_index] =
+        handle_probe_answer(node, &node->options.members[growth->probed_index], found);
+    growth->are_all_addable &= growth->is_addable[growth->probed_index];
 
     /* Probe the next listed node. Only a complete round can add nodes. */
-    uint32_t next = next_missing(node, growth->probed_at + 1);
-    if (next < node->options.members_count) {
-        probe_listed_node(node, next);
-        return true;
-    }
-
-    growth->has_probed_all = true;
-
-    /* Add no node if this data directory may be an old one, or if this node has stopped. */
-    if (growth->unknown_member.id != 0 || node->membership->restored.is_stopped || node->is_failed)
-        return true;
-
-    /* An unused node adds no node during the wait after startup. A node that joins would give it the right to stop
-     * the old cluster, whose nodes may still call. */
-    if (node->membership->restored.is_unused && !growth->may_serve)
-        return true;
-
-    /* If all missing nodes are blank, none of them has another cluster's data any more. */
-    if (growth->are_all_addable && is_alone(node))
-        end_dispute(node);
-
-    /* A restored node does not wait until all nodes are addable. */
-    bool may_add_some = growth->is_restored && !atomic_load(&node->is_disputed);
-    if (growth->are_all_addable || may_add_some)
-        add_found(node);
+    uint32_t next_index = next_missing(node, growth->probed_index + 1);
+    if (next_index < node->options.members_count)
+        probe_listed_node(node, next_index);
+    else
+        finish_round(node);
     return true;
 }
 
@@ -405,13 +418,16 @@ bool grow_found(struct node *node, uint64_t number, const struct node_found *fou
 static bool start_round(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
-    uint32_t first = next_missing(node, 0);
+    uint32_t first_index = next_missing(node, 0);
     bool may_grow = is_alone(node) || growth->is_restored;
-    if (!may_grow || first == node->options.members_count)
+    bool is_any_missing = first_index < node->options.members_count;
+    if (!may_grow || !is_any_missing)
         return false;
-    if (growth->probe_number == 0) {
-        growth->are_all_addable = true;
-        probe_listed_node(node, first);
+
+    bool is_round_running = growth->probe_number != 0;
+    if (!is_round_running) {
+        growth->are_all_addable = true; /* until a probe shows otherwise */
+        probe_listed_node(node, first_index);
     }
     return growth->probe_number != 0;
 }
@@ -481,21 +497,41 @@ static bool is_accepted_by_all(const struct node *node)
     return !is_alone(node);
 }
 
-void grow_tick(struct node *node)
+/* Ends a dispute whose cause is gone. */
+static void end_obsolete_dispute(struct node *node)
 {
-    struct growth *growth = &node->membership->growth;
-
-    /* A dispute that only a call has begun ends when the calls stop. alarm_end keeps the saved alarm of a probe. */
-    if (node->now_ms - growth->disputed_ms >= CALL_MS)
+    /* A dispute that only a call has begun ends when the calls stop. If a probe has begun it, its alarm is saved on
+     * disk, and alarm_end does nothing. */
+    if (node->now_ms - node->membership->growth.disputed_ms >= CALL_MS)
         alarm_end(node, NODE_ALARM_OTHER_CLUSTER);
     match_dispute_to_alarm(node);
 
+    /* An operator can also decide for this node's data: by adding nodes to it, or by letting it listen for no peers. */
     bool has_grown = !is_alone(node) && !began_with_others(node);
-    bool runs_alone = node->options.listen[0] == 0; /* it listens for no peers */
+    bool runs_alone = node->options.listen[0] == 0;
     if (atomic_load(&node->is_disputed) && (has_grown || runs_alone))
-        end_dispute(node); /* an operator has added nodes, or has configured this node to run alone */
+        end_dispute(node);
+}
 
-    /* This node was called while it was blank, or soon after, and belongs to a cluster now. */
+/* Called at each tick of the wait after startup. Starts the first round, and sets may_serve when the listed nodes were
+ * probed and unknown members have had time to call, or as soon as all other members have accepted this node. */
+static void advance_startup_wait(struct node *node)
+{
+    struct growth *growth = &node->membership->growth;
+    bool awaits_probe = false;
+    if (!growth->has_probed_all)
+        awaits_probe = start_round(node);
+
+    bool has_waited_for_calls = node->now_ms - node->membership->started_ms >= LISTEN_MS;
+    growth->may_serve = (!awaits_probe && has_waited_for_calls) || is_accepted_by_all(node);
+}
+
+void grow_tick(struct node *node)
+{
+    struct growth *growth = &node->membership->growth;
+    end_obsolete_dispute(node);
+
+    /* A node that called around a blank start can be compared with this node's cluster only once there is one. */
     if (growth->caller[0] != 0 && !members_is_blank(node))
         check_earlier_caller(node);
 
@@ -504,15 +540,8 @@ void grow_tick(struct node *node)
     else
         growth->is_outdated = false;
 
-    /* The wait after startup ends when the listed nodes were probed and unknown members have had time to call, or as
-     * soon as all other members have accepted this node. */
-    if (!growth->may_serve) {
-        bool has_probed_all = growth->has_probed_all;
-        if (!has_probed_all)
-            has_probed_all = !start_round(node); /* without a pending probe, there is no answer to wait for */
-        bool has_waited_for_calls = node->now_ms - node->membership->started_ms >= LISTEN_MS;
-        growth->may_serve = (has_probed_all && has_waited_for_calls) || is_accepted_by_all(node);
-    }
+    if (!growth->may_serve)
+        advance_startup_wait(node);
 
     rejection_update(node);
 }
@@ -539,9 +568,9 @@ static void report_missing(struct node *node)
     const char *obstacle = node->membership->growth.obstacle;
 
     /* All slots have the same number of copies, so slot 0 stands for all. */
-    uint32_t missing = grow_count_missing(node), placed = node->groups[0].place.count;
-    uint32_t wanted = peers_count_wanted_copies(node);
-    if (missing == 0 || placed >= wanted || node->membership->restored.is_stopped) {
+    uint32_t missing_count = grow_count_missing(node), placed_copies = node->groups[0].place.count;
+    uint32_t wanted_copies = peers_count_wanted_copies(node);
+    if (missing_count == 0 || placed_copies >= wanted_copies || node->membership->restored.is_stopped) {
         alarm_end(node, NODE_ALARM_MISSING_NODES);
         return;
     }
@@ -550,8 +579,9 @@ static void report_missing(struct node *node)
     for (uint32_t at = next_missing(node, 0); at < node->options.members_count; at = next_missing(node, at + 1))
         buf_printf(&names, "%s%s", names.len == 0 ? "" : ", ", node->options.members[at].name);
     alarm_hold(node, NODE_ALARM_MISSING_NODES,
-               "each slot has %u of %u copies, because these nodes have not joined: %.80s; %s", placed, wanted,
-               buf_string(&names), obstacle[0] != 0 ? obstacle : "start them, or see 'lethectl node add'");
+               "each slot has %u of %u copies, because these nodes have not joined: %.80s; %s", placed_copies,
+               wanted_copies, buf_string(&names),
+               obstacle[0] != 0 ? obstacle : "start them, or see 'lethectl node add'");
     buf_done(&names);
 }
 

@@ -101,8 +101,8 @@ void members_config_changed(struct group *group)
 
     group->place = place_of(node, group->slot);
 
-    /* The configuration alone is not enough: a replica that was removed from it may never receive the entry with the
-     * new configuration. */
+    /* The member table must agree. A replica that is removed from the configuration may never receive the entry that
+     * says so, and would go on finding itself in its own copy. */
     bool holds = is_member && is_assigned_here(group) && !replica_is_removed(group);
     if (holds != atomic_load(&group->holds)) {
         atomic_store(&group->holds, holds);

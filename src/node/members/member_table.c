@@ -290,10 +290,11 @@ void table_update_peers(struct node *node)
             notes[count] = *notes_of(node, old);
         }
 
-        /* Every peer may lack the new table. And a peer's refusal of this node's data directory counts only while
-         * this node is blank. */
-        notes[count].needs_table = true;
-        notes[count].rejects_directory &= members_is_blank(node);
+        notes[count].needs_table = true; /* the table is new, so announce it */
+
+        /* Only a blank node believes a peer that refuses its data directory. Once it has joined, that is forgotten. */
+        if (!members_is_blank(node))
+            notes[count].rejects_directory = false;
         copy_row_to_peer(node, row, &peers[count]);
         count++;
     }
@@ -467,7 +468,8 @@ enum err table_boot(struct node *node, struct why *why)
 {
     struct members *table = &node->membership->table;
 
-    /* Start with revision 0. load_newest replaces it if a later revision is stored. */
+    /* Start with revision 0; load_newest replaces it if a later one is stored. Only the nodes that created the cluster
+     * have the original (`first`). The others build a provisional one. */
     if (members_is_blank(node))
         table_from_options(node, table);
     else if (node->membership->first.rows_count > 0)
@@ -483,8 +485,8 @@ enum err table_boot(struct node *node, struct why *why)
     if (flaw != NULL)
         return why_set(why, ERR_CORRUPT, "the stored member table is invalid: %s", flaw);
 
-    /* Do not rename this node if 'cluster.members' still lists the stored name. The data directory then belongs to
-     * that node, or is a copy of it, and check_name refuses it. */
+    /* An operator may rename a single node by changing its configuration. But if 'cluster.members' still lists the
+     * stored name, the data directory belongs to that other node, or is a copy of it, and check_name refuses it. */
     const struct members_row *self = members_find(table, node->options.id);
     if (self != NULL && !options_have_name(node, self->name))
         rename_self(node, table);

@@ -81,13 +81,14 @@ void members_tick(struct node *node)
 static void note_stuck_operation(struct node *node)
 {
     struct membership *membership = node->membership;
-    uint32_t settled = announce_count_settled(node);
-    bool is_moving = settled < node->groups_count && members_may_move(&membership->table);
-    bool is_stuck = is_moving && settled == membership->settled;
+    uint32_t settled_count = announce_count_settled(node);
+    bool is_moving = settled_count < node->groups_count && members_may_move(&membership->table);
+    bool is_stuck = is_moving && settled_count == membership->settled_count;
     bool is_leader = node->groups[0].role == RAFT_LEADER;
 
+    /* owed_set takes what the work waits for, and keeps the time at which that began. NULL resets it. */
     owed_set(&membership->operation, node->now_ms, is_leader && is_stuck ? "moving" : NULL);
-    membership->settled = settled;
+    membership->settled_count = settled_count;
 }
 
 void members_get_overdue(const struct node *node, struct node_metrics *ret)
@@ -98,14 +99,16 @@ void members_get_overdue(const struct node *node, struct node_metrics *ret)
         const struct slot_membership *slot = &membership->slots[i];
 
         /* A stuck operation is reported for each slot that is not settled. */
-        if (slot->settled != membership->table.revision)
+        if (slot->settled_revision != membership->table.revision)
             overdue_offer_owed(ret, NODE_WORK_JOB, (int32_t)i, &membership->operation, node->now_ms);
 
-        /* A replica that awaits its removal and gets no updates keeps messages that were deleted meanwhile. Their
-         * purge, the removal from the disk, counts as due once the replica has been in that state for allowed_ms. */
-        if (slot->stale.blocked_by != NULL)
-            overdue_offer(ret, NODE_WORK_PURGE, (int32_t)i, (int64_t)node->now_ms - slot->stale.since_ms - allowed_ms,
-                          slot->stale.blocked_by);
+        /* A replica that awaits its removal and gets no updates is *stale*: it keeps messages that were deleted
+         * meanwhile. After allowed_ms, they should have been erased from the disk (purged). */
+        bool is_stale = slot->stale.blocked_by != NULL;
+        if (is_stale) {
+            int64_t due_for_ms = (int64_t)node->now_ms - slot->stale.since_ms - allowed_ms;
+            overdue_offer(ret, NODE_WORK_PURGE, (int32_t)i, due_for_ms, slot->stale.blocked_by);
+        }
     }
 }
 

@@ -86,6 +86,7 @@ void operation_start(const struct members *from, struct members *next, const str
                                                  .replaced = change->replaces,
                                                  .started_ms = wall_ms};
 
+    /* Record the old values that a cancel must restore. */
     if (from->replica_count != next->replica_count)
         next->operation.replica_count = from->replica_count;
     record_rows(from, next);

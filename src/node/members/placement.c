@@ -246,16 +246,17 @@ static bool move_one(struct planner *planner, const struct holder *from, const s
 }
 
 /* Searches breadth first for the shortest chain of moves from holder `first` to a holder with at least two slots
- * fewer. Returns that holder, or `first` if there is none. For each holder k of the chain, parent[k] becomes the
- * holder that gives k a slot. All these values are indexes in planner->holders. */
+ * fewer. Returns that holder, or `first` if there is none. Holders are given as indexes in planner->holders.
+ *
+ * For example, if holder 0 can give a slot to 3, and 3 one to 5, the result is 5, with parent[5] = 3, parent[3] = 0. */
 static uint32_t find_chain(struct planner *planner, uint32_t first, uint32_t parent[MEMBERS_LIVE_MAX])
 {
-    uint32_t queue[MEMBERS_LIVE_MAX], count = 0;
+    uint32_t queue[MEMBERS_LIVE_MAX], queued_count = 0;
     bool is_seen[MEMBERS_LIVE_MAX] = {false};
-    queue[count++] = first;
+    queue[queued_count++] = first;
     is_seen[first] = true;
 
-    for (uint32_t at = 0; at < count; at++) {
+    for (uint32_t at = 0; at < queued_count; at++) {
         const struct holder *from = &planner->holders[queue[at]];
         for (uint32_t k = 0; k < planner->holders_count; k++) {
             const struct holder *to = &planner->holders[k];
@@ -266,7 +267,7 @@ static uint32_t find_chain(struct planner *planner, uint32_t first, uint32_t par
 
             is_seen[k] = true;
             parent[k] = queue[at];
-            queue[count++] = k;
+            queue[queued_count++] = k;
             if (to->load + 2 <= planner->holders[first].load)
                 return k;
         }
@@ -307,14 +308,14 @@ static bool move_to_emptiest(struct planner *planner)
     if (from == NULL || from->load < to->load + 2)
         return false;
 
-    uint32_t most = from->load;
+    uint32_t highest_load = from->load;
     if (move_one(planner, from, to))
         return true;
 
     /* Zones forbid the direct move. Try a chain from each node with the most slots. */
     for (uint32_t i = 0; i < planner->holders_count; i++) {
         const struct holder *holder = &planner->holders[i];
-        if (holder->load != most || handicap_of(holder) > 0)
+        if (holder->load != highest_load || handicap_of(holder) > 0)
             continue;
         if (move_by_chain(planner, i))
             return true;
@@ -349,12 +350,12 @@ static void assert_placed(struct planner *planner, const struct members_place *p
         assert(place->ids[i - 1] < place->ids[i]);
 }
 
-bool placement_plan(struct members *table, uint32_t slots)
+bool placement_plan(struct members *table, uint32_t slot_count)
 {
-    return placement_plan_around(table, slots, &(struct placement_down){0});
+    return placement_plan_around(table, slot_count, &(struct placement_down){0});
 }
 
-bool placement_plan_around(struct members *table, uint32_t slots, const struct placement_down *down)
+bool placement_plan_around(struct members *table, uint32_t slot_count, const struct placement_down *down)
 {
     struct planner planner = {.table = table, .down = down};
     add_holders(&planner, MEMBERS_ACTIVE);
@@ -366,17 +367,18 @@ bool placement_plan_around(struct members *table, uint32_t slots, const struct p
     planner.replicas_wanted = MIN(planner.holders_count, table->replica_count);
 
     /* A new table has no places yet. */
-    if (table->places_count != slots) {
+    if (table->places_count != slot_count) {
         free(table->places);
-        table->places = alloc_zero((slots + 1) * sizeof(*table->places));
-        table->places_count = slots;
+        table->places = alloc_zero((slot_count + 1) * sizeof(*table->places));
+        table->places_count = slot_count;
     }
 
-    for (uint32_t i = 0; i < slots; i++)
+    /* Step 1 comes first for all slots, because the other steps need the loads that it counts. */
+    for (uint32_t i = 0; i < slot_count; i++)
         keep_allowed_holders(&planner, &table->places[i]);
 
     /* Steps 2 and 3. Surplus replicas, as after a lower replica_count, are removed here too. */
-    for (uint32_t i = 0; i < slots; i++) {
+    for (uint32_t i = 0; i < slot_count; i++) {
         struct members_place *place = &table->places[i];
         spread_zones(&planner, place);
         while (place->count > planner.replicas_wanted)
@@ -386,11 +388,11 @@ bool placement_plan_around(struct members *table, uint32_t slots, const struct p
     }
 
     /* Step 4. Each iteration evens out two nodes, and the number of all replicas bounds the loop. */
-    for (uint32_t i = 0; i < slots * planner.replicas_wanted; i++)
+    for (uint32_t i = 0; i < slot_count * planner.replicas_wanted; i++)
         if (!move_to_emptiest(&planner))
             break;
 
-    for (uint32_t i = 0; i < slots; i++)
+    for (uint32_t i = 0; i < slot_count; i++)
         assert_placed(&planner, &table->places[i]);
     return true;
 }

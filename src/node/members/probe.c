@@ -19,7 +19,7 @@ bool probe_start(struct node *node, struct node_call *call, const struct node_me
         return false;
 
     /* The call waits under the number of the probe, by which node_found finds it. */
-    uint64_t number = ++node->membership->probes;
+    uint64_t number = ++node->membership->probes_count;
     if (!node->world.probe(node->world.arg, number, change->address))
         return false;
     call->priv.id = number;

@@ -73,12 +73,12 @@ static bool slot_lacks_majority(const struct group *group)
 
     /* Without a replica, this node knows the voters only from the member table. */
     const node_id *voters = group->holds ? status.config.voters : group->place.ids;
-    uint32_t count = group->holds ? status.config.voters_count : group->place.count;
+    uint32_t voters_count = group->holds ? status.config.voters_count : group->place.count;
 
-    uint32_t up = 0;
-    for (uint32_t i = 0; i < count; i++)
-        up += node_peer_is_up(group->node, voters[i]);
-    return up <= count / 2 && !is_cut_off(group->node);
+    uint32_t up_count = 0;
+    for (uint32_t i = 0; i < voters_count; i++)
+        up_count += node_peer_is_up(group->node, voters[i]);
+    return up_count <= voters_count / 2 && !is_cut_off(group->node);
 }
 
 /* Whether this node knows no leader of the slot, while another node may know one. Also records in led_ms when this
@@ -105,34 +105,45 @@ static bool lacks_leader(struct group *group)
     if (group->holds)
         return !slot_lacks_majority(group);
 
-    /* Without a replica, this node knows only what the leader of slot 0 has announced. If that is "no leader", or if
-     * slot 0 has no majority and so announces nothing, other nodes are no better off. */
+    /* A node without a replica learns the leaders from the leader of slot 0, which announces them to all nodes. If that
+     * has announced "no leader" (0), or slot 0 has no majority and so announces nothing, other nodes know no more. */
     return group->reported_leader != 0 && !slot_lacks_majority(&node->groups[0]);
 }
 
+/* Whether the slot's voters may depend on this node's replica, so that its state matters for readiness. */
+static bool is_needed_here(const struct group *group)
+{
+    const struct node *node = group->node;
+    if (group->holds)
+        return true;
+    if (node->membership->was_up_to_date)
+        return false;
+
+    /* A node that has not been up to date since its start may not know how far a move has come. So a slot also counts
+     * if it is assigned to this node, or if it moves away and its leader has not confirmed that yet (remove_replica.c).
+     * For an empty replica, no such confirmation is ever requested. */
+    bool is_placed = members_has(&group->place, node->options.id);
+    bool votes = raft_is_voter(group->raft, node->options.id);
+    bool is_empty = group->last.index == 0;
+    bool is_move_confirmed = replica_is_leaving(group) || replica_is_removed(group);
+    return is_placed || (votes && !is_empty && !is_move_confirmed);
+}
+
 /* Whether the slot keeps this node from being ready, because its replica here is missing, incomplete or older than
- * max_ticks. Until the node has been up to date once (was_up_to_date), every slot that it holds or is assigned
- * counts, because it may be a voter without knowing it yet. Afterwards, a slot that is moving here counts only once
- * this node votes in it. Otherwise removing one node would make all others unready. */
+ * max_ticks. */
 static bool is_behind(const struct group *group, uint64_t max_ticks)
 {
     const struct node *node = group->node;
-    bool was_up_to_date = node->membership->was_up_to_date;
-    bool votes = raft_is_voter(group->raft, node->options.id);
-    bool is_placed = members_has(&group->place, node->options.id);
+    bool was_up_to_date = node->membership->was_up_to_date; /* at any time since this node started */
 
-    /* The slot is moving here. */
-    if (is_placed && !votes)
+    /* A slot that is moving here normally does not count, or removing one node would make all others unready. It does
+     * count after a start, because this node may then be a voter without knowing it yet. */
+    bool is_moving_here = members_has(&group->place, node->options.id) && !raft_is_voter(group->raft, node->options.id);
+    if (is_moving_here)
         return !was_up_to_date;
 
-    /* A replica that is moving away counts until the leader confirms the move (remove_replica.c). An empty replica does
-     * not count, because no such confirmation is ever requested for it. */
-    bool is_moving_away = votes && group->last.index > 0 && !replica_is_leaving(group) && !replica_is_removed(group);
-
-    /* Ignore a slot that needs no replica here. And the only voter of a slot cannot be behind another one. */
-    bool may_be_needed = !was_up_to_date && (is_placed || is_moving_away);
-    bool is_needed_here = group->holds || may_be_needed;
-    if (!is_needed_here || group_is_only_voter(group))
+    /* The only voter of a slot cannot be behind another one. */
+    if (!is_needed_here(group) || group_is_only_voter(group))
         return false;
 
     /* The replica is damaged or incomplete. */

@@ -225,17 +225,18 @@ static void assert_is_safe(const struct group *group, const struct raft_status *
         assert(complete_count > next->voters_count / 2u);
 }
 
-/* Proposes the slot's next configuration, if there is one. *moves counts the slots that this node is moving. */
-static void propose_next_config(struct group *group, const struct raft_status *status, uint32_t *moves)
+/* Proposes the slot's next configuration, if there is one. *moves_count is the number of moving slots that the caller
+ * has seen so far. It is incremented if this slot is moving too. */
+static void propose_next_config(struct group *group, const struct raft_status *status, uint32_t *moves_count)
 {
     struct config_step step;
     bool has_step = next_step(group, status, &step);
 
     /* The limit only keeps new moves from beginning. A move that has begun always continues. */
     if (step.is_move) {
-        if (step.begins_move && *moves >= MOVES_MAX)
+        if (step.begins_move && *moves_count >= MOVES_MAX)
             return;
-        (*moves)++;
+        (*moves_count)++;
     }
 
     if (!has_step)
@@ -251,21 +252,21 @@ static void propose_next_config(struct group *group, const struct raft_status *s
     }
 }
 
-/* Transfers leadership to the peer with the longest log among those that can and may lead. Called because this node
- * is draining or leaving. It may win an election again if no other member can. */
+/* Gives away the leadership of a slot, because this node is draining or leaving. Chooses the peer with the longest log
+ * among those that can and may lead. If there is none, this node stays the leader. */
 static void transfer_leadership(struct group *group, const struct raft_status *status)
 {
     node_id best = 0;
-    raft_index best_match = 0;
+    raft_index best_match_index = 0;
     for (uint32_t i = 0; i < status->peers_count; i++) {
         const struct raft_progress_status *peer = &status->peers[i];
         bool can_lead = peer->may_lead && is_complete(group, status, peer->peer);
         bool should_lead = table_may_lead(group->node, peer->peer) && balance_may_take(group->node, peer->peer);
         if (!can_lead || !should_lead)
             continue;
-        if (best == 0 || peer->match > best_match) {
+        if (best == 0 || peer->match > best_match_index) {
             best = peer->peer;
-            best_match = peer->match;
+            best_match_index = peer->match;
         }
     }
     if (best != 0)
@@ -302,7 +303,7 @@ void reconfigure_each_second(struct node *node)
         return;
 
     bool may_lead = table_may_lead(node, node->options.id);
-    uint32_t moves = 0;
+    uint32_t moves_count = 0;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
         note_applied(group);
@@ -322,6 +323,6 @@ void reconfigure_each_second(struct node *node)
             raft_status(group->raft, &status);
         }
         if (!status.transferring)
-            propose_next_config(group, &status, &moves);
+            propose_next_config(group, &status, &moves_count);
     }
 }

@@ -96,9 +96,9 @@ void rejection_set_removed(struct node *node, const char *detail)
     }
 }
 
-/* Records that the peer refuses this node because it knows the node's name with another data directory. This node
- * then refuses all requests. Such a refusal is right when a member has lost its data, so only a blank node believes
- * it. */
+/* Handles a peer that refuses this node because it knows the node's name with another data directory. That is what
+ * happens to a member that has lost its disk and returns blank, so a blank node then refuses all requests. A node with
+ * data only keeps the text of the refusal. */
 static void note_new_directory(struct node *node, struct peer *peer)
 {
     struct peer_notes *notes = notes_of(node, peer);
@@ -229,9 +229,9 @@ static bool votes_in_slot_0(const struct node *node, node_id id)
            wire_ids_have(status.config.voters_old, status.config.voters_old_count, id);
 }
 
-/* Whether this node accepts Raft packets from the peer. A new node may connect as soon as it is in the table, so
- * that any node can send it the table. But its packets are dropped, with two exceptions, until the table records its
- * incarnation. Otherwise two partitioned nodes could accept different data directories under its id. */
+/* Whether this node accepts Raft packets from the peer. It normally does. The exception is a node that has just been
+ * added: until the table records its incarnation, two partitioned nodes could accept different data directories under
+ * its id. So its packets are dropped, unless the recording itself may depend on them. */
 static bool accepts_peer(const struct node *node, node_id peer)
 {
     const struct members *table = &node->membership->table;

@@ -137,8 +137,9 @@ static void handle_answer(struct group *group, const struct node_call *call)
 
     struct raft_pos commit;
     if (!is_confirmed(group, call, &commit)) {
+        /* Other errors mean that no leader has answered, which changes nothing. */
         bool is_denied = call->err == OK || call->err == ERR_CONFLICT;
-        if (is_denied) /* other errors: no leader has answered */
+        if (is_denied)
             set_removal(group, REMOVAL_NONE);
         return;
     }
@@ -158,9 +159,9 @@ static void on_question_done(struct node_call *call, void *arg)
     struct question *question = arg;
     struct group *group = question->group;
     assert(membership_of(group)->is_asking);
-    assert(group->node->membership->questions > 0);
+    assert(group->node->membership->questions_count > 0);
     membership_of(group)->is_asking = false;
-    group->node->membership->questions--;
+    group->node->membership->questions_count--;
     handle_answer(group, call);
     blob_unref(call->answer);
     free(question);
@@ -188,7 +189,7 @@ static void ask_leader(struct group *group)
 
     membership_of(group)->is_asking = true;
     membership_of(group)->asked_ms = node->now_ms;
-    node->membership->questions++;
+    node->membership->questions_count++;
     waiter_open(node, call);
     if (!forward_call(group, call, to))
         waiter_finish(node, call, ERR_CLOSED, NULL);
@@ -251,13 +252,14 @@ static bool is_idle(const struct group *group)
     struct raft_status status;
     raft_status(group->raft, &status);
 
-    /* A replica that is halted or receives an install has dropped the entries that waited to be applied. */
-    bool is_stopped = replica_is_halted(group) || group->state == REPLICA_INSTALLING;
-
-    /* All writes of the core are durable, and no update, packet or compaction of the log waits. */
+    /* The core numbers its writes (seq). All must be durable, and no output, packet or log compaction may wait. */
     bool is_log_idle = status.seq == group->durable_seq && !raft_has_update(group->raft) && group->held_count == 0 &&
                        !group_log_is_compacting(group);
-    bool is_applying = !is_stopped && group->applying != group->applied;
+
+    /* Entries up to the log index `applying` were passed on to be applied. A replica that a damaged row has halted, or
+     * that receives an install, has dropped them, so there is nothing to wait for. */
+    bool has_dropped_entries = replica_is_halted(group) || group->state == REPLICA_INSTALLING;
+    bool is_applying = !has_dropped_entries && group->applying != group->applied;
 
     /* sender_pin returns UINT64_MAX if no install that this node sends needs the log. */
     bool has_install = !receiver_is_idle(group) || sender_pin(group) != UINT64_MAX;
@@ -281,8 +283,26 @@ static void on_removed(struct group *group, enum err err, const char *text)
     }
 
     members_config_changed(group);
-    disk_report(node);
+    disk_report(node); /* the new core does not know the state of the disk yet */
     group_touch(group);
+}
+
+/* Adds to batch the replacement of the replica's log by an empty one, and a matching term, vote and commit index.
+ *
+ * A node votes only for a candidate whose log is at least as recent as its own. With a log that ends at 0, it would
+ * vote for any. So the empty log begins at the leader's commit position, which is at least as recent as the old log. */
+static void reset_log(struct group *group, const struct raft_status *status, struct store_batch *batch)
+{
+    struct raft_pos commit = membership_of(group)->commit;
+    assert_in_tests(commit.index > 0); /* a leader has committed at least its own first entry */
+    struct raftlog_state hard = {status->term, status->vote, status->commit};
+    if (commit.index > 0) {
+        store_reset_log(batch, group->slot, commit.index, commit.term);
+        if (commit.term > status->term) /* this node has not voted in that term */
+            hard = (struct raftlog_state){.term = commit.term};
+        hard.commit = commit.index;
+    }
+    store_put_hard_state(batch, group->slot, &hard);
 }
 
 /* Adds the removal of the slot's data and log to the next write of the disk thread. on_removed follows that write. */
@@ -301,22 +321,11 @@ static void remove_replica(struct group *group)
              "slot=%u applied=%" PRIu64 " last=%" PRIu64, group->slot, group->applied, group->last.index);
     FAILPOINT("leave.begin");
 
-    set_removal(group, REMOVAL_NONE);
+    set_removal(group, REMOVAL_NONE); /* the confirmations are used up; group->state tracks the rest */
     struct store_batch *batch = disk_batch(node);
     group_log_remove_applied(group, batch);
 
-    /* The empty log begins at the leader's commit position, so that the node grants no vote that it would have
-     * refused. Store Raft's hard state (term, vote and commit index) to match. */
-    struct raft_pos commit = membership_of(group)->commit;
-    assert_in_tests(commit.index > 0); /* a leader has committed at least its own first entry */
-    struct raftlog_state hard = {status.term, status.vote, status.commit};
-    if (commit.index > 0) {
-        store_reset_log(batch, group->slot, commit.index, commit.term);
-        if (commit.term > status.term) /* this node has not voted in that term */
-            hard = (struct raftlog_state){.term = commit.term};
-        hard.commit = commit.index;
-    }
-    store_put_hard_state(batch, group->slot, &hard);
+    reset_log(group, &status, batch);
 
     /* Remove the marks that say that the slot's data or log is damaged, because both are removed now. */
     store_put_slot_value(batch, group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
@@ -375,7 +384,7 @@ void removal_each_second(struct node *node)
 
         /* Ask the leader, until it has confirmed the removal twice. */
         bool is_time_to_ask = slot->asked_ms == 0 || node->now_ms - slot->asked_ms >= ASK_MS;
-        bool may_ask = !slot->is_asking && node->membership->questions < ASKING_MAX;
+        bool may_ask = !slot->is_asking && node->membership->questions_count < ASKING_MAX;
         if (slot->removal != REMOVAL_DUE && is_time_to_ask && may_ask)
             ask_leader(group);
     }

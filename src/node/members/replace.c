@@ -78,10 +78,9 @@ static bool has_interrupted_earlier(const struct node *node)
     if (table->earlier_count == 0 || table->earlier[table->earlier_count - 1].state == MEMBERS_OPERATION_DONE)
         return false;
 
-    /* `settled` is the last revision of the table at which a slot was seen settled. Look for a slot that was not
-     * settled at operation.revision - 1, the table just before the last operation. */
+    /* If the last operation began with revision 7, look for a slot that was last seen settled before revision 6. */
     for (slot_id slot = 0; slot < node->groups_count; slot++)
-        if (node->membership->slots[slot].settled + 1 < table->operation.revision)
+        if (node->membership->slots[slot].settled_revision + 1 < table->operation.revision)
             return true;
     return false;
 }
@@ -124,7 +123,6 @@ static enum err plan_replacement(const struct node *node, const struct members_r
                                  struct members *next, struct why *why)
 {
     const struct members *table = &node->membership->table;
-    const char *other = find_blocking_replacement(node, row->name);
     if (row->state == MEMBERS_LEAVING)
         return why_set(why, ERR_CONFLICT, "it is being removed: add it again afterwards");
     if (!node->options.auto_replace) {
@@ -137,8 +135,9 @@ static enum err plan_replacement(const struct node *node, const struct members_r
     enum err err = check_leaders(node, why);
     if (err != OK)
         return err;
-    if (other != NULL)
-        return why_set(why, ERR_CONFLICT, "node %s is being replaced first", other);
+    const char *blocking_name = find_blocking_replacement(node, row->name);
+    if (blocking_name != NULL)
+        return why_set(why, ERR_CONFLICT, "node %s is being replaced first", blocking_name);
 
     struct node_member_change change = {.what = NODE_MEMBER_ADD, .id = id, .replaces = row->id};
     memcpy(change.name, row->name, sizeof(change.name));
@@ -165,6 +164,37 @@ void node_explain_blank(const struct node *node, node_id member, struct why *why
     members_done(&next);
 }
 
+/* Proposes the table in which the blank node `found` replaces the member `row`, or logs why that must wait. */
+static void propose_replacement(struct node *node, const struct members_row *row, const struct node_found *found)
+{
+    const struct members *table = &node->membership->table;
+    struct members next = {0};
+    struct why why = {0};
+    node_id id = change_choose_id(table, found->node);
+    if (plan_replacement(node, row, id, &next, &why) != OK) {
+        log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node", "a node has lost its data, and cannot be replaced yet",
+                  "name=%s detail=%s", row->name, LOG_QUOTED(why.text));
+        members_done(&next);
+        return;
+    }
+
+    assert(node->options.auto_replace);
+    assert(members_find(table, id) == NULL); /* it has never voted under this id */
+    assert(members_find(&next, row->id)->state == MEMBERS_LEAVING);
+
+    /* Record the data directory now, so that a second loss of the disk is noticed even before the successor has
+     * joined. */
+    struct members_row *successor = members_find(&next, id);
+    successor->incarnation = found->incarnation;
+    successor->feature_level = found->feature_level;
+
+    if (change_propose(node, &next) == OK) {
+        log_warn("node", "a node has lost its data, replacing it", "name=%s node=%u replaces=%u", row->name,
+                 (unsigned)id, (unsigned)row->id);
+    }
+    members_done(&next);
+}
+
 bool replace_found(struct node *node, uint64_t number, const struct node_found *found)
 {
     struct membership *membership = node->membership;
@@ -188,30 +218,7 @@ bool replace_found(struct node *node, uint64_t number, const struct node_found *
     if (row->incarnation == 0 && !notes_of(node, node_find_peer(node, row->id))->has_new_directory)
         return true;
 
-    /* Replace the member. */
-    struct members next = {0};
-    struct why why = {0};
-    node_id id = change_choose_id(&membership->table, found->node);
-    if (plan_replacement(node, row, id, &next, &why) != OK) {
-        log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node", "a node has lost its data, and cannot be replaced yet",
-                  "name=%s detail=%s", row->name, LOG_QUOTED(why.text));
-    } else {
-        struct members_row *new = members_find(&next, id);
-        assert(node->options.auto_replace);
-        assert(members_find(&membership->table, id) == NULL); /* it has never voted under this id */
-        assert(members_find(&next, row->id)->state == MEMBERS_LEAVING);
-
-        /* Record the data directory now, so that a second loss of the disk is noticed even before the new member has
-         * joined. */
-        new->incarnation = found->incarnation;
-        new->feature_level = found->feature_level;
-
-        if (change_propose(node, &next) == OK) {
-            log_warn("node", "a node has lost its data, replacing it", "name=%s node=%u replaces=%u", row->name,
-                     (unsigned)id, (unsigned)row->id);
-        }
-    }
-    members_done(&next);
+    propose_replacement(node, row, found);
     return true;
 }
 
@@ -276,7 +283,7 @@ void replace_each_second(struct node *node)
             continue;
 
         notes->was_refused = false;
-        uint64_t number = ++membership->probes;
+        uint64_t number = ++membership->probes_count;
         if (node->world.probe(node->world.arg, number, peer->member.address)) {
             membership->suspect = peer->member.id;
             membership->suspect_probe = number;

@@ -86,7 +86,7 @@ static enum cluster_stage find_stage(const struct node *node)
     return is_restored_alone(node) ? CLUSTER_ALONE : CLUSTER_ESTABLISHED;
 }
 
-/* Whether this node has served with a majority for LIVING_MS, and has not stopped doing so for that long. */
+/* Whether this node has served with a majority for at least LIVING_MS, and last did so less than LIVING_MS ago. */
 static bool is_living(const struct node *node)
 {
     const struct restored *restored = &node->membership->restored;
@@ -168,9 +168,8 @@ bool node_is_asking(const struct node *node)
 
 /* ---- giving way ------------------------------------------------------------------------------ */
 
-/* Stores that this unused node was turned away. Writes and syncs at once, blocking the event loop, and not with the
- * next job of the disk thread. So the node takes no request and adds no node between meeting the relative and its
- * exit. */
+/* Stores that this unused node was turned away. Unlike other marks, this one is written and synced at once, blocking
+ * the event loop. If the loop went on, the node could take a request or add a node before it exits. */
 static enum err store_turned_away(struct node *node, struct why *why)
 {
     struct store_batch *batch = store_batch_new(node->store);
@@ -260,6 +259,8 @@ static void resume_if_alarm_cleared(struct node *node)
 
     restored->is_stopped = false;
     end_turned_away(node);
+
+    /* Remove the mark that would stop the node again after a restart. */
     store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_SUCCESSOR, BYTES_NONE);
     disk_want_sync(node);
     rejection_update(node);
@@ -360,33 +361,49 @@ static void report_relatives(struct node *node)
 
 /* ---- start and ticks ------------------------------------------------------------------------- */
 
+/* Reads the mark that says whether this node is unused, was turned away, or both. `value` is a buffer for the read. */
+static enum err read_unused_mark(struct node *node, struct store_value *value)
+{
+    struct bytes mark;
+    enum err err =
+        store_get_slot_value(node->store, /* snapshot */ NULL, /* slot */ 0, STORE_SLOT_UNUSED, value, &mark);
+    if (err != OK)
+        return err == ERR_NOT_FOUND ? OK : err;
+
+    /* The third value, MARK_UNUSED_TURNED_AWAY, sets both flags. */
+    bool is_only_unused = bytes_is_equal(mark, bytes_of_string(MARK_UNUSED));
+    bool is_only_turned_away = bytes_is_equal(mark, bytes_of_string(MARK_TURNED_AWAY));
+    node->membership->restored.is_unused = !is_only_turned_away;
+    node->membership->restored.was_turned_away = !is_only_unused;
+    return OK;
+}
+
+/* If this node had stopped for a relative before its restart, stops it again. The mark of a stop is the address of the
+ * relative. `value` is a buffer for the read. */
+static enum err stop_again_if_marked(struct node *node, struct store_value *value)
+{
+    struct bytes mark;
+    enum err err =
+        store_get_slot_value(node->store, /* snapshot */ NULL, /* slot */ 0, STORE_SLOT_SUCCESSOR, value, &mark);
+    if (err != OK)
+        return err == ERR_NOT_FOUND ? OK : err;
+
+    char address[NODE_ADDRESS_MAX_BYTES];
+    (void)snprintf(address, sizeof(address), "%.*s", (int)MIN(mark.len, sizeof(address) - 1), (const char *)mark.data);
+    stop_serving(node, address);
+    return OK;
+}
+
 enum err restored_boot(struct node *node, struct why *why)
 {
     struct store_value value;
-    struct bytes stored;
     store_value_init(&value);
-
-    /* MARK_UNUSED_TURNED_AWAY sets both flags, and each of the other two marks sets one. */
-    enum err err =
-        store_get_slot_value(node->store, /* snapshot */ NULL, /* slot */ 0, STORE_SLOT_UNUSED, &value, &stored);
-    if (err == OK) {
-        node->membership->restored.is_unused = !bytes_is_equal(stored, bytes_of_string(MARK_TURNED_AWAY));
-        node->membership->restored.was_turned_away = !bytes_is_equal(stored, bytes_of_string(MARK_UNUSED));
-    }
-
-    /* If this node had stopped for a relative, it stops again. That mark has the relative's address. */
-    if (err == OK || err == ERR_NOT_FOUND)
-        err =
-            store_get_slot_value(node->store, /* snapshot */ NULL, /* slot */ 0, STORE_SLOT_SUCCESSOR, &value, &stored);
-    if (err == OK) {
-        char address[NODE_ADDRESS_MAX_BYTES];
-        (void)snprintf(address, sizeof(address), "%.*s", (int)MIN(stored.len, sizeof(address) - 1),
-                       (const char *)stored.data);
-        stop_serving(node, address);
-    }
-
+    enum err err = read_unused_mark(node, &value);
+    if (err == OK)
+        err = stop_again_if_marked(node, &value);
     store_value_done(&value);
-    if (err == OK || err == ERR_NOT_FOUND)
+
+    if (err == OK)
         return OK;
     return why_set(why, err, "cannot read the marks of a restore: %s", err_sentence(err));
 }

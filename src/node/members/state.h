@@ -40,8 +40,8 @@ enum removal {
 };
 
 struct slot_membership {
-    raft_index applied[3]; /* the applied index now, 1 s ago and 2 s ago; 0: unknown */
-    uint64_t settled;      /* the latest table revision at which the slot was settled */
+    raft_index applied[3];     /* the applied index now, 1 s ago and 2 s ago; 0: unknown */
+    uint64_t settled_revision; /* the latest table revision at which the slot was settled */
 
     enum removal removal;
     bool is_asking; /* the leader was asked, and has not answered yet */
@@ -74,7 +74,7 @@ struct offer {
 /* State of grow.c, with which a cluster of one node probes the other nodes of 'cluster.members'. */
 struct growth {
     uint64_t probe_number;                /* number of the pending probe; 0: none */
-    uint32_t probed_at;                   /* index of the probed node in options.members */
+    uint32_t probed_index;                /* index of the probed node in options.members */
     bool are_all_addable;                 /* every node probed so far in this pass over the list can be added */
     bool has_probed_all;                  /* every listed node has been probed at least once since startup */
     bool is_addable[NODE_MEMBERS_MAX];    /* by index in options.members: the result of the last probe */
@@ -145,12 +145,12 @@ struct membership {
     uint64_t suspect_probe; /* number of the pending probe; 0: none */
     uint32_t suspect_turn;  /* round-robin counter that chooses the next peer to probe */
 
-    struct owed operation; /* on slot 0's leader: since when the number of settled slots has not changed */
-    uint32_t settled;      /* the number of settled slots at the last check */
+    struct owed operation;  /* on slot 0's leader: since when the number of settled slots has not changed */
+    uint32_t settled_count; /* the number of settled slots at the last check */
 
     uint64_t started_ms;
-    uint64_t probes;    /* number of probes sent since startup */
-    uint32_t questions; /* number of pending NODE_CALL_GONE calls (remove_replica.c) */
+    uint64_t probes_count;    /* number of probes sent since startup */
+    uint32_t questions_count; /* number of pending NODE_CALL_GONE calls (remove_replica.c) */
 };
 
 static inline struct slot_membership *membership_of(const struct group *group)
