@@ -128,6 +128,35 @@ static bool must_give_up_vote(const struct raft_status *status, node_id id)
     return wire_ids_have(config->voters, 2, id) && wire_ids_have(config->voters, 2, status->self);
 }
 
+/* Sets *ret to the configuration of step 1: the present voters stay, and the other nodes of the place become learners
+ * as far as they are reachable. Returns how many of those other nodes are not ready to vote yet. */
+static uint32_t make_learner_config(const struct group *group, const struct raft_status *status,
+                                    struct raft_config *ret)
+{
+    const struct raft_config *config = &status->config;
+    *ret = (struct raft_config){.voters_count = config->voters_count};
+    memcpy(ret->voters, config->voters, sizeof(ret->voters));
+
+    uint32_t unready_count = 0;
+    for (uint8_t i = 0; i < group->place.count; i++) {
+        node_id id = group->place.ids[i];
+
+        /* If the other one of two voters is damaged, this leader votes alone, and that node becomes a learner below. */
+        if (must_give_up_vote(status, id)) {
+            ret->voters[0] = status->self;
+            ret->voters[1] = 0;
+            ret->voters_count = 1;
+        }
+        if (wire_ids_have(ret->voters, ret->voters_count, id))
+            continue;
+
+        unready_count += !may_become_voter(group, status, id);
+        if (is_reachable(group, config, id))
+            add_id(ret->learners, &ret->learners_count, id);
+    }
+    return unready_count;
+}
+
 /* Sets *ret to the configuration that the member table asks for: the nodes of `place` as voters, and no learners.
  * Keeps this node as a voter if the rows of all those voters are damaged, because none of them could lead. */
 static void make_final_config(const struct raft_status *status, const struct members_place *place,
@@ -158,34 +187,18 @@ static bool next_step(const struct group *group, const struct raft_status *statu
     assert(status->config.voters_old_count == 0);
     const struct raft_config *config = &status->config;
     const struct members_place *place = &group->place;
-    struct raft_config target = {0};
 
-    /* Build `target`, the configuration of step 1. The voters stay as they are for now, unless the other one of two is
-     * damaged. The nodes of the place that do not vote in `target` become learners. */
-    memcpy(target.voters, config->voters, sizeof(target.voters));
-    target.voters_count = config->voters_count;
-    uint32_t unready_count = 0, complete_count = 0;
-    for (uint8_t i = 0; i < place->count; i++) {
-        node_id id = place->ids[i];
-        complete_count += is_complete(group, status, id);
-        if (must_give_up_vote(status, id)) {
-            target.voters[0] = status->self;
-            target.voters[1] = 0;
-            target.voters_count = 1;
-        }
-        if (!wire_ids_have(target.voters, target.voters_count, id)) {
-            unready_count += !may_become_voter(group, status, id);
-            if (is_reachable(group, config, id))
-                add_id(target.learners, &target.learners_count, id);
-        }
-    }
-
+    struct raft_config target;
+    uint32_t unready_count = make_learner_config(group, status, &target);
     *ret = (struct config_step){
         .config = target, .is_move = is_moving(group, &target), .begins_move = has_new_learner(config, &target)};
     if (!is_same_config(config, &target))
         return true; /* step 1 */
 
     /* The voters change only when all new ones are ready, and a majority of the place is complete. */
+    uint32_t complete_count = 0;
+    for (uint8_t i = 0; i < place->count; i++)
+        complete_count += is_complete(group, status, place->ids[i]);
     if (unready_count > 0 || complete_count <= place->count / 2u)
         return false;
     make_final_config(status, place, &ret->config);
