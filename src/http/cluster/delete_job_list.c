@@ -172,7 +172,7 @@ static void list_job_if_selected(struct request *req, struct delete_job_listing 
         listing->listed_count++;
 }
 
-/* Ends a round in which the first `examined_count` candidates were examined. Then ends the page, or begins another round. */
+/* Ends a round that has examined the first examined_count candidates. Then ends the page, or begins another round. */
 static void end_round(struct request *req, struct delete_job_listing *listing, uint32_t examined_count)
 {
     struct job_list *list = listing->list;

@@ -134,8 +134,8 @@ static void write_comparisons(struct buf *out, const char *prefix, const struct 
                              metrics->checks_ok_total, metrics->checks_diverged_total, metrics->checks_unchecked_total);
 }
 
-/* Writes when the TLS certificates expire. peers_expiry_s is that time for the connections between nodes; 0: they have no
- * TLS. */
+/* Writes when the TLS certificates expire. peers_expiry_s is that time for the connections between nodes; 0: they have
+ * no TLS. */
 static void write_certificates(struct request *req, const char *prefix, uint64_t peers_expiry_s)
 {
     static const char name[] = "certificate_expiry_timestamp_seconds";

@@ -112,8 +112,8 @@ static void ask_for_lags(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
     *ret = (struct msg_query){.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {progress, state->count}};
 }
 
-/* The scan's `visit`. Slot scan->slot has answered since when each consumer's oldest unconfirmed delete has waited, or 0
- * if there is none. Keeps the earliest time of all slots in pending_since_ms. */
+/* The scan's `visit`. The slot has answered since when each consumer's oldest unconfirmed delete has waited, or 0 if
+ * there is none. Keeps the earliest time of all slots in pending_since_ms. */
 static enum err take_lags(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct consumers_request *state = req->state;
@@ -170,8 +170,8 @@ static void write_string_or_null(struct buf *out, const char *key, struct bytes 
         jwrite_member_null(out, key);
 }
 
-/* Writes a consumer as a JSON object, without its cursor and without the closing brace. pending_since_ms: since when its
- * oldest unconfirmed delete has waited; 0: there is none. */
+/* Writes a consumer as a JSON object, without its cursor and without the closing brace. pending_since_ms: since when
+ * its oldest unconfirmed delete has waited; 0: there is none. */
 static void write_summary(struct request *req, const struct consumer_state *item, uint64_t pending_since_ms)
 {
     const struct consumer *consumer = &item->stated;

@@ -30,9 +30,9 @@ struct slot_commands {
 static void send_to_pending(struct request *req);
 static void send_group(struct request *req);
 
-/* Replies when a slot has failed; `applied_count` other slots have applied the command. If that is none, or the error is a
- * fault of the server, the reply has the error of the failed call. Otherwise it has ERR_OUTCOME_UNKNOWN, and asks
- * the client to repeat the request. */
+/* Replies when a slot has failed; applied_count other slots have applied the command. If that is none, or the error is
+ * a fault of the server, the reply has the error of the failed call. Otherwise it has ERR_OUTCOME_UNKNOWN, and asks the
+ * client to repeat the request. */
 static void reply_failure(struct request *req, const struct node_call *failed, uint32_t applied_count)
 {
     const struct slot_commands *state = req->state;

@@ -79,8 +79,8 @@ static void take_mail(struct loop *loop)
     }
 }
 
-/* Waits for events until next_ms (0: no limit), and handles them. Does not wait if has_work_left is set or the mailbox is
- * not empty. */
+/* Waits for events until next_ms (0: no limit), and handles them. Does not wait if has_work_left is set or the mailbox
+ * is not empty. */
 static void poll_sources(struct loop *loop, bool has_work_left, uint64_t next_ms)
 {
     struct epoll_event events[EVENTS_MAX];
