@@ -17,6 +17,9 @@ from .model import DAY, MARK, marks_in
 from .trends import Trends
 
 BACKUP_DAYS = 8  # the schedule keeps a week of full backups
+# The name of a guest leaves after about 33 days: one for her message, 30 for its record, and two purges. A node looks
+# for old records every ten real seconds, which are several days here, and a late certificate keeps records for 7 more.
+GUEST_DAYS = 48
 ROW_KINDS = ("channel", "message", "deleted", "delete", "dedup", "user_channel", "delete_job")
 PROBES = {  # their cost must not grow
     "page": ("GET", "/v1/channels/2/acme-archive/messages?limit=40", None),
@@ -89,14 +92,12 @@ class Auditor:
     # ---- files -----------------------------------------------------------------------------------
     def check_nodes(self):
         """No file has what was certified, or was deleted more than a day ago. No alert fires, so no purge is late."""
+        gone = {guest.name for tenant in self.life.tenants for guest in tenant.guests if guest.free_days > GUEST_DAYS}
         for node in self.site.nodes:
             found = marks_in(node.data_dir)
             check(not self.overdue(found), f"{node.name} has what is gone: {shortened(self.overdue(found))}")
 
-        # The message of a guest expires within a day, a hold lasts 33, and the delete log keeps its records for 30.
-        guests = {mark: path for mark, path in found.items() if "guest" in mark}
-        if self.life.today > 80:
-            left = self.graves.overdue(guests, (), 70 * DAY)
+            left = {mark: path for mark, path in found.items() if mark in gone}
             check(not left, f"files have the names of guests whose messages have expired: {shortened(left)}")
 
     def check_copies(self):

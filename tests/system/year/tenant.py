@@ -71,6 +71,15 @@ class Hold:
     erasures: list = dataclasses.field(default_factory=list)
 
 
+@dataclasses.dataclass
+class Guest:
+    """free_days: the days since her message on which nothing could keep her name: no hold, and no node down."""
+
+    name: str
+    room: Room
+    free_days: int = 0
+
+
 class Tenant:
     """language: "python" or "node". is_limited: its token allows only its own prefix."""
 
@@ -99,6 +108,7 @@ class Tenant:
         self.directs = {}  # user: her own room, which has her name
         self.imported = None  # (Room, the lines of its file)
         self.hold, self.erasures = None, []
+        self.guests = []
         self.ended_rooms = 0
         self.sent_today = []  # (room, seq, Message) for retries
         self.ledger = self.prefix + "/sweep.json"
@@ -164,6 +174,7 @@ class Tenant:
         """One day. It goes on slowly until has_ended(seconds to wait), so that the operator's work meets traffic."""
         self.sent_today = []
         self.follow_hold()
+        self.count_free_day()
         self.fetch_certificates()
 
         for _ in range(STEPS_A_DAY):
@@ -259,9 +270,16 @@ class Tenant:
 
     def do_guest(self):
         """A person writes once, and is never erased."""
-        guest = self.new_mark("guest")
-        self.life.graves.add([guest])
-        self.send(self.random.choice(self.chats), self.new_message(guest), TTLS[0])
+        guest = Guest(self.new_mark("guest"), self.random.choice(self.chats))
+        self.guests.append(guest)
+        self.send(guest.room, self.new_message(guest.name), TTLS[0])
+
+    def count_free_day(self):
+        """A name stays while its room is held or a node is down (docs/guides/retention.md). Holds can follow each
+        other, so no number of calendar days is a limit."""
+        if all(node.is_running() for node in self.life.site.nodes):
+            for guest in self.guests:
+                guest.free_days += not guest.room.is_held
 
     def do_file(self, room=None):
         room, message = room or self.random.choice(self.chats), self.new_message()
