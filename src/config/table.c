@@ -189,14 +189,15 @@ static enum err check_text(const struct config_row *row, const char *text, struc
 /* Returns whether `text` is one of the words in `choices`, which has the form "a|b|c". */
 static bool is_choice(const char *choices, const char *text)
 {
-    size_t len = strlen(text);
-    for (const char *at = choices; at != NULL && len > 0;) {
-        if (strncmp(at, text, len) == 0 && (at[len] == '|' || at[len] == '\0'))
+    const char *word = choices;
+    for (;;) {
+        size_t len = strcspn(word, "|");
+        if (len == strlen(text) && memcmp(word, text, len) == 0)
             return true;
-        at = strchr(at, '|');
-        at = at != NULL ? at + 1 : NULL;
+        if (word[len] == '\0')
+            return false;
+        word += len + 1;
     }
-    return false;
 }
 
 void config_table_set_string(const char **field, const char *text)

@@ -137,6 +137,7 @@ START_TEST(test_values_out_of_range)
     expect_refusal(load_with(NULL, NULL, WORDS("--dedup-window=0s")), "from 1h to 365d, not 0s");
     expect_refusal(load_with(NULL, NULL, WORDS("--log-level=loud")), "one of error|warn|info|debug");
     expect_refusal(load_with(NULL, NULL, WORDS("--log-level=")), "one of error|warn|info|debug");
+    expect_refusal(load_with(NULL, NULL, WORDS("--log-level=warn|info")), "one of error|warn|info|debug");
     expect_refusal(load_with(NULL, NULL, WORDS("--auth-allow-insecure=yes")), "true or false");
     expect_refusal(load_with(NULL, NULL, WORDS("--data-dir=")), "must have 1 to 4096 bytes, not 0");
     expect_refusal(load_with(NULL, NULL, WORDS("--data-dir=a\nb")), "control characters");
