@@ -25,6 +25,7 @@ bool admission_is_full(const struct node *node)
 
 bool admission_take(struct node *node, struct node_call *call)
 {
+    /* Only commands are limited. is_admitted tells admission_release that the call was counted. */
     call->priv.is_admitted = call->kind == NODE_CALL_COMMAND;
     if (!call->priv.is_admitted)
         return true;

@@ -41,8 +41,8 @@ bool checked_allows(struct group *group, struct node_call *call)
 {
     struct group_calls *calls = group->calls;
 
-    /* With other voters no check is needed, but a command must not overtake those that wait. A command whose turn
-     * has come after waiting here has is_checked set. */
+    /* Two kinds of commands pass at once: one that has already waited here (is_checked), and one that needs no check
+     * because the slot has other voters, if it overtakes no waiting command. */
     bool is_first = list_is_empty(&calls->unchecked);
     if (call->priv.is_checked || (is_first && !group_is_only_voter(group)))
         return true;
@@ -76,8 +76,6 @@ static void wait_for_rows(struct group *group, struct node_call *call)
     list_append(&group->node->calls->fetching, &call->priv.link);
 }
 
-/* Prefetched rows can leave the cache before the call is restarted, and are then read again. The number of prefetches
- * is limited because the rows may never be in the cache together: they may be too many, or one may be damaged. */
 bool checked_has_rows(struct group *group, struct node_call *call, reads_function *read, uint64_t arg)
 {
     if (call->priv.fetches >= NODE_PREFETCH_ROUNDS)
@@ -92,8 +90,9 @@ bool checked_has_rows(struct group *group, struct node_call *call, reads_functio
 
 struct blob *checked_payload(struct group *group, struct node_call *call)
 {
-    /* msg_withhold returns a copy of the command without the payloads that must not reach the log, or NULL if there
-     * are none. It may need rows. After the last allowed prefetch, read them on the loop, even if that blocks. */
+    /* Both branches set `stripped` to a copy of the command without those payloads, and leave it NULL if there are
+     * none. That may need rows from disk. reads_withhold then starts a prefetch instead. msg_withhold blocks the loop,
+     * and so is used only after the last allowed prefetch. */
     struct blob *withheld = NULL;
     if (call->priv.fetches >= NODE_PREFETCH_ROUNDS)
         withheld = msg_withhold(group->node->msg, group->slot, blob_bytes(call->command));
@@ -129,6 +128,8 @@ static void resume_commands(struct group_calls *calls)
     for (struct list *item = list_first(&calls->unchecked); item != NULL; item = list_first(&calls->unchecked)) {
         struct node_call *call = WAITER_OF(item);
         struct why why;
+
+        /* A command without a prefetch has passed its check, and has only waited for its turn. */
         enum err err = call->priv.prefetch == NULL ? OK : prefetch_result(call->priv.prefetch, &why);
         if (err == ERR_WOULD_WAIT)
             return;

@@ -32,8 +32,8 @@ struct fan_part {
     bool is_member; /* `to` is a member of the slot, not a former replica */
 };
 
-/* Counts one part as ended, or the end of the starting of parts. After the last of these, ends the original call (or
- * lets on_all do so), and frees the fan. */
+/* Drops one reference to the fan. Each unfinished part has one, and so has fan_out while it starts the parts. After the
+ * last, ends the original call (or lets on_all do so), and frees the fan. */
 static void fan_release(struct fan *fan)
 {
     assert(fan->unfinished > 0);

@@ -97,9 +97,9 @@ void forward_lost(struct node *node, node_id peer)
     }
 }
 
-/* Called when the slot has a new leader. Shortens the deadline of calls that were sent to a former leader, and
- * redirects such reads. The former leader either answers soon, or is cut off and never answers. A NODE_CALL_JOB is
- * for one node, whoever leads. */
+/* Called when the slot has a new leader, for the calls that were sent to a former one. That node either answers soon,
+ * or is cut off and never answers. So a read goes to the new leader. Any other call may already have had an effect, and
+ * only gets a shorter deadline. */
 void forward_leader_changed(struct group *group)
 {
     struct node *node = group->node;
@@ -284,7 +284,8 @@ static bool decode_request(struct node *node, const struct call_request *request
 
 node_id forward_sender(const struct node *node, const struct node_call *call)
 {
-    /* A call from another node is recognized by its callback, whose argument has the sender. */
+    /* forward_receive gives each call from another node the callback remote_done, and a struct remote_call as its
+     * argument. */
     return call->on_done == remote_done ? ((const struct remote_call *)call->arg)->from : node->options.id;
 }
 

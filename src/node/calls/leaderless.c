@@ -13,8 +13,8 @@
 #include "node/calls/state.h"
 #include "node/limits.h"
 
-/* Returns whether leadership is changing now, or the last leader was lost only recently. Asks the Raft core, because
- * group->leader changes only when ready.c processes the core's output. */
+/* Returns whether leadership is changing now, or the last leader was lost only recently. The core has the current
+ * leader. group->leader is a copy, which the event loop updates a moment later. In both, 0 means none. */
 static bool is_between_leaders(const struct group *group)
 {
     const struct node *node = group->node;
@@ -22,13 +22,13 @@ static bool is_between_leaders(const struct group *group)
     raft_status(group->raft, &status);
 
     if (status.leader != 0 && status.leader != group->leader)
-        return true; /* group->leader will be updated in this turn */
+        return true; /* a new leader has just been elected */
     if (status.role == RAFT_LEADER)
         return status.transferring;
     if (status.leader != 0 && status.leader != node->options.id)
         return false;
 
-    /* The core knows no leader. The group may still have the last one, or has lost it at leader_since_ms. */
+    /* There is no leader now. It was lost either just now, so that the copy still has it, or at leader_since_ms. */
     if (group->leader != 0)
         return true;
     return group->leader_since_ms != 0 && node->now_ms - group->leader_since_ms <= NODE_LEADERLESS_MS;

@@ -113,7 +113,7 @@ void query_elsewhere(struct group *group, struct node_call *call)
         return;
     }
 
-    /* During an election, wait for its winner. */
+    /* During an election, wait for its winner. Only a node with a replica sees the slot's elections. */
     if (to == 0 && atomic_load(&group->holds) && leaderless_wait(group, call))
         return;
     if (!send_to_some_member(group, call))
@@ -250,8 +250,8 @@ void query_response(struct group *group, struct node_call *call, const struct ca
     waiter_finish(node, call, err, reason);
 }
 
-/* Whether the number of items in another node's answer is one that the query allows. This is checked only for the
- * two kinds below, whose items belong to the elements of a list in the query. */
+/* Whether another node's answer has a number of items that the query allows. Two kinds of queries contain a list:
+ * CHANGES gets at most one item for each element, and LAGS exactly one. Other kinds are not checked. */
 static bool fits_query(const struct msg_answer *answer, const struct msg_query *query)
 {
     if (query->kind == MSG_QUERY_CHANGES)
@@ -458,14 +458,15 @@ static void remote_read_forget(struct node_background_job *job)
     remote_read_free(CONTAINER_OF(job, struct remote_read, job));
 }
 
-/* Called when the READ call has ended, which means that this node's store is as up to date as requested. Reads the
- * store, or starts the background job that does. Responds without a read if the call was refused, or if a third node
- * has answered it. */
+/* Called when the READ call for another node has ended. That call reads no rows: it only waits until this node's store
+ * is as up to date as requested. So this function reads the store, or starts the background job that does. */
 static void on_read_call_done(struct node_call *call, void *arg)
 {
     struct remote_read *remote = arg;
     remote->err = call->err;
     remote->why = call->why;
+
+    /* There is nothing to read if the call was refused, or was forwarded again and has a third node's answer. */
     if (call->err != OK || call->answer != NULL) {
         remote_read_respond(remote, call->answer == NULL ? BYTES_NONE : blob_bytes(call->answer));
         return;

@@ -35,7 +35,8 @@ void read_publish_current(struct node *node)
         if (status.stale_ticks >= limit_ms / tick_ms)
             continue;
 
-        /* The result is a time of world.boot_ms, which also advances while the machine is suspended. */
+        /* The replica stays current for the rest of the limit. node_is_current compares with a clock that also advances
+         * while the machine is suspended, so convert to that clock. */
         uint64_t now_ms = node->now_ms + node->suspended_ms;
         atomic_store(&group->current_until_ms, now_ms + limit_ms - status.stale_ticks * tick_ms);
     }
@@ -55,8 +56,8 @@ static void read_end(struct group *group, struct node_call *call)
         waiter_finish(group->node, call, OK, NULL);
 }
 
-/* Returns whether the read need not wait any longer: its log index is applied. After a restore, all reads also wait
- * until the messages that have expired since the backup are deleted. */
+/* Returns whether the read need not wait any longer: its log index is applied, and is_restored is not set. That flag
+ * holds back all reads after a restore, until the messages that have expired since the backup are deleted. */
 static bool is_satisfied(const struct group *group, const struct node_call *call)
 {
     return call->priv.index <= group->applied && !group->is_restored;
@@ -135,8 +136,8 @@ static bool is_current_leader(const struct group *group)
     return raft_term_at(group->raft, group->applied) == raft_current_term(group->raft);
 }
 
-/* Returns whether to forward the read although the replica is readable: a follower with a damaged SST file leaves
- * reads to the leader where possible. */
+/* Returns whether to forward the read although the replica is readable: a follower with a damaged SST file leaves reads
+ * to the leader. It keeps those that have no queries to send, or that another node has already forwarded here. */
 static bool prefers_leader(const struct group *group, const struct node_call *call)
 {
     return group->node->has_damaged_table && group->role != RAFT_LEADER && call->read.queries_count > 0 &&

@@ -27,8 +27,8 @@ static enum err propose(struct group *group, struct blob *payload, struct raft_p
     struct raft_entry entry = {.kind = RAFT_ENTRY_DATA, .size_bytes = payload->len, .payload = payload};
     enum err err = raft_propose(group->raft, &entry, 1, ret_pos);
     if (err == OK) {
-        /* These two commands erase names. upkeep/sender_sweep.c must not bring a name that it has read earlier back
-         * into the log. */
+        /* These two commands erase names of users or channels. Background work (upkeep/sender_sweep.c) reads such
+         * names, and later puts them into a command. This index tells it that what it has read may be erased since. */
         uint8_t kind = command_kind_of(blob_bytes(payload));
         if (kind == COMMAND_DELETE_JOB || kind == COMMAND_FORGET)
             group->last_name_removal = ret_pos->index;
@@ -49,10 +49,13 @@ enum err route_propose_own(struct group *group, const struct command *command, s
     /* A change of the members does not need the cluster time. So nodes can be removed even if the time is unknown
      * because they are down. */
     bool has_time = time_is_known(node) || command->kind == COMMAND_MEMBERS;
+
+    /* space_has_share: only so many bytes may enter the log between two measurements of the free disk space. */
     if (!has_time || space_is_exhausted_for(group, command->kind) || !space_has_share(node))
         return ERR_BUSY;
 
-    enum err err = command_check(command, NULL); /* its names can come from stored rows */
+    /* Validate even this node's own command, because the names in it can come from stored rows. */
+    enum err err = command_check(command, NULL);
     return err == OK ? propose(group, command_encode(command), ret_pos) : err;
 }
 
@@ -78,9 +81,8 @@ static void pass_to_leader(struct group *group, struct node_call *call)
         waiter_finish(group->node, call, ERR_NO_LEADER, NULL);
 }
 
-/* Returns whether this leader has applied no entry beyond the log that it had at its start. Until it has, it may not
- * know all blocked users and deletes that it knew before the restart. It would then let payloads into the log that
- * must be kept out of it, such as those of blocked users (msg_withhold). */
+/* Returns whether this leader is still applying the log that it found when its process started: it has applied no entry
+ * after last_at_start, the last index of that log (0 if it was empty). */
 static bool is_replaying_log(const struct group *group)
 {
     return group->last_at_start > 0 && group->applied <= group->last_at_start;
@@ -121,6 +123,9 @@ static void propose_call(struct group *group, struct node_call *call)
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
         return;
     }
+
+    /* Some payloads must not reach the log, such as those of blocked users. A restarted leader knows all blocks and
+     * deletes again only when it has applied its old log. */
     if (is_replaying_log(group) && command_kind_of(blob_bytes(call->command)) == COMMAND_APPEND) {
         route_postpone(group, call, ERR_BUSY, "the leader has just started, and is still applying its log");
         return;
@@ -180,9 +185,9 @@ void route_command(struct group *group, struct node_call *call)
                        "the leader does not know the time: see its alarm clock_unconfirmed");
 }
 
-/* Returns whether `peer` is more up to date than `other`. The applied index counts first, and then the last entry
- * that they have received (match). That is because a node whose reads hang has all entries but does not apply them,
- * and needs some seconds to notice that itself. */
+/* Returns whether `peer` is more up to date than `other`. The applied index decides, because a node whose disk reads
+ * hang still receives all entries, but does not apply them. The last entry that each is known to have received (match)
+ * breaks a tie, and also caps its applied index. */
 static bool is_further(const struct raft_progress_status *peer, const struct raft_progress_status *other)
 {
     raft_index peer_applied = MIN(peer->applied, peer->match), other_applied = MIN(other->applied, other->match);
@@ -211,8 +216,7 @@ void route_transfer(struct group *group, struct node_call *call)
         return;
     }
 
-    /* transfer.to 0 leaves the choice of the new leader to this node. Choose the text of a refusal now, because that
-     * field is about to be filled in. */
+    /* transfer.to 0 leaves the choice of the new leader to this node. */
     const char *text = call->transfer.to != 0 ? "that node cannot lead this slot: it must be a voter that is up, "
                                                 "has not lost data, and has no slow disk"
                                               : "no other voter of this slot is up and has all entries";
@@ -250,7 +254,8 @@ void route_retry_all(struct node *node)
 
 bool route_to_leader(struct group *group, struct node_call *call)
 {
-    /* Ask the core too: it may have stepped down in this turn, and group->role follows only in ready.c. */
+    /* group->role is a copy that the event loop updates later. So ask the core too, which may just have stepped
+     * down. */
     if (group->role == RAFT_LEADER && raft_role(group->raft) == RAFT_LEADER)
         return false;
 
@@ -287,7 +292,7 @@ void route_drain(struct node *node)
             group_dirty(group);
     }
 
-    /* Tell the cores that this node does not want to lead again. */
+    /* disk_report tells each core whether this node is willing to lead. A node that is stopping is not. */
     disk_report(node);
 }
 

@@ -85,7 +85,7 @@ void waiter_end_all(struct node *node); /* ends all open calls because the node 
 /* Returns whether the command may be proposed now. If not, the call was refused, or waits for a prefetch and is then
  * restarted. */
 bool checked_allows(struct group *group, struct node_call *call);
-void checked_release_prefetch(struct node_call *call); /* releases the call's prefetch */
+void checked_release_prefetch(struct node_call *call);
 
 /* ---- leaderless.c ---------------------------------------------------------------------------- */
 /* These functions let a call wait for the next leader. They return false if it cannot wait: the caller must then

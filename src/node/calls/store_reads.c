@@ -35,12 +35,13 @@ static enum err check_read(struct node *node, uint32_t slot, enum err err, struc
     if (slot >= node->groups_count || err == ERR_DISK_FAILED)
         return err;
 
-    /* A node that the cluster does not accept (rejection) serves nothing. Damage is reported as such only if this is
-     * the only copy. Otherwise the client is sent to another node. */
+    /* A node that the cluster does not accept, such as a removed one, serves nothing. */
     const struct group *group = &node->groups[slot];
     enum err rejection = node_rejection(node);
     if (rejection != OK)
         return why_set(why, rejection, "%s", err_sentence(rejection));
+
+    /* ERR_UNREADY sends the client to another node. That also helps after damage, unless this is the only copy. */
     const char *reason = unready_reason(group);
     if (err == ERR_CORRUPT && !group_has_only_copy(group))
         reason = READ_DAMAGED;
@@ -104,10 +105,9 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
 {
     uint32_t slot = query_slot(node, query);
 
-    /* Complete a copy of the query with what only the node knows. */
     struct msg_query completed = *query;
-    /* Answer despite damaged rows only if this is the only copy. Otherwise fail, because another member may have the
-     * rows intact. */
+    /* Complete a copy of the query with what only the node knows. The flags lists_damaged and takes_damaged allow an
+     * answer despite damaged rows. That is only for the slot's only copy, since another member may have them intact. */
     bool has_only_copy = slot < node->groups_count && group_has_only_copy(&node->groups[slot]);
     if (query->kind == MSG_QUERY_PAGE)
         completed.page.lists_damaged &= has_only_copy;
@@ -121,7 +121,10 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
         completed.rules.now_ms = node_time_ms(node);
 
     enum err err = msg_ask(node->msg, &completed, arena, ret, why);
-    if (store_would_have_waited()) { /* the query skipped rows that are not in memory; do not report them as damaged */
+
+    /* If the caller has forbidden disk reads (node_try_ask), rows that are not in memory were skipped. They are not
+     * damaged, whatever the answer says. */
+    if (store_would_have_waited()) {
         *ret = (struct msg_answer){.err = ERR_WOULD_WAIT};
         return why_set(why, ERR_WOULD_WAIT, "%s", err_sentence(ERR_WOULD_WAIT));
     }

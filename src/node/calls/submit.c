@@ -52,12 +52,12 @@ static enum err check_call(const struct node *node, struct node_call *call, stru
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return refuse(call, ERR_STOPPING, NULL, why);
 
-    /* A node that the cluster does not accept refuses all calls, with two exceptions. */
+    /* A node that the cluster does not accept refuses all calls, except those that can end this state. */
     enum err err = node_rejection(node);
     if (err == ERR_NEW_DIRECTORY && call->kind == NODE_CALL_ANNOUNCE)
         return OK; /* the announced member table may make this node a new member */
     if (err == ERR_REPLACED && call->kind == NODE_CALL_JOB)
-        return OK; /* an operator lists and clears the alarms of all nodes through one of them */
+        return OK; /* such a call lets an operator list and clear this node's alarms */
 
     /* is_disputed: a node of 'cluster.members' has data of another cluster, so a write here might go to the wrong
      * one. */

@@ -84,9 +84,10 @@ static bool take_log_index(void *log_index, const struct job_entry *entry)
     return false;
 }
 
-/* Prefetches the rows of a job in all slots of which this node has a replica. The loop also calls this function,
- * with waiting for the disk forbidden, to find out whether a prefetch is needed. It then stops at the first row that
- * is not in memory. */
+/* Prefetches the rows that read_job needs, in all slots of which this node has a replica.
+ *
+ * To find out whether a prefetch is needed at all, the loop first runs this function itself, in a mode in which the
+ * store does not read from disk. store_would_have_waited then becomes true at the first row that is not in memory. */
 static void prefetch_job(struct node *node, slot_id unused, uint64_t id_hash)
 {
     struct store_value value;
@@ -101,7 +102,8 @@ static void prefetch_job(struct node *node, slot_id unused, uint64_t id_hash)
         if (!atomic_load(&node->groups[slot].holds))
             continue;
 
-        /* Only the hash of the id fits into the argument, so the job's row must supply the id for read_job. */
+        /* read_job needs the job's id, but a prefetch has only one number as its argument. So the hash of the id leads
+         * to the job's log index, and that to its row, which has the id. */
         enum err err =
             store_visit_jobs(node->store, NULL, slot, jobs_with_id_hash(id_hash), take_log_index, &log_index);
         if (err == OK)
@@ -164,8 +166,7 @@ static struct certificate_slot describe_slot(const struct group *group, const st
                                      .ended_ms = recorded->job.ended_ms};
 }
 
-/* Sets what the statement is about: a delete or a job. `recorded` is what the statement's first slot has recorded.
- * The statement points to a copy in `arena`. */
+/* Sets what the statement is about: a delete or a job. Copies it from `recorded` into `arena`. */
 static void set_subject(const struct node *node, const struct recorded *recorded, bool is_delete, struct arena *arena,
                         struct certificate_statement *statement)
 {
@@ -183,7 +184,7 @@ static void set_subject(const struct node *node, const struct recorded *recorded
                                     .selection = recorded->job.selection,
                                     .has_blocked = recorded->job.has_blocked,
                                     .slots_count = node->groups_count};
-    selection_withhold(&job->selection); /* omit the user's name, even if the user is blocked */
+    selection_withhold(&job->selection); /* a certificate must not name the erased user */
     statement->job = job;
 }
 
@@ -218,6 +219,8 @@ static enum err add_slots(struct node *node, struct bytes id, struct arena *aren
 
         if (!recorded.proof.is_purged)
             continue;
+
+        /* The statement describes the delete or the job only once, as its first slot has recorded it. */
         if (statement->slots_count == 0)
             set_subject(node, &recorded, is_delete, arena, statement);
         slots[statement->slots_count++] = describe_slot(group, &recorded);

@@ -26,8 +26,7 @@ static void slot_fields(struct codec *codec, struct certificate_slot *slot)
                   &slot->ended_ms, &slot->purged_ms);
 }
 
-/* attested->part is one node's part of the certificate: its statement, its public key and its signature. The statement
- * points to its strings, job and slots as const, so the codec uses their copies in the other fields of `attested`. */
+/* Encodes or decodes one node's part of the certificate: its statement, its public key and its signature. */
 static void attested_fields(struct codec *codec, struct attested *attested)
 {
     struct certificate_job *job = &attested->job;

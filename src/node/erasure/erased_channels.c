@@ -102,8 +102,7 @@ static void add_numbers(struct channel_search *search, struct bytes list)
         map_put_u64(search->numbers, reader_le64(&numbers), search);
 }
 
-/* Adds all channels of the slot that match the type and the prefix of a job's selection. The selection must not have
- * lost its channel id or prefix (selection.withheld). */
+/* Adds all channels of the slot that match the channel type and the prefix of a job's selection. */
 static void add_selected(struct channel_search *search, const struct selection *selection)
 {
     struct store_iter *iter =
@@ -114,9 +113,11 @@ static void add_selected(struct channel_search *search, const struct selection *
     search->is_known &= store_iter_done(iter) == OK;
 }
 
-/* Adds the channels that an ended job covers. Names can be personal data, so a job that ends removes the users and
- * the channel id from its selection, and sometimes the prefix. Its row then lists the channels by their numbers
- * instead. The search fails if that list is not complete. */
+/* Adds the channels that an ended job covers.
+ *
+ * Names can be personal data. So when a job ends, the users, the channel id and sometimes the prefix are removed from
+ * its selection (they are *withheld*). The job's row then lists the channels by their numbers instead, and the search
+ * fails if that list is not complete. Otherwise the selection still says which channels are meant. */
 static void add_channels_of_job(struct channel_search *search, const struct row_delete_job *job)
 {
     if (job_has_users(job)) {
@@ -141,8 +142,8 @@ static bool visit_job(void *arg, const struct job_entry *entry)
     if (!search->is_known)
         return false;
 
-    /* The job counts if it has ended in the range of log indexes that the part purges, and is an erasure or has
-     * removed user rows, without which a later erasure cannot find those channels. */
+    /* Besides erasures, job_concerns_erasures accepts jobs that have removed user rows. A later erasure of the same
+     * user would need those rows to find the user's channels, so these channels are purged now. */
     bool has_ended_in_part = job.ended_index > part->before.erased && job.ended_index <= part->target;
     if (has_ended_in_part && job_concerns_erasures(&job))
         add_channels_of_job(search, &job);
@@ -183,13 +184,14 @@ bool erased_channels_are_complete(struct msg *msg, const struct purge_part *part
     if (msg_get_slot_state(msg, part->slot, &state, NULL) != OK)
         return false;
 
-    /* Above requested_floor, the slot has all records of erasures and all rows of jobs. Below it, some may be
-     * removed. */
+    /* The search needs all records of erasures and all rows of jobs above before.erased. But those up to the log index
+     * requested_floor may have been removed. */
     if (state.requested_floor > part->before.erased)
         return false;
 
-    /* A forgotten channel has neither a name nor user rows, but may have had messages of an erased person. So the
-     * last forgetting of a channel (state.forgotten is its log index) must be purged already. */
+    /* The search cannot find a forgotten channel, which has neither a name nor user rows. Its deleted messages may
+     * still be in the files, unless all deletes are purged up to the log index at which a channel was last
+     * forgotten. */
     return state.forgotten <= part->before.index;
 }
 

@@ -39,12 +39,11 @@ void purge_reread(struct group *group);
 void purge_deleted(struct group *group, const struct msg_delete_result *deleted);
 /* Notes that the whole slot must be purged again. Call it when the next disk job removes the replica's rows. */
 void purge_dropped(struct group *group);
-/* Called when an install begins that brings the rows to log index `index`. `index` can be lower than the index up to
- * which this node has purged: a replica that lost its log can receive older rows than it had, including messages that
- * were already purged here. */
+/* Notes what must be purged because of an install. Call it when the install begins. The new rows are the slot's state
+ * at log index `index`. */
 void purge_replaced(struct group *group, raft_index index, bool is_full);
-/* Called when the next disk job discards log entries that were never applied. Their payloads stay in the log's
- * files until a purge has reached log index `from`. */
+/* Notes that a purge is needed for discarded log entries, whose payloads stay in the log's files. Call it when the next
+ * disk job discards entries that were never applied, beginning at log index `from`. */
 void purge_discarded(struct group *group, raft_index from);
 /* Returns the log index up to which the deletes of this scope are purged from all files of this node; 0 if none is. */
 raft_index purge_get(struct group *group, enum purge_scope scope);
@@ -60,8 +59,8 @@ void proofs_second(struct node *node);                             /* call it on
 void proof_reread(struct group *group);                            /* the slot may have something new to prove */
 void proof_applied(struct group *group, struct msg_proven proven); /* a PROOF command was applied, with this result */
 /* Ends a NODE_CALL_REPLICAS call, with which the leader has asked all nodes how far they have applied and purged the
- * slot. The answers are in call->admin, and the call began in the term call->priv.term. If the answers prove
- * something new, the call ends only when the slot has recorded that. */
+ * slot. The answers are in call->admin. If they prove something new, this proposes a PROOF command, and the call ends
+ * only when that is applied. call->priv.term must be the term in which the call began. */
 void proof_finish_call(struct group *group, struct node_call *call);
 /* For a slot that this node leads: reports to *ret, as overdue work, a delete job whose last change is not yet
  * proven to be applied by every replica. */

@@ -103,9 +103,9 @@ static bool cover_all_nodes(const struct group *group, const struct node_admin *
     return answers->items_count < ARRAY_LEN(answers->items);
 }
 
-/* Returns what the answers prove: the lowest applied, erased and purged index of all nodes. in_question is the log
- * index that the call has asked about. The answers prove nothing above it, because they omit the former replicas
- * that have reached it. */
+/* Returns what the answers prove: the lowest applied, erased and purged index of all nodes, but at most asked_index,
+ * the log index that the call has asked about. A former replica that has purged up to asked_index is left out of the
+ * answers, so they do not say whether it has purged any further. */
 static struct command_proof proof_from(const struct group *group, const struct node_admin *answers,
                                        raft_index in_question)
 {
@@ -129,8 +129,8 @@ static struct command_proof proof_from(const struct group *group, const struct n
     return ret;
 }
 
-/* Whether a new proof up to the log index `proven` covers the index `wanted`, while the slot's proof so far
- * (`recorded`) does not. `wanted` is 0 if nothing is wanted. */
+/* Whether a proof that advances from old_index to new_index thereby reaches wanted_index. False if wanted_index is 0,
+ * which means that nothing is wanted. */
 static bool newly_covers(raft_index proven, raft_index recorded, raft_index wanted)
 {
     return wanted > recorded && wanted <= proven;
@@ -155,11 +155,12 @@ static bool proves_something_new(const struct group *group, const struct node_ca
 /* Whether the slot should record the proof that the answers to the call give. */
 static bool should_record(const struct group *group, const struct node_call *call, struct command_proof proof)
 {
-    /* Another leader may have changed the members while the nodes answered. */
+    /* This node must have led since the call began. Otherwise another leader may have changed the members meanwhile. */
     if (raft_role(group->raft) != RAFT_LEADER || raft_current_term(group->raft) != call->priv.term)
         return false;
 
-    /* This replica could not apply the command, or may have the wrong rows. */
+    /* An incomplete or halted replica could not apply the PROOF command. And if the slot's replicas differ and no state
+     * has a majority (is_undecided), this one may have the wrong rows. */
     if (!replica_is_complete(group) || replica_is_halted(group) || group->is_undecided)
         return false;
 
@@ -183,7 +184,7 @@ static void assert_is_proven(struct command_proof proof, const struct node_call 
 void proof_finish_call(struct group *group, struct node_call *call)
 {
     assert(call->kind == NODE_CALL_REPLICAS);
-    assert(!call->priv.is_part); /* a part has the answer of one node only */
+    assert(!call->priv.is_part); /* the call to all nodes, not its copy for one of them */
 
     const struct command command = {.kind = COMMAND_PROOF,
                                     .proof = proof_from(group, call->admin, call->replicas.delete_index)};
@@ -245,8 +246,8 @@ static bool is_promising(struct group *group, const struct msg_unproven *known)
     bool may_be_purged = known->unpurged != 0 && purge_get(group, PURGE_ALL) >= known->unpurged;
     may_be_purged |= known->unerased != 0 && purge_get(group, PURGE_ERASURES) >= known->unerased;
 
-    /* Raft knows how far each peer has applied, but not how far it has purged. A peer that is up can at least be
-     * asked. */
+    /* All peers must have got that far too. Raft knows how far each has applied. It does not know how far each has
+     * purged, so for a purge it is enough that all are up, and can be asked. */
     struct raft_status status;
     raft_status(group->raft, &status);
     for (uint32_t i = 0; i < status.peers_count; i++) {
@@ -274,6 +275,7 @@ static void prove_slot(struct group *group, struct slot_proof *proof)
     if (!read_unproven(group, proof) || !is_promising(group, &proof->known))
         return;
 
+    /* Ask about all deletes that this node has applied. proof_finish_call records what the answers prove. */
     proof->call = (struct node_call){.kind = NODE_CALL_REPLICAS,
                                      .slot = group->slot,
                                      .replicas.delete_index = group->applied,

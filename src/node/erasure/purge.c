@@ -144,8 +144,8 @@ static void enter_state(struct node *node, struct pass *pass, enum pass_state ne
     pass->entered_ms = node->now_ms;
     pass->blocked_by = blocked_by;
 
-    /* A consistency check holds a snapshot, and runs at full speed while this flag is set. The pass of the other
-     * kind is not working, so it cannot need the flag. */
+    /* The RocksDB snapshot for which a pass waits may belong to a consistency check, which normally reads slowly. This
+     * flag makes the check run at full speed. Both passes can share the flag, because only one works at a time. */
     atomic_store(&node->purge_waits, waits_for_snapshot(pass));
 }
 
@@ -168,7 +168,8 @@ static void end_pass(struct node *node, struct pass *pass)
     store_purge_done(&pass->files);
     pass->has_keys = false;
 
-    /* The routine pass gets as much time as the urgent one has taken, and at least one step. */
+    /* Urgent passes must not starve a paused routine pass. So it may now work for as long as this pass has taken, up to
+     * NODE_PURGE_TURN_MS. */
     if (pass->kind == PASS_URGENT)
         purge->routine_until_ms = node->now_ms + MIN(node->now_ms - pass->began_ms, (uint64_t)NODE_PURGE_TURN_MS);
     enter_state(node, pass, PASS_IDLE, NULL);
@@ -176,15 +177,15 @@ static void end_pass(struct node *node, struct pass *pass)
 
 /* ---- IDLE: choosing the slots of a pass ------------------------------------------------------- */
 
-/* Updates what each slot has to purge; called once a second. A slot rereads its delete log and its purge marker
- * after an event, such as a delete (purge_reread). Each scan also makes a few slots reread both in rotation, so that
- * a missed event cannot prevent a purge. */
+/* Updates what each slot has to purge. Called once a second. */
 static void scan_slots(struct node *node)
 {
     struct purge *purge = node->purge;
     purge->scanned_ms = node->now_ms;
     purge->has_new_scan = true;
 
+    /* A slot normally reads its deletes again only after an event, such as a new delete. Also make a few slots do so in
+     * rotation, so that a missed event cannot prevent a purge. */
     for (uint32_t i = 0; i <= node->groups_count / NODE_PURGE_REREAD_SCANS; i++) {
         purge_reread(&node->groups[purge->next_reread]);
         purge->next_reread = (purge->next_reread + 1) % node->groups_count;
@@ -206,6 +207,7 @@ static void scan_slots(struct node *node)
     }
 }
 
+/* Whether the files still have deleted bytes of the slot (due.since_ms is 0 if not), or rows of a dropped replica. */
 static bool has_unpurged_bytes(const struct purge_slot *slot)
 {
     return slot->due.since_ms != 0 || slot->purged.state == PURGED_DROPPED;
@@ -214,12 +216,14 @@ static bool has_unpurged_bytes(const struct purge_slot *slot)
 /* Whether a pass can purge the slot now. */
 static bool can_purge(const struct group *group)
 {
-    /* The deletes of an incomplete replica are not known. Only the rows of a dropped one can be purged without them. */
+    /* A pass needs the list of the slot's deletes, which only a complete replica has. For a dropped replica it needs
+     * none, because it purges the whole slot. */
     if (!replica_is_complete(group) && purge_slot_of(group)->purged.state != PURGED_DROPPED)
         return false;
 
-    /* The applied entries of the Raft log cannot be removed during an install. And while the rows of a replica are
-     * being removed, rewritten tables would still have them. */
+    /* A pass must remove the applied entries from the Raft log, which begins after base.index. That is not possible
+     * during an install. It must also wait for a removal of the replica to end, or rewritten tables would still have
+     * its rows. */
     bool is_log_blocked = group->state == REPLICA_INSTALLING && group->applied > group->base.index;
     return !is_log_blocked && group->state != REPLICA_REMOVING;
 }
@@ -324,9 +328,11 @@ static void choose_working_pass(struct node *node)
     struct purge *purge = node->purge;
     struct pass *urgent = &purge->passes[PASS_URGENT], *routine = &purge->passes[PASS_ROUTINE];
 
-    /* After an urgent pass, no other is planned until the routine pass has had its time (end_pass). */
+    /* After an urgent pass, the routine pass may work until routine_until_ms. So it keeps its turn if it has paused
+     * before that time. */
     bool has_routine_turn = routine->state == PASS_PAUSED && routine->entered_ms < purge->routine_until_ms;
 
+    /* scan_slots finds out what is due, so one decision after each scan is enough. */
     if (purge->has_new_scan && !has_routine_turn) {
         purge->has_new_scan = false;
         if (is_pass_due(node, routine))
@@ -419,10 +425,11 @@ static void rewrite_done(struct node_background_job *job)
 
 /* ---- SHORTENING, SHORTENED, RENEWING: the Raft log -------------------------------------------- */
 
-/* Called in PASS_SHORTENING. Removes the entries up to log_to from the Raft logs of all slots, also of those outside
- * the pass, so that fewer entries must be copied when the log's files are replaced. For up to NODE_PURGE_WAIT_MS,
- * waits for all slots, and until the members that are up have received the entries. After that, waits only until the
- * logs of the pass's own slots are shortened. */
+/* Called repeatedly in PASS_SHORTENING. Removes the entries up to shorten_to_index from the Raft logs, and enters the
+ * next state when that is done.
+ *
+ * All slots share the log's files, and remaining entries must be copied when the files are replaced. So this shortens
+ * the logs of all slots, although only those in the pass need it. */
 static void shorten_logs(struct node *node, struct pass *pass)
 {
     bool waits_for_members = ms_in_state(node, pass) < NODE_PURGE_WAIT_MS;
@@ -519,11 +526,14 @@ static void end_part(const struct pass *pass, const struct group *group)
         return;
     }
 
-    /* All deletes up to the target are purged, so any other delete is newer than target_ms. That does not hold if an
-     * install has begun meanwhile, because it can bring deletes of any age. */
+    /* The part has purged all deletes that were applied until target_ms. So nothing is due, and any delete that a later
+     * scan finds is newer than that time. But if an install has begun meanwhile, it can bring deletes of any age, and
+     * the time is unknown (0). */
     slot->due = (struct purge_due){.clear_ms = replica_is_complete(group) ? pass->target_ms : 0};
     purge_counts_drop(&slot->counts, part);
-    slot->parts[PASS_ROUTINE] = NULL; /* an urgent pass that took all deletes has done the routine one's work */
+
+    /* An urgent pass can purge all deletes too. A paused routine pass then has nothing left to do for this slot. */
+    slot->parts[PASS_ROUTINE] = NULL;
 }
 
 /* Called when the purged indexes are durable. The slots now count as purged, and the pass ends. */

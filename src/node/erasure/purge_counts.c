@@ -76,8 +76,8 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
 
 void purge_counts_drop(struct purge_counts *counts, const struct purge_part *part)
 {
-    /* The pass has noted no counts that match the present ones, because the counting began after it. Start the
-     * counting again. */
+    /* When the pass began, it copied counts->later to part->later_at_start, to subtract it now. That copy is useless if
+     * the counting was reset or has started since. Clear the counts then, so that purge_counts_read counts anew. */
     if (!counts->is_counting || counts->old_end > part->target) {
         *counts = (struct purge_counts){0};
         return;
@@ -117,7 +117,7 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret)
     if (!is_loaded && ret->unpurged_since_s == 0)
         ret->unpurged_since_s = NODE_UNKNOWN;
 
-    /* The records of old deletes do not have the size of their messages. */
+    /* Report no partial sums. The bytes are also unknown while there are old deletes, whose records have no sizes. */
     ret->unpurged_deletes = is_counted ? sum.deletes : NODE_UNKNOWN;
     ret->unpurged_messages = is_counted ? sum.messages : NODE_UNKNOWN;
     ret->unpurged_bytes = is_counted && !has_old ? sum.bytes : NODE_UNKNOWN;

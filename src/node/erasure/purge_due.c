@@ -106,7 +106,8 @@ static enum err read_marker(struct group *group, struct purge_slot *slot)
 {
     struct row_purge_marker marker;
     enum err err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_REMAINS, &marker);
-    /* Markers are not replicated, so no install repairs this row. Write a new marker that covers the whole log. */
+    /* No other node has a copy of a damaged marker. Assume the worst, and replace it with one that asks for a purge up
+     * to the end of the log. */
     if (err == ERR_CORRUPT)
         purge_put_marker(group, STORE_SLOT_REMAINS, MAX(group->last.index, group->applied));
     if (err != OK)
@@ -141,9 +142,8 @@ static void prefetch_deletes_and_marker(struct node *node, slot_id slot, uint64_
         prefetch_marker(node, slot, purged);
 }
 
-/* Records in slot->install, for the report of overdue work, that the purge waits for an install: an incomplete
- * replica cannot be purged. A removed replica waits for none. The delay includes the age of the oldest unpurged
- * delete. It is measured in monotonic time, because cluster time can stand still without a majority. */
+/* Notes in slot->install that the slot's purge waits until an install has made the replica complete, so that
+ * purge_offer_overdue can report a long wait. Clears slot->due, which is read anew after the install. */
 static void wait_for_install(struct group *group, struct purge_slot *slot)
 {
     uint64_t time_ms = node_time_ms(group->node), since_ms = slot->due.since_ms;
@@ -165,8 +165,8 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
     }
     slot->install.blocked_by = NULL;
 
-    /* Any applied entry can leave a marker. That matters only if nothing else is waiting for a purge (since_ms is
-     * 0). */
+    /* Any entry that was applied since the marker was last read can have written a new one. There is no need to look
+     * while the slot already has something to purge (since_ms is not 0). */
     bool may_have_new_marker = due->since_ms == 0 && due->read_at != group->applied;
     if (due->is_read && !may_have_new_marker)
         return OK;
@@ -183,21 +183,21 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
     return read_marker(group, slot);
 }
 
-/* Returns the age of a delete at which a routine pass is due. Half of the deadline is left for the pass itself.
+/* Returns the age of a delete at which a routine pass is due. That is normally half of the deadline, which leaves the
+ * other half for the pass itself.
  *
- * The age is lower if delete records are to be kept only for a short time (delete_log_retention_ms). The row of a
- * delete job and all later records stay until the job is purged, so a late pass would keep them for too long. */
+ * But the records of a delete job cannot be removed from the delete log before the job is purged. So the pass is due at
+ * the latest shortly after records should be removed (delete_log_retention_ms). */
 static uint64_t routine_age_ms(const struct node *node)
 {
     return MIN(node->options.erase_deadline_ms / 2, node->options.delete_log_retention_ms + NODE_PURGE_UNDATED_MS);
 }
 
-/* The first comment of this file has the rules. The rows of a dropped replica, and deletes of unknown age
- * (is_undated), are due after a short delay, so that one pass covers many slots. */
 bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum pass_kind kind)
 {
     const struct purge_due *due = &slot->due;
     if (kind == PASS_URGENT) {
+        /* An erasure is due at once. A dropped replica waits a little, so that one pass covers many slots. */
         bool is_dropped = slot->purged.state == PURGED_DROPPED;
         return due->is_urgent || (is_dropped && node->now_ms - slot->purged.dropped_ms >= NODE_PURGE_DROPPED_MS);
     }

@@ -85,16 +85,21 @@ static bool has_unrecorded_rows(struct store *store, const struct purge_part *pa
     return part->before.state == PURGED_DROPPED || is_marked(store, part, STORE_SLOT_REPLACED, part->before.index);
 }
 
-/* Adds the removed or replaced rows that contain names: user rows and blocks of users, former rules and holds (the
- * family STORE_SLOTS), and the old rows of ended jobs. Nothing records whose names these are, so even a pass for
- * erasures takes them all. Returns false if a row cannot be read (the node's event loop reports the damage). */
+/* Adds the old versions of rows that contain names, which can be personal data. Nothing records whose names these are,
+ * so even a pass for erasures takes them all. Returns false if a row cannot be read. */
 static bool add_names(struct store *store, const struct purge_part *part, struct store_purge *files)
 {
     raft_index erased = part->before.erased;
+
+    /* Removed rows that say where a user has written, or that a user is blocked. */
     if (is_marked(store, part, STORE_SLOT_NAMES_REMOVED, erased))
         store_purge_add_names(files, part->slot);
+
+    /* Former retention rules and legal holds, which are in the column family STORE_SLOTS. */
     if (is_marked(store, part, STORE_SLOT_VALUES_REPLACED, erased))
         store_purge_add_family(files, part->slot, STORE_SLOTS);
+
+    /* The rows that delete jobs had before they ended. */
     return store_purge_add_jobs(store, files, part->slot, erased) == OK;
 }
 
@@ -128,7 +133,8 @@ static void add_channels(struct store *store, struct msg *msg, const struct purg
         if (!add_deletes(store, part, &channels->items[i], max_of_each, files))
             store_purge_add_messages(files, part->slot, channels->items[i], all_seqs);
 
-    /* This check comes after the records were read, because records can be removed meanwhile. */
+    /* If the delete log lacks records of pending deletes, any channel may lack ranges. Check that last, because another
+     * thread can remove records during the loop above. */
     if (!has_all_records(msg, part))
         for (uint32_t i = 0; i < channels->count; i++)
             store_purge_add_messages(files, part->slot, channels->items[i], all_seqs);
@@ -167,12 +173,13 @@ void purge_add_keys(struct store *store, struct msg *msg, struct purge_part *par
     /* is_enough stays true while the ranges are certain to cover all that must be purged. */
     bool is_enough = add_names(store, part, files);
 
-    /* Try the three choices of this file's first comment in turn. */
+    /* Prefer the channels of the erasures, and else take the pending deletes of all channels. */
     if (part->scope == PURGE_ERASURES && !add_erasures(store, msg, part, max, files))
         part->scope = PURGE_ALL;
     if (part->scope == PURGE_ALL)
         is_enough &= add_all_deletes(store, msg, part, max, files);
 
+    /* As the last resort, take all rows of the slot. */
     if (!is_enough || has_unrecorded_rows(store, part)) {
         part->scope = PURGE_ALL;
         store_purge_add_slot(files, part->slot);

@@ -43,7 +43,8 @@ const struct purged_index *purged_index_load(struct group *group)
     if (purged->state != PURGED_UNREAD)
         return purged;
 
-    /* The two indexes are stored in the same format as a purge marker. */
+    /* The two indexes are stored in the same format as a purge marker. The caller needs a value even after an error, so
+     * errors are handled last. */
     struct row_purge_marker row = {0}, erased = {0};
     enum err err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_PURGED, &row);
     if (err == OK)
@@ -54,7 +55,8 @@ const struct purged_index *purged_index_load(struct group *group)
     else
         *purged = (struct purged_index){PURGED_CURRENT, row.log_index, .erased = MAX(row.log_index, erased.log_index)};
 
-    if (err == ERR_CORRUPT) { /* no other replica has these rows, so the whole slot is purged again */
+    /* No other node has a copy of a damaged index. So assume that nothing is purged, as for a dropped replica. */
+    if (err == ERR_CORRUPT) {
         purge_dropped(group);
         damage_found(group->node, group->slot);
     } else if (err != OK) {
@@ -75,7 +77,9 @@ void purged_index_save(struct group *group, const struct purge_part *part, uint6
         assert(purged->state == PURGED_CURRENT);
         if (part->target > purged->erased)
             store_put_purged(batch, group->slot, STORE_SLOT_ERASED, row);
-    } else if (part->target == 0) { /* the pass has purged only the rows of a dropped replica: removes DROPPED_ROW */
+    } else if (part->target == 0) {
+        /* The pass has purged no deletes, only the rows of a dropped replica. Remove the row that has asked for
+         * that. */
         store_put_slot_value(batch, group->slot, STORE_SLOT_PURGED, BYTES_NONE);
     } else if (part->target > purged->index) {
         store_put_purged(batch, group->slot, STORE_SLOT_PURGED, row);
@@ -84,8 +88,8 @@ void purged_index_save(struct group *group, const struct purge_part *part, uint6
 
 void purged_index_saved(struct purged_index *purged, const struct purge_part *part)
 {
-    /* The pass has skipped the deletes up to the indexes that it began with, so these must not have gone back. A
-     * slot that loses its rows is taken out of the pass. */
+    /* The pass has relied on everything up to part->before being purged, so the indexes must not have gone back since.
+     * Only purge_dropped lowers them, and it takes the slot out of the pass. */
     assert(purged->state == part->before.state);
     assert(purged->index == part->before.index);
     assert(purged->erased >= part->before.erased);
@@ -165,22 +169,22 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
     raft_index counted_as_purged = MIN(highest_purged_index(group), index);
     purge_put_marker(group, STORE_SLOT_VALUES_REPLACED, MAX(marked, counted_as_purged + 1));
 
-    /* The slot counts deletes above `index` as purged, but the new rows are older and may have their messages again.
-     * So everything must be purged anew. */
+    /* A replica that has lost its log can receive older rows than it had, with messages that were already purged here.
+     * Everything must then be purged anew. */
     if (highest_purged_index(group) > index)
         purge_dropped(group);
 
-    /* Take the slot out of the running passes, unless they are already saving their result. Their other slots need
-     * not wait for the install, and store_purge proves nothing for a slot whose rows are all removed meanwhile. */
+    /* A pass cannot purge a slot whose rows are being replaced, and its other slots should not wait for the install. So
+     * take the slot out of the running passes, unless they are done and only saving their result. */
     for (enum pass_kind kind = 0; kind < PASS_KINDS; kind++)
         if (!purge_is_saving(group->node, kind))
             slot->parts[kind] = NULL;
     assert(highest_purged_index(group) <= index);
 
-    /* The install can bring deletes of any number and age. */
+    /* The install can bring deletes of any number and age, so forget what was known about the unpurged ones. */
     slot->counts = (struct purge_counts){0};
     slot->due.clear_ms = 0;
-    purge_reread(group); /* the install can end before the next scan notices it */
+    purge_reread(group);
 }
 
 /* ---- queries ---------------------------------------------------------------------------------- */
