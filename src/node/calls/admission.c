@@ -52,7 +52,8 @@ void admission_note_latency(struct node *node, const struct node_call *call)
         return;
     uint64_t now_us = node->now_ms * 1000; /* the time of this turn is precise enough */
     node->calls->answered++;
-    node->calls->late += now_us > call->priv.started_us + NODE_ADMIT_TARGET_MS * 1000;
+    if (now_us > call->priv.started_us + NODE_ADMIT_TARGET_MS * 1000)
+        node->calls->late++;
 }
 
 void admission_tick(struct node *node)

@@ -78,6 +78,7 @@ static void wait_for_rows(struct group *group, struct node_call *call)
 
 bool checked_has_rows(struct group *group, struct node_call *call, reads_function *read, uint64_t arg)
 {
+    /* A restarted call comes here again, and its rows may have left the cache meanwhile. They may never be there together, if they are too many or one is damaged. So at some point, let the loop read them itself. */
     if (call->priv.fetches >= NODE_PREFETCH_ROUNDS)
         return true;
 
@@ -93,17 +94,17 @@ struct blob *checked_payload(struct group *group, struct node_call *call)
     /* Both branches set `stripped` to a copy of the command without those payloads, and leave it NULL if there are
      * none. That may need rows from disk. reads_withhold then starts a prefetch instead. msg_withhold blocks the loop,
      * and so is used only after the last allowed prefetch. */
-    struct blob *withheld = NULL;
+    struct blob *stripped = NULL;
     if (call->priv.fetches >= NODE_PREFETCH_ROUNDS)
-        withheld = msg_withhold(group->node->msg, group->slot, blob_bytes(call->command));
+        stripped = msg_withhold(group->node->msg, group->slot, blob_bytes(call->command));
     else
-        call->priv.prefetch = reads_withhold(group, call->command, &withheld);
+        call->priv.prefetch = reads_withhold(group, call->command, &stripped);
     if (call->priv.prefetch != NULL) {
         wait_for_rows(group, call);
         return NULL;
     }
 
-    return withheld != NULL ? withheld : blob_ref(call->command);
+    return stripped != NULL ? stripped : blob_ref(call->command);
 }
 
 void checked_release_prefetch(struct node_call *call)
@@ -118,7 +119,7 @@ static void restart_call(struct group *group, struct node_call *call)
     checked_release_prefetch(call);
     list_remove(&call->priv.link);
     call->priv.stage = WAITER_NEW;
-    call->priv.is_checked = true;
+    call->priv.is_checked = true; /* so that checked_allows lets it pass */
     route_again(group, call);
 }
 

@@ -49,17 +49,27 @@ static void fan_release(struct fan *fan)
     free(fan);
 }
 
-/* Returns whether a former replica belongs into the result, because it may still have the deleted messages in its
- * files. Such a node serves no reads of the slot, so this function changes its item to report the delete as applied
- * there, and only the purge as pending. */
-static bool adjust_former_item(const struct fan *fan, struct node_admin_item *item)
+static void add_item(struct fan *fan, const struct node_admin_item *item)
 {
-    raft_index index = fan->call->replicas.delete_index;
-    if (item->purged[PURGE_ALL] >= index || strcmp(item->skipped_reason, NODE_NO_REPLICA) == 0)
-        return false;
-    if (item->unheard || strcmp(item->skipped_reason, NODE_FORMER_REPLICA) == 0)
-        item->applied = index;
-    return true;
+    assert(fan->admin->items_count < ARRAY_LEN(fan->admin->items));
+    fan->admin->items[fan->admin->items_count++] = *item;
+}
+
+/* Adds the item of a former replica to the result, if its files may still have the deleted messages, and the result has room. */
+static void add_former_item(struct fan *fan, struct node_admin_item item)
+{
+    raft_index delete_index = fan->call->replicas.delete_index;
+    bool has_purged = item.purged[PURGE_ALL] >= delete_index;
+    bool has_no_rows = strcmp(item.skipped_reason, NODE_NO_REPLICA) == 0;
+    if (has_purged || has_no_rows || fan->free_items == 0)
+        return;
+
+    /* A node that has left the slot will never apply the delete, but it serves no reads of the slot either. So report the delete as applied there, and only the purge as pending. Do the same if the node has not answered. */
+    if (item.unheard || strcmp(item.skipped_reason, NODE_FORMER_REPLICA) == 0)
+        item.applied = delete_index;
+
+    add_item(fan, &item);
+    fan->free_items--;
 }
 
 /* Returns the word with which the API explains that a node's part has failed with err. */
@@ -87,12 +97,10 @@ static void part_done(struct node_call *call, void *arg)
     item.node = part->to;
     item.is_former = !part->is_member;
 
-    /* Every member gets an item. A former replica gets one only if it may still have the deleted messages. */
-    if (part->is_member || (fan->free_items > 0 && adjust_former_item(fan, &item))) {
-        assert(fan->admin->items_count < ARRAY_LEN(fan->admin->items));
-        fan->admin->items[fan->admin->items_count++] = item;
-        fan->free_items -= !part->is_member;
-    }
+    if (part->is_member)
+        add_item(fan, &item);
+    else
+        add_former_item(fan, item);
 
     free(call->admin);
     fan_release(fan);
@@ -171,14 +179,14 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all)
     uint8_t count = group_list_nodes(group, members);
     fan->free_items = ARRAY_LEN(fan->admin->items) - count;
     for (uint32_t i = 0; i < count; i++)
-        start_part(group, fan, members[i], true);
+        start_part(group, fan, members[i], /* is_member */ true);
 
     /* To prove that a delete is purged, also ask the nodes that may have held the slot before. */
     bool is_about_delete = call->kind == NODE_CALL_REPLICAS && call->replicas.delete_index != 0;
     for (uint32_t i = 0; is_about_delete && i < group->node->peers_count; i++) {
         node_id id = group->node->peers[i].member.id;
         if (!wire_ids_have(members, count, id) && group->node->may_be_former_replica(group, id))
-            start_part(group, fan, id, false);
+            start_part(group, fan, id, /* is_member */ false);
     }
 
     fan_release(fan); /* all parts have started */

@@ -105,8 +105,11 @@ void forward_leader_changed(struct group *group)
     struct node *node = group->node;
     LIST_EACH (item, &node->calls->forwarded) { /* a read that is sent again moves to the end of the list */
         struct node_call *call = WAITER_OF(item);
-        if (call->slot != group->slot || call->priv.forwarded_to == group->leader || call->kind == NODE_CALL_JOB)
+        if (call->slot != group->slot || call->priv.forwarded_to == group->leader)
             continue;
+        if (call->kind == NODE_CALL_JOB) /* it is for one node, whoever leads */
+            continue;
+
         if (call->kind == NODE_CALL_READ)
             query_leader_changed(group, call);
         else
@@ -269,9 +272,7 @@ static bool decode_request(struct node *node, const struct call_request *request
     if (request->kind == CALL_COMMAND) {
         struct command command;
         enum err err = command_decode(request->body, &node->scratch, &command, NULL);
-        if (err == OK && command.kind == COMMAND_MEMBERS)
-            return false;
-        if (err != OK)
+        if (err != OK || command.kind == COMMAND_MEMBERS)
             return false;
 
         call->kind = NODE_CALL_COMMAND;

@@ -26,7 +26,7 @@ static bool is_between_leaders(const struct group *group)
     if (status.role == RAFT_LEADER)
         return status.transferring;
     if (status.leader != 0 && status.leader != node->options.id)
-        return false;
+        return false; /* another node still leads */
 
     /* There is no leader now. It was lost either just now, so that the copy still has it, or at leader_since_ms. */
     if (group->leader != 0)

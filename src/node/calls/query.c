@@ -102,19 +102,21 @@ static void refuse_unready(struct group *group, struct node_call *call, enum err
 
 void query_elsewhere(struct group *group, struct node_call *call)
 {
-    node_id to = group_route(group);
+    node_id leader = group_route(group);
     list_remove(&call->priv.link);
 
-    /* Some reads cannot be forwarded: a local read, a read without queries, and any read on a new node that does not
-     * know the history id yet. The positions and cursors of clients contain that id, and a node can learn the
-     * leaders before it. */
-    if (call->read.consistency == NODE_LOCAL || node_history(group->node) == 0 || call->read.queries_count == 0) {
+    /* A local read must be answered here, and a call without queries has nothing to send. */
+    bool is_forwardable = call->read.consistency != NODE_LOCAL && call->read.queries_count > 0;
+
+    /* The cursors that clients get contain an id of the cluster, its *history*. A new node may not know it yet. */
+    bool knows_history = node_history(group->node) != 0;
+    if (!is_forwardable || !knows_history) {
         refuse_unready(group, call, ERR_UNREADY, "");
         return;
     }
 
     /* During an election, wait for its winner. Only a node with a replica sees the slot's elections. */
-    if (to == 0 && atomic_load(&group->holds) && leaderless_wait(group, call))
+    if (leader == 0 && atomic_load(&group->holds) && leaderless_wait(group, call))
         return;
     if (!send_to_some_member(group, call))
         refuse_unready(group, call, ERR_UNREADY, "; no other member can be reached");
@@ -167,7 +169,7 @@ void query_leader_changed(struct group *group, struct node_call *call)
     node_id old_target = call->priv.forwarded_to;
     stop_waiting_for_node(node, call);
     if (!send_read(group, call, leader)) {
-        call->priv.forwarded_to = old_target;
+        call->priv.forwarded_to = old_target; /* the node that query_ask_another avoids, and names in its error */
         query_ask_another(group, call, "it no longer leads, and the new leader cannot be reached");
     }
 }
@@ -360,7 +362,8 @@ static enum err answer_one(struct remote_read *remote, const struct msg_query *q
     /* If this replica or its disk is at fault, the whole request fails, so that the other node asks elsewhere. */
     enum err err = node_ask(remote->node, query, &scratch, &answer, &remote->why);
     bool fails_request = err == ERR_UNREADY || err_kind(err) == ERR_KIND_BROKEN;
-    err = fails_request ? err : OK; /* other errors are encoded as the query's answer */
+    if (!fails_request)
+        err = OK; /* other errors are encoded as the query's answer */
 
     if (err == OK)
         msg_encode_answer(&block, query->kind, &answer);
@@ -398,7 +401,8 @@ static bool try_short_query(struct node *node, struct msg_query query, struct ar
         query.page.max_bytes = SHORT_PAGE_BYTES;
     if (node_try_ask(node, &query, arena, ret, NULL) != OK)
         return false;
-    return !ret->page.more || ret->page.messages_count == query.page.limit;
+    bool is_cut_short = ret->page.more && ret->page.messages_count != query.page.limit;
+    return !is_cut_short;
 }
 
 /* Answers on the loop, into remote->encoded, if the read is a single short query. Returns false if a read thread

@@ -37,8 +37,8 @@ void read_publish_current(struct node *node)
 
         /* The replica stays current for the rest of the limit. node_is_current compares with a clock that also advances
          * while the machine is suspended, so convert to that clock. */
-        uint64_t now_ms = node->now_ms + node->suspended_ms;
-        atomic_store(&group->current_until_ms, now_ms + limit_ms - status.stale_ticks * tick_ms);
+        uint64_t boot_now_ms = node->now_ms + node->suspended_ms;
+        atomic_store(&group->current_until_ms, boot_now_ms + limit_ms - status.stale_ticks * tick_ms);
     }
 }
 
@@ -150,7 +150,9 @@ void read_start(struct group *group, struct node_call *call)
     struct node *node = group->node;
 
     /* A call that has waited for a leader starts here again, and is counted already. */
-    STAT_ADD(node, reads_total, call->priv.wait_until_ms == 0);
+    bool has_waited = call->priv.wait_until_ms != 0;
+    if (!has_waited)
+        STAT_ADD(node, reads_total, 1);
 
     if (replica_is_absent(group)) {
         query_elsewhere(group, call);
@@ -171,28 +173,32 @@ void read_start(struct group *group, struct node_call *call)
     }
 }
 
-/* Asks the Raft core for one read index for all new reads of the group. If the core refuses, each read waits for a
- * leader, goes to another member, or ends with the error. */
+/* Handles a read for which the Raft core has refused a read index with err. The read leaves its list, and waits for a leader, goes to another member, or fails. */
+static void read_index_refused(struct group *group, struct node_call *call, enum err err)
+{
+    if (err == ERR_NO_LEADER || err == ERR_NOT_LEADER) {
+        list_remove(&call->priv.link);
+        if (!leaderless_wait(group, call))
+            waiter_finish(group->node, call, ERR_NO_LEADER, NULL);
+    } else if (err == ERR_UNREADY) {
+        query_elsewhere(group, call);
+    } else {
+        waiter_finish(group->node, call, err, NULL);
+    }
+}
+
+/* Asks the Raft core for one read index for all new reads of the group. */
 static void request_read_index(struct group *group)
 {
     struct node *node = group->node;
     uint64_t tag = ++node->calls->read_tag;
     enum err err = raft_read(group->raft, tag);
 
-    for (struct list *item = list_first(&group->calls->reads_new); item != NULL;
-         item = list_first(&group->calls->reads_new)) {
+    while (!list_is_empty(&group->calls->reads_new)) {
+        struct list *item = list_first(&group->calls->reads_new);
         struct node_call *call = WAITER_OF(item);
-        if (err == ERR_NO_LEADER || err == ERR_NOT_LEADER) {
-            list_remove(item);
-            if (leaderless_wait(group, call))
-                continue;
-        }
-        if (err == ERR_UNREADY) {
-            query_elsewhere(group, call);
-            continue;
-        }
         if (err != OK) {
-            waiter_finish(node, call, err == ERR_NOT_LEADER ? ERR_NO_LEADER : err, NULL);
+            read_index_refused(group, call, err);
             continue;
         }
 
@@ -255,5 +261,5 @@ void read_leave(struct group *group)
     struct list *reads[] = {&group->calls->reads_new, &group->calls->reads_asked, &group->calls->reads_waiting};
     for (size_t i = 0; i < ARRAY_LEN(reads); i++)
         while (!list_is_empty(reads[i]))
-            query_elsewhere(group, WAITER_OF(list_first(reads[i])));
+            query_elsewhere(group, WAITER_OF(list_first(reads[i]))); /* removes the call from the list */
 }

@@ -217,10 +217,8 @@ void route_transfer(struct group *group, struct node_call *call)
     }
 
     /* transfer.to 0 leaves the choice of the new leader to this node. */
-    const char *text = call->transfer.to != 0 ? "that node cannot lead this slot: it must be a voter that is up, "
-                                                "has not lost data, and has no slow disk"
-                                              : "no other voter of this slot is up and has all entries";
-    if (call->transfer.to == 0)
+    bool has_named_target = call->transfer.to != 0;
+    if (!has_named_target)
         call->transfer.to = route_successor(group);
     if (call->transfer.to == node->options.id) {
         waiter_finish(node, call, OK, NULL);
@@ -232,6 +230,9 @@ void route_transfer(struct group *group, struct node_call *call)
     if (node_peer_is_up(node, call->transfer.to))
         err = raft_transfer(group->raft, call->transfer.to);
     if (err == ERR_IGNORED || err == ERR_CONFLICT) { /* the target cannot lead */
+        const char *text = has_named_target ? "that node cannot lead this slot: it must be a voter that is up, "
+                                              "has not lost data, and has no slow disk"
+                                            : "no other voter of this slot is up and has all entries";
         waiter_finish(node, call, ERR_CONFLICT, text);
         return;
     }

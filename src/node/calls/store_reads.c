@@ -105,9 +105,9 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
 {
     uint32_t slot = query_slot(node, query);
 
-    struct msg_query completed = *query;
     /* Complete a copy of the query with what only the node knows. The flags lists_damaged and takes_damaged allow an
      * answer despite damaged rows. That is only for the slot's only copy, since another member may have them intact. */
+    struct msg_query completed = *query;
     bool has_only_copy = slot < node->groups_count && group_has_only_copy(&node->groups[slot]);
     if (query->kind == MSG_QUERY_PAGE)
         completed.page.lists_damaged &= has_only_copy;

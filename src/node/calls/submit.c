@@ -58,17 +58,18 @@ static enum err check_call(const struct node *node, struct node_call *call, stru
         return OK; /* the announced member table may make this node a new member */
     if (err == ERR_REPLACED && call->kind == NODE_CALL_JOB)
         return OK; /* such a call lets an operator list and clear this node's alarms */
+    if (err != OK)
+        return refuse(call, err, NULL, why);
 
     /* is_disputed: a node of 'cluster.members' has data of another cluster, so a write here might go to the wrong
      * one. */
-    if (err == OK && call->kind == NODE_CALL_COMMAND &&
-        atomic_load_explicit(&node->is_disputed, memory_order_relaxed)) {
+    if (call->kind == NODE_CALL_COMMAND && atomic_load_explicit(&node->is_disputed, memory_order_relaxed)) {
         return refuse(call, ERR_UNREADY,
                       "writes are refused: another node has data of another "
                       "cluster; GET /readyz names it",
                       why);
     }
-    return err == OK ? OK : refuse(call, err, NULL, why);
+    return OK;
 }
 
 enum err node_call_start(struct node *node, struct node_call *call, struct why *why)

@@ -194,22 +194,22 @@ static enum err add_slots(struct node *node, struct bytes id, struct arena *aren
                           struct certificate_statement *statement, struct why *why)
 {
     struct certificate_slot *slots = arena_alloc(arena, node->groups_count * sizeof(*slots));
+    statement->slots = slots;
 
     /* A delete is in one slot, and a job is in all of them. */
-    slot_id first = 0;
-    raft_index index = 0;
-    bool is_delete = parse_delete_id(node, id, &first, &index);
-    statement->slots = slots;
-    slot_id end = is_delete ? first + 1 : node->groups_count;
+    slot_id first_slot = 0;
+    raft_index delete_index = 0;
+    bool is_delete = parse_delete_id(node, id, &first_slot, &delete_index);
+    slot_id end_slot = is_delete ? first_slot + 1 : node->groups_count;
 
-    for (slot_id slot = first; slot < end; slot++) {
+    for (slot_id slot = first_slot; slot < end_slot; slot++) {
         struct group *group = &node->groups[slot];
         struct recorded recorded;
         if (!atomic_load(&group->holds) || !replica_is_complete(group))
             continue;
-        enum err err =
-            is_delete ? read_delete(node, slot, index, arena, &recorded) : read_job(node, slot, id, arena, &recorded);
 
+        enum err err = is_delete ? read_delete(node, slot, delete_index, arena, &recorded)
+                                 : read_job(node, slot, id, arena, &recorded);
         if (err == ERR_CORRUPT)
             damage_found(node, slot);
         else if (err != OK)

@@ -107,9 +107,9 @@ static bool cover_all_nodes(const struct group *group, const struct node_admin *
  * the log index that the call has asked about. A former replica that has purged up to asked_index is left out of the
  * answers, so they do not say whether it has purged any further. */
 static struct command_proof proof_from(const struct group *group, const struct node_admin *answers,
-                                       raft_index in_question)
+                                       raft_index asked_index)
 {
-    struct command_proof ret = {.applied = in_question, .erased = in_question, .purged = in_question};
+    struct command_proof ret = {.applied = asked_index, .erased = asked_index, .purged = asked_index};
 
     /* The proof also names the slot's current members. */
     node_id members[GROUP_NODES_MAX];
@@ -131,9 +131,9 @@ static struct command_proof proof_from(const struct group *group, const struct n
 
 /* Whether a proof that advances from old_index to new_index thereby reaches wanted_index. False if wanted_index is 0,
  * which means that nothing is wanted. */
-static bool newly_covers(raft_index proven, raft_index recorded, raft_index wanted)
+static bool newly_covers(raft_index new_index, raft_index old_index, raft_index wanted_index)
 {
-    return wanted > recorded && wanted <= proven;
+    return wanted_index > old_index && wanted_index <= new_index;
 }
 
 /* Whether the proof is worth a log entry. For a client's call, it must newly cover the delete that the client has
@@ -241,10 +241,12 @@ static bool read_unproven(struct group *group, struct slot_proof *proof)
  * ->unerased and ->unpurged are the first log indexes that lack each kind of proof; 0: none does. */
 static bool is_promising(struct group *group, const struct msg_unproven *known)
 {
-    /* No purge can be proven before this node has done its own. */
     bool may_be_applied = known->unapplied != 0;
-    bool may_be_purged = known->unpurged != 0 && purge_get(group, PURGE_ALL) >= known->unpurged;
-    may_be_purged |= known->unerased != 0 && purge_get(group, PURGE_ERASURES) >= known->unerased;
+
+    /* No purge can be proven before this node has done its own. */
+    bool is_purged_here = known->unpurged != 0 && purge_get(group, PURGE_ALL) >= known->unpurged;
+    bool is_erased_here = known->unerased != 0 && purge_get(group, PURGE_ERASURES) >= known->unerased;
+    bool may_be_purged = is_purged_here || is_erased_here;
 
     /* All peers must have got that far too. Raft knows how far each has applied. It does not know how far each has
      * purged, so for a purge it is enough that all are up, and can be asked. */

@@ -92,8 +92,8 @@ struct purge {
     slot_id next_reread; /* the first slot that the next scan rereads in rotation (scan_slots) */
     bool has_new_scan;   /* choose_working_pass has not used the last scan yet */
 
-    uint64_t gathering_ms;     /* since when an urgent pass is due, but waits for running erasures; 0: it does not */
-    uint64_t routine_until_ms; /* the routine pass keeps its turn until a step ends at this time or later */
+    uint64_t urgent_due_since_ms; /* since when an urgent pass is due, but waits for running erasures; 0: it does not */
+    uint64_t routine_until_ms;    /* the routine pass keeps its turn until a step ends at this time or later */
 };
 
 typedef void pass_tick(struct node *node, struct pass *pass);
@@ -270,7 +270,7 @@ static void add_part(struct pass *pass, const struct group *group)
                                 .before = slot->purged,
                                 .target = replica_is_complete(group) ? group->applied : 0,
                                 .scope = pass->kind == PASS_URGENT ? PURGE_ERASURES : PURGE_ALL,
-                                .counts = slot->counts.later};
+                                .later_at_start = slot->counts.later};
     assert_in_tests(part->target >= part->before.erased);
     slot->parts[pass->kind] = part;
 }
@@ -299,15 +299,15 @@ static bool is_urgent_pass_ready(struct node *node)
 {
     struct purge *purge = node->purge;
     if (!is_pass_due(node, &purge->passes[PASS_URGENT])) {
-        purge->gathering_ms = 0;
+        purge->urgent_due_since_ms = 0;
         return false;
     }
 
-    if (purge->gathering_ms == 0)
-        purge->gathering_ms = node->now_ms;
-    if (msg_has_running_erasure(node->msg) && node->now_ms - purge->gathering_ms < NODE_PURGE_GATHER_MS)
+    if (purge->urgent_due_since_ms == 0)
+        purge->urgent_due_since_ms = node->now_ms;
+    if (msg_has_running_erasure(node->msg) && node->now_ms - purge->urgent_due_since_ms < NODE_PURGE_GATHER_MS)
         return false;
-    purge->gathering_ms = 0;
+    purge->urgent_due_since_ms = 0;
     return true;
 }
 
@@ -414,7 +414,7 @@ static void rewrite_done(struct node_background_job *job)
     if (pass->kept_by == NULL) {
         /* The tables are clean. The Raft logs are next, each up to the entry that is applied at this moment. */
         for (uint32_t i = 0; i < node->groups_count; i++)
-            node->purge->slots[i].log_to = node->groups[i].applied;
+            node->purge->slots[i].shorten_to_index = node->groups[i].applied;
         enter_state(node, pass, PASS_SHORTENING, NULL);
     } else if (strcmp(pass->kept_by, STORE_PURGE_PAUSED) == 0) {
         enter_state(node, pass, PASS_PAUSED, NULL);
@@ -432,12 +432,15 @@ static void rewrite_done(struct node_background_job *job)
  * the logs of all slots, although only those in the pass need it. */
 static void shorten_logs(struct node *node, struct pass *pass)
 {
-    bool waits_for_members = ms_in_state(node, pass) < NODE_PURGE_WAIT_MS;
+    /* At first, wait for every slot, and keep the entries that a member that is up has not received. Later, wait only for the slots in the pass, and for no member. */
+    bool is_patient = ms_in_state(node, pass) < NODE_PURGE_WAIT_MS;
+
     pass->blocked_by = NULL;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct purge_slot *slot = &node->purge->slots[i];
-        const char *blocked_by = group_log_shorten(&node->groups[i], slot->log_to, waits_for_members);
-        if (blocked_by != NULL && (waits_for_members || slot->parts[pass->kind] != NULL))
+        const char *blocked_by = group_log_shorten(&node->groups[i], slot->shorten_to_index, is_patient);
+        bool is_in_pass = slot->parts[pass->kind] != NULL;
+        if (blocked_by != NULL && (is_patient || is_in_pass))
             pass->blocked_by = blocked_by;
     }
 
@@ -529,7 +532,7 @@ static void end_part(const struct pass *pass, const struct group *group)
     /* The part has purged all deletes that were applied until target_ms. So nothing is due, and any delete that a later
      * scan finds is newer than that time. But if an install has begun meanwhile, it can bring deletes of any age, and
      * the time is unknown (0). */
-    slot->due = (struct purge_due){.clear_ms = replica_is_complete(group) ? pass->target_ms : 0};
+    slot->due = (struct purge_due){.not_before_ms = replica_is_complete(group) ? pass->target_ms : 0};
     purge_counts_drop(&slot->counts, part);
 
     /* An urgent pass can purge all deletes too. A paused routine pass then has nothing left to do for this slot. */
@@ -544,17 +547,17 @@ static void save_done(struct disk_task *task)
     assert(pass->state == PASS_SAVING);
     FAILPOINT("purge.saved");
 
-    uint32_t slots = 0;
+    uint32_t slots_count = 0;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         if (node->purge->slots[i].parts[pass->kind] != NULL) {
             end_part(pass, &node->groups[i]);
-            slots++;
+            slots_count++;
         }
     }
 
     STAT_ADD(node, purges_total, 1);
     log_info("node", "deleted messages purged from all files", "kind=%s slots=%" PRIu32 " ms=%" PRIu64,
-             pass->kind == PASS_URGENT ? "erasure" : "routine", slots, node->now_ms - pass->began_ms);
+             pass->kind == PASS_URGENT ? "erasure" : "routine", slots_count, node->now_ms - pass->began_ms);
     end_pass(node, pass);
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Counts the deletes that are not purged yet, for the metrics only. The *old* deletes, which were applied before the
- * counting began (up to the log index old_end), are read from the delete log, a few at a time. The *later* ones are
+ * counting began (up to the log index last_old_index), are read from the delete log, a few at a time. The *later* ones are
  * counted when they are applied. A delete counts until the slot's purged index passes it, even if an erasure has
  * removed its bytes before.
  *
@@ -30,7 +30,7 @@ void purge_deleted(struct group *group, const struct msg_delete_result *deleted)
     struct purge_counts *counts = &purge_slot_of(group)->counts;
     purge_reread(group);
     if (!counts->is_counting)
-        return;
+        return; /* it will be counted as an old delete */
 
     add_count(&counts->later,
               (struct purge_count){.deletes = 1, .messages = deleted->deleted_count, .bytes = deleted->deleted_bytes});
@@ -40,10 +40,10 @@ void purge_deleted(struct group *group, const struct msg_delete_result *deleted)
 }
 
 /* Prefetches the delete records that purge_counts_read counts next. */
-static void prefetch_records(struct node *node, slot_id slot, uint64_t counted)
+static void prefetch_records(struct node *node, slot_id slot, uint64_t counted_index)
 {
-    enum err err =
-        msg_sum_deletes(node->msg, slot, counted, UINT64_MAX, NODE_PURGE_COUNT_MAX, &(struct msg_deletes_sum){0}, NULL);
+    enum err err = msg_sum_deletes(node->msg, slot, counted_index, UINT64_MAX, NODE_PURGE_COUNT_MAX,
+                                   &(struct msg_deletes_sum){0}, NULL);
     (void)err; /* this only fills the cache; purge_counts_read reports the error */
 }
 
@@ -54,14 +54,16 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
 
     /* The first call starts the counting. From here on, purge_deleted counts each new delete. */
     if (!counts->is_counting)
-        *counts = (struct purge_counts){.is_counting = true, .counted = slot->purged.index, .old_end = group->applied};
+        *counts = (struct purge_counts){
+            .is_counting = true, .counted_index = slot->purged.index, .last_old_index = group->applied};
 
-    if (counts->counted >= counts->old_end || *max == 0)
+    if (counts->counted_index >= counts->last_old_index || *max == 0)
         return OK;
-    if (!reads_pass(&slot->counts_gate, group, prefetch_records, counts->counted))
+    if (!reads_pass(&slot->counts_gate, group, prefetch_records, counts->counted_index))
         return OK;
 
-    enum err err = msg_sum_deletes(group->node->msg, group->slot, counts->counted, counts->old_end, *max, &sum, NULL);
+    enum err err =
+        msg_sum_deletes(group->node->msg, group->slot, counts->counted_index, counts->last_old_index, *max, &sum, NULL);
     if (err != OK)
         return err;
 
@@ -69,7 +71,7 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
     add_count(&counts->old, (struct purge_count){.deletes = sum.count, .messages = sum.messages});
 
     /* If fewer records were found than allowed, there are no more. */
-    counts->counted = sum.count == *max ? sum.last_index : counts->old_end;
+    counts->counted_index = sum.count == *max ? sum.last_index : counts->last_old_index;
     *max -= sum.count;
     return OK;
 }
@@ -78,18 +80,18 @@ void purge_counts_drop(struct purge_counts *counts, const struct purge_part *par
 {
     /* When the pass began, it copied counts->later to part->later_at_start, to subtract it now. That copy is useless if
      * the counting was reset or has started since. Clear the counts then, so that purge_counts_read counts anew. */
-    if (!counts->is_counting || counts->old_end > part->target) {
+    if (!counts->is_counting || counts->last_old_index > part->target) {
         *counts = (struct purge_counts){0};
         return;
     }
 
     /* The pass has purged all old deletes, and the later ones that were counted when it began. */
-    assert(part->counts.deletes <= counts->later.deletes);
-    counts->later.deletes -= part->counts.deletes;
-    counts->later.messages -= part->counts.messages;
-    counts->later.bytes -= part->counts.bytes;
+    assert(part->later_at_start.deletes <= counts->later.deletes);
+    counts->later.deletes -= part->later_at_start.deletes;
+    counts->later.messages -= part->later_at_start.messages;
+    counts->later.bytes -= part->later_at_start.bytes;
     counts->old = (struct purge_count){0};
-    counts->counted = counts->old_end;
+    counts->counted_index = counts->last_old_index; /* no old record is left to read */
 }
 
 void purge_get_metrics(const struct node *node, struct node_metrics *ret)
@@ -101,13 +103,14 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret)
 
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct purge_slot *slot = purge_slot_of(&node->groups[i]);
-        uint64_t since_s = slot->due.since_ms / 1000;
         add_count(&sum, slot->counts.old);
         add_count(&sum, slot->counts.later);
         is_loaded &= slot->purged.state != PURGED_UNREAD;
-        is_counted &= slot->purged.state != PURGED_UNREAD && slot->counts.counted >= slot->counts.old_end;
+        is_counted &= slot->purged.state != PURGED_UNREAD && slot->counts.counted_index >= slot->counts.last_old_index;
         has_old |= slot->counts.old.messages > 0;
         purge_offer_overdue(&node->groups[i], ret);
+
+        uint64_t since_s = slot->due.since_ms / 1000; /* 0: the slot has nothing to purge */
         bool is_oldest = ret->unpurged_since_s == 0 || since_s < ret->unpurged_since_s;
         if (since_s != 0 && is_oldest)
             ret->unpurged_since_s = since_s;

@@ -69,10 +69,10 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
 {
     assert(replica_is_complete(group)); /* during an install, the delete log has gaps */
     struct node *node = group->node;
-    raft_index purged = slot->purged.index;
+    raft_index purged_index = slot->purged.index;
     struct msg_slot_state state;
     struct msg_deletes_sum first = {0};
-    enum err err = read_first_unpurged(node, group->slot, purged, &state, &first);
+    enum err err = read_first_unpurged(node, group->slot, purged_index, &state, &first);
     if (err != OK)
         return err;
 
@@ -80,22 +80,22 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     due->is_read = true;
     due->is_urgent = state.erase > slot->purged.erased; /* state.erase: the log index of the latest erasure */
 
-    /* Records up to the floor are gone, and their times with them: a busy slot removes its oldest records long
-     * before their purge is due. So while all unpurged records still exist, clear_ms notes a time before which none
-     * of their deletes was made. Once records are missing, that time stands in for theirs. Without it, their age is
-     * unknown (is_undated). */
-    if (state.floor <= purged)
-        due->clear_ms = first.count > 0 ? MAX(first.oldest_ms, 1) : node_time_ms(node);
-    else if (due->clear_ms != 0)
-        purge_due_add(node, due, due->clear_ms);
-    else
+    /* A busy slot removes its oldest delete records long before their purge is due, and their times with them. */
+    bool has_all_records = state.floor <= purged_index;
+    if (has_all_records) {
+        /* Save the oldest time while it is still known. 0 would mean "unknown". */
+        due->not_before_ms = first.count > 0 ? MAX(first.oldest_ms, 1) : node_time_ms(node);
+    } else if (due->not_before_ms != 0) {
+        purge_due_add(node, due, due->not_before_ms); /* the saved time stands in for the removed records */
+    } else {
         due->is_undated = true;
+    }
 
     /* The first record is the oldest. Even without a record there can be something to purge: an erasure that has
      * found no message, or deletes whose records are gone. */
     if (first.count > 0)
         purge_due_add(node, due, first.oldest_ms);
-    else if (state.erase > purged || state.floor > purged)
+    else if (state.erase > purged_index || !has_all_records)
         purge_due_add(node, due, node_time_ms(node));
     return OK;
 }
@@ -123,7 +123,7 @@ static enum err read_marker(struct group *group, struct purge_slot *slot)
     }
 
     slot->has_read_marker = true;
-    slot->due.read_at = group->applied;
+    slot->due.marker_read_index = group->applied;
     return OK;
 }
 
@@ -146,12 +146,15 @@ static void prefetch_deletes_and_marker(struct node *node, slot_id slot, uint64_
  * purge_offer_overdue can report a long wait. Clears slot->due, which is read anew after the install. */
 static void wait_for_install(struct group *group, struct purge_slot *slot)
 {
-    uint64_t time_ms = node_time_ms(group->node), since_ms = slot->due.since_ms;
+    /* The wait counts from the oldest unpurged delete, if there is one. Convert its cluster time to monotonic time, because cluster time can stand still without a majority. */
+    uint64_t cluster_now_ms = node_time_ms(group->node), oldest_delete_ms = slot->due.since_ms;
     uint64_t age_ms = 0;
-    if (since_ms != 0 && since_ms < time_ms)
-        age_ms = time_ms - since_ms;
+    if (oldest_delete_ms != 0 && oldest_delete_ms < cluster_now_ms)
+        age_ms = cluster_now_ms - oldest_delete_ms;
 
-    owed_set(&slot->install, group->node->now_ms - age_ms, replica_is_removed(group) ? NULL : "installing");
+    /* A removed replica is incomplete too, but waits for nothing. */
+    const char *blocked_by = replica_is_removed(group) ? NULL : "installing";
+    owed_set(&slot->install, group->node->now_ms - age_ms, blocked_by);
     slot->due = (struct purge_due){0};
 }
 
@@ -167,7 +170,7 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
 
     /* Any entry that was applied since the marker was last read can have written a new one. There is no need to look
      * while the slot already has something to purge (since_ms is not 0). */
-    bool may_have_new_marker = due->since_ms == 0 && due->read_at != group->applied;
+    bool may_have_new_marker = due->since_ms == 0 && due->marker_read_index != group->applied;
     if (due->is_read && !may_have_new_marker)
         return OK;
 
@@ -202,17 +205,18 @@ bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum p
         return due->is_urgent || (is_dropped && node->now_ms - slot->purged.dropped_ms >= NODE_PURGE_DROPPED_MS);
     }
 
-    uint64_t age_ms = routine_age_ms(node);
-    if (due->since_ms == 0)
+    if (due->since_ms == 0) /* nothing to purge */
         return false;
     if (space_is_low(node))
         return true;
-    if (due->since_ms < node_ago_ms(node, age_ms))
+
+    /* Is the oldest delete old enough? Test the monotonic time too, so that a wrong clock cannot delay the purge. */
+    uint64_t due_age_ms = routine_age_ms(node);
+    uint64_t known_for_ms = node->now_ms - due->known_ms;
+    if (due->since_ms < node_ago_ms(node, due_age_ms) || known_for_ms >= due_age_ms)
         return true;
 
-    uint64_t known_for_ms = node->now_ms - due->known_ms; /* monotonic, so a wrong clock cannot delay the purge */
-    if (known_for_ms >= age_ms)
-        return true;
+    /* A delete of unknown age may be overdue already, so it waits only a little. */
     return due->is_undated && known_for_ms >= NODE_PURGE_UNDATED_MS;
 }
 

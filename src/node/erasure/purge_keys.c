@@ -35,6 +35,22 @@ enum {
     CHANNEL_RANGES_MAX = 256
 };
 
+/* Adds the key ranges of the messages that one delete has removed. If there are many, adds one that spans them all. */
+static void add_record(slot_id slot, const struct row_delete_record *record, struct store_purge *files)
+{
+    if (record->ranges_count > RECORD_RANGES_MAX) {
+        struct range span = {record->ranges[0].start, record->ranges[record->ranges_count - 1].end};
+        assert_in_tests(span.start <= span.end); /* else the range would purge nothing */
+        store_purge_add_messages(files, slot, record->channel, span);
+        return;
+    }
+
+    for (uint32_t i = 0; i < record->ranges_count; i++) {
+        assert_in_tests(record->ranges[i].start <= record->ranges[i].end);
+        store_purge_add_messages(files, slot, record->channel, record->ranges[i]);
+    }
+}
+
 /* Adds the key ranges of the pending deletes to `files`: those of one channel, or of all channels if `channel` is
  * NULL. Returns false if some may be missing: there are `max` ranges or more, a record's channel has lost its name
  * so that its keys are unknown, or the delete log cannot be read. */
@@ -48,14 +64,7 @@ static bool add_deletes(struct store *store, const struct purge_part *part, cons
     while (has_channel_name && files->ranges_count < limit && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         has_channel_name = record->channel.id.len > 0;
-
-        /* With too many ranges, the loop runs once, and adds one range that spans them all. */
-        uint32_t step = record->ranges_count > RECORD_RANGES_MAX ? record->ranges_count : 1;
-        for (uint32_t i = 0; i < record->ranges_count; i += step) {
-            struct range seqs = {record->ranges[i].start, record->ranges[i + step - 1].end};
-            assert_in_tests(seqs.start <= seqs.end); /* else the range would purge nothing */
-            store_purge_add_messages(files, part->slot, record->channel, seqs);
-        }
+        add_record(part->slot, record, files);
     }
 
     return store_iter_done(iter) == OK && has_channel_name && files->ranges_count < limit;
@@ -146,13 +155,14 @@ static bool add_erasures(struct store *store, struct msg *msg, const struct purg
                          struct store_purge *files)
 {
     struct erased_channels channels;
-    bool is_enough =
-        erased_channels_find(store, part, max, &channels) && has_other_deletes(store, msg, part, &channels);
-    if (is_enough)
+    bool are_known = erased_channels_find(store, part, max, &channels);
+    bool saves_work = are_known && has_other_deletes(store, msg, part, &channels);
+    if (saves_work)
         add_channels(store, msg, part, &channels, max, files);
     erased_channels_done(&channels);
 
-    return is_enough && erased_channels_are_complete(msg, part);
+    /* Another thread may meanwhile have removed rows that the search needed, so this check comes last. */
+    return saves_work && erased_channels_are_complete(msg, part);
 }
 
 /* ---- all channels ----------------------------------------------------------------------------- */

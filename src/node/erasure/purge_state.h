@@ -41,11 +41,11 @@ struct purge_due {
     uint64_t known_ms; /* monotonic time at which this process first set since_ms */
     /* A cluster time before which this node has applied none of the deletes that are not purged; 0: unknown. It dates
      * the deletes whose records are gone. */
-    uint64_t clear_ms;
-    bool is_urgent;     /* an erasure is not purged */
-    bool is_undated;    /* the oldest delete or marker may be much older than since_ms */
-    bool is_read;       /* the delete log was read, and no delete was applied since */
-    raft_index read_at; /* the applied index when the purge marker was last read */
+    uint64_t not_before_ms;
+    bool is_urgent;               /* an erasure is not purged */
+    bool is_undated;              /* the oldest delete or marker may be much older than since_ms */
+    bool is_read;                 /* the delete log was read, and no delete was applied since */
+    raft_index marker_read_index; /* the applied index when the purge marker was last read */
 };
 
 struct purge_count {
@@ -55,11 +55,11 @@ struct purge_count {
 /* The deletes of a slot that are not purged, for the metrics (purge_counts.c). */
 struct purge_counts {
     bool is_counting; /* false: all other fields are zero */
-    /* "Old" deletes are those up to log index old_end, which were applied before the counting began. They are counted
-     * by reading their records, which is done up to log index `counted` so far. The size of their messages is
+    /* "Old" deletes are those up to log index last_old_index, which were applied before the counting began. They are counted
+     * by reading their records, which is done up to log index counted_index so far. The size of their messages is
      * unknown. */
     struct purge_count old, later;
-    raft_index counted, old_end;
+    raft_index counted_index, last_old_index;
 };
 
 /* An urgent pass purges the erasures, and the rows of dropped replicas. A routine pass purges all deletes. */
@@ -70,8 +70,8 @@ struct purge_part {
     slot_id slot;
     struct purged_index before; /* when the pass began */
     raft_index target;
-    enum purge_scope scope;    /* purge_add_keys can widen it, on a background thread */
-    struct purge_count counts; /* purge_counts.later when the pass began */
+    enum purge_scope scope;            /* purge_add_keys can widen it, on a background thread */
+    struct purge_count later_at_start; /* purge_counts.later when the pass began */
 };
 
 struct purge_slot {
@@ -85,7 +85,7 @@ struct purge_slot {
     struct reads_gate due_gate, counts_gate;
 
     const struct purge_part *parts[PASS_KINDS]; /* the slot's part in each pass; NULL: that pass does not purge it */
-    raft_index log_to; /* a pass removes the Raft log up to this entry, even if the slot has no part in it */
+    raft_index shorten_to_index; /* a pass removes the Raft log up to this entry, even if the slot has no part in it */
 };
 
 /* ---- purge.c ---------------------------------------------------------------------------------- */

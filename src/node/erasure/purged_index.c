@@ -143,31 +143,32 @@ static raft_index highest_purged_index(struct group *group)
     return ret;
 }
 
-/* Stores markers for the bytes that an install leaves in the files. Every install discards log entries, and stores
- * its progress, which contains the key of a row (marker VALUES_REPLACED). A full install also removes all rows
- * (REPLACED). A delta can remove rows that recognize retries (EXPIRED), and rows with the names of users
- * (NAMES_REMOVED). All of this must be purged, even on a replica that has applied nothing: it can have the rows of
- * an unfinished install. */
+/* Stores markers for the bytes that an install leaves in the files. The install brings the slot's state at log index
+ * `index`. Even a replica that has applied nothing needs them: it can have the rows of an unfinished install. */
+static void put_install_markers(struct group *group, raft_index index, bool is_full)
+{
+    /* A marker asks for a purge only if it is above the purged index, which can be as high as the applied index. The install discards the Raft log. So if that has unapplied entries, the marker must be above the applied index. */
+    bool has_unapplied = group->last.index > group->applied;
+    raft_index min_index = has_unapplied ? group->applied + 1 : group->applied;
+    raft_index marker_index = MAX(index, min_index);
+
+    /* A full install removes all rows. A delta can remove expired rows that recognize retries, and rows with the names of users. */
+    if (is_full) {
+        purge_put_marker(group, STORE_SLOT_REPLACED, marker_index);
+    } else {
+        purge_put_marker(group, STORE_SLOT_EXPIRED, marker_index);
+        purge_put_marker(group, STORE_SLOT_NAMES_REMOVED, marker_index);
+    }
+
+    /* Every install also stores its progress, which contains the key of a row. That needs a new purge even if the slot is already purged up to `index`. So this marker is above the purged index in any case. */
+    raft_index purged_index = MIN(highest_purged_index(group), index);
+    purge_put_marker(group, STORE_SLOT_VALUES_REPLACED, MAX(marker_index, purged_index + 1));
+}
+
 void purge_replaced(struct group *group, raft_index index, bool is_full)
 {
     struct purge_slot *slot = purge_slot_of(group);
-
-    /* The slot may already be purged up to the applied index. So if unapplied entries are discarded, the marker needs a
-     * higher index, or it would count as purged. */
-    bool has_unapplied = group->last.index > group->applied;
-    raft_index discarded = has_unapplied ? group->applied + 1 : group->applied;
-    raft_index marked = MAX(index, discarded);
-    if (is_full) {
-        purge_put_marker(group, STORE_SLOT_REPLACED, marked);
-    } else {
-        purge_put_marker(group, STORE_SLOT_EXPIRED, marked);
-        purge_put_marker(group, STORE_SLOT_NAMES_REMOVED, marked);
-    }
-
-    /* The stored progress is new even if the install brings the same rows again. So this marker must be above what
-     * the slot counts as purged. */
-    raft_index counted_as_purged = MIN(highest_purged_index(group), index);
-    purge_put_marker(group, STORE_SLOT_VALUES_REPLACED, MAX(marked, counted_as_purged + 1));
+    put_install_markers(group, index, is_full);
 
     /* A replica that has lost its log can receive older rows than it had, with messages that were already purged here.
      * Everything must then be purged anew. */
@@ -183,7 +184,7 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
 
     /* The install can bring deletes of any number and age, so forget what was known about the unpurged ones. */
     slot->counts = (struct purge_counts){0};
-    slot->due.clear_ms = 0;
+    slot->due.not_before_ms = 0;
     purge_reread(group);
 }
 
