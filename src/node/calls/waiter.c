@@ -54,11 +54,13 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
     assert(call->command == NULL || calls->open_bytes >= call->command->len);
     assert(call->priv.stage != WAITER_LEADERLESS || calls->leaderless_count > 0);
 
-    /* Correct the results that would mislead the caller. */
-    if (node->is_failed && err == OK) { /* the node has failed earlier in this turn */
+    /* A node that has just failed must not report a success. */
+    if (node->is_failed && err == OK) {
         err = ERR_OUTCOME_UNKNOWN;
         text = "this node has failed and is about to stop";
     }
+
+    /* A local read needs a leader only if the replica may be out of date. So report that as the cause. */
     if (err == ERR_NO_LEADER && call->kind == NODE_CALL_READ && call->read.consistency == NODE_LOCAL) {
         err = ERR_TOO_STALE;
         text = "this node's replica may have missed deletes, and it reaches no leader: ask another node";
@@ -97,14 +99,15 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
         set_error_text(node, call, err, text);
     }
 
-    /* ANNOUNCE and GONE are calls that the nodes make by themselves, so they do not count. */
+    /* Count failures for the metrics. ANNOUNCE and GONE are left out, because no client makes these calls. */
     if (err == ERR_OUTCOME_UNKNOWN && call->kind != NODE_CALL_ANNOUNCE && call->kind != NODE_CALL_GONE)
         STAT_ADD(node, outcome_unknown_total, 1);
     else if (err != OK && call->kind == NODE_CALL_COMMAND)
         STAT_ADD(node, proposals_refused_total, 1);
 
+    /* After an operator's call, publish the node's status at once, so that the next request sees the effects. */
     if (call->kind != NODE_CALL_COMMAND && call->kind != NODE_CALL_READ)
-        node->publish(node); /* so that the operator's next request sees the effects of this call */
+        node->publish(node);
     notifications_call_ended(node);
 
     /* This comes last, because on_done may free the call. */
@@ -123,7 +126,8 @@ void waiter_insert_sorted(struct list *list, struct node_call *call)
 /* Ends an unfinished call at its deadline, with the error that fits its stage. */
 static void end_at_deadline(struct node *node, struct node_call *call)
 {
-    /* A read has no effects, so its outcome is not unknown even if it was forwarded. */
+    /* A read has no effects, so its outcome is not unknown even if it was forwarded. If the read demands that a log
+     * index is applied (min_index), assume that the other node was still waiting for that. */
     if (call->priv.stage == WAITER_FORWARDED && call->kind == NODE_CALL_READ) {
         enum err err = call->read.min_index != 0 ? ERR_TOO_STALE : ERR_NO_LEADER;
         waiter_finish(node, call, err, "the member that was asked did not answer before the deadline");

@@ -194,7 +194,8 @@ static enum err sink_op_run(struct disk_task *task, struct store_batch *batch, s
     if (op->err == ERR_DISK_FAILED)
         return why_set(why, op->err, "%s", op->why.text);
 
-    /* The cursor belongs to the sink, so the loop gets a copy. */
+    /* Report the progress to the event loop. The cursor points into the sink, which the loop must not use, so copy
+     * it. */
     if (*op->sink != NULL && op->err == OK) {
         msg_sink_info(*op->sink, &op->info);
         buf_clear(&op->cursor);
@@ -465,7 +466,7 @@ static void receive_rows_chunk(struct group *group, const struct chunk *chunk, n
     if (number < receiver->wanted)
         return; /* a duplicate */
 
-    /* Accept only the next chunk, and only while no more ops wait for the disk than the credits allow. */
+    /* Accept only the next chunk. Also limit how many chunks wait in memory for the disk thread. */
     if (number > receiver->wanted || receiver->ops > NODE_CATCHUP_CREDITS) {
         drop_chunk(group, chunk, from, "an earlier chunk is missing");
         return; /* receiver_tick fetches the missing one */
@@ -561,8 +562,8 @@ static void handle_begin_result(struct group *group, struct sink_op *op)
     op->cursor = (struct buf)BUF_INIT;
     receiver->progress_ms = group->node->now_ms;
 
-    /* The core lost its leader right after it accepted the offer, so there is no sender. Wait for the next leader's
-     * offer. */
+    /* `from` is 0 if the core lost its leader right after it accepted the offer. There is then no sender to fetch from,
+     * so wait for the next leader's offer. */
     if (receiver->from == 0) {
         receiver->is_stopped = true;
         return;
@@ -581,7 +582,7 @@ static void handle_rows_result(struct group *group, struct sink_op *op)
                   "slot=%u error=%s detail=%s", group->slot, err_slug(op->err), LOG_QUOTED(op->why.text));
         receiver->has_end = false;
 
-        /* Expect the failed chunk again, once no later one is queued. receiver_tick fetches it. */
+        /* Go back to the failed chunk, unless later ones still wait for the disk thread. receiver_tick fetches it. */
         if (receiver->ops == 0)
             receiver->wanted = receiver->written;
 
@@ -674,12 +675,14 @@ static void sink_op_done(struct disk_task *task)
 
 /* ---- the end of an install ------------------------------------------------------------------- */
 
-/* Adds to batch the install's Raft configuration as the slot's oldest one, and the removal of the others. With
- * keeps_log, configurations after the target are kept. Updates group->config_rows, the log indexes of the stored
- * configurations. */
+/* Makes the install's Raft configuration (the slot's members) the oldest stored one, by adding to `batch`. Each
+ * configuration is stored under its log index, and group->config_rows lists these indexes in ascending order.
+ * keeps_log: the log entries after the install's target stay, and so must their configurations. */
 static void receiver_put_configs(struct group *group, struct store_batch *batch, bool keeps_log)
 {
     const struct raft_install *install = &catchup_of(group)->receiver.install;
+
+    /* Remove the configurations that do not stay. One at the new one's index is simply overwritten below. */
     uint32_t kept = 0;
     for (uint32_t i = 0; i < group->config_rows_count; i++) {
         raft_index index = group->config_rows[i];
@@ -695,7 +698,7 @@ static void receiver_put_configs(struct group *group, struct store_batch *batch,
     store_put_config(batch, group->slot, install->config_pos.index, install->config_pos.term, buf_bytes(&encoded));
     buf_done(&encoded);
 
-    /* Insert its index at the front of config_rows, which is in ascending order. */
+    /* Insert the new index at the front of config_rows. */
     group_add_config_row(group, 0); /* grows the array by one element */
     memmove(group->config_rows + 1, group->config_rows, kept * sizeof(raft_index));
     group->config_rows[0] = install->config_pos.index;
@@ -745,15 +748,14 @@ void receiver_installed(struct group *group, const struct raft_update *update)
     struct raftlog_state hard = {update->term, update->vote, update->commit};
     store_put_hard_state(batch, group->slot, &hard);
 
-    /* The batch of the next disk job may already hold an older term, vote and commit index. It is written after
-     * `batch`, and would overwrite the new values. So put them there too. */
+    /* The next disk job writes the final batch first, and then its own batch (disk_batch). That one may already hold an
+     * older hard state, which would overwrite the new one. So put the new one there too. */
     store_put_hard_state(disk_batch(node), group->slot, &hard);
 
-    /* Remove the stored mark of a quarantine, unless the replica is still quarantined. That can be so only after a
-     * delta: a full install has ended the quarantine in the core. */
+    /* A full install has ended any quarantine, but a delta has not. If there is none now, remove its stored mark. Do so
+     * in both batches, for the same reason as above. */
     if (!group_is_quarantined(group)) {
         store_put_slot_value(batch, group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
-        /* The batch of the next disk job may also store a quarantine, which concerned the old rows. Override it. */
         store_put_slot_value(disk_batch(node), group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
     }
 
@@ -787,7 +789,7 @@ void receiver_is_durable(struct group *group, struct raft_pos target)
     STAT_ADD(node, recoveries_total, 1);
     STAT_ADD(node, full_syncs_total, is_full);
 
-    /* The alarm about wrong rows ends, unless the replica is still quarantined. */
+    /* The rows no longer count as wrong, unless a quarantine has outlasted the install. */
     atomic_store(&group->is_diverged, group_is_quarantined(group));
 
     log_info("node", "catch-up done: this replica equals the leader",

@@ -57,7 +57,7 @@ struct session {
     enum session_state state;
     enum node_catchup_reason reason;
     raft_term term;
-    raft_index applied; /* the peer's applied index when the session began */
+    raft_index applied; /* when the session began */
     bool is_ordered;    /* the Raft core demands a full install, see sender_order */
     struct raft_install install;
 
@@ -257,10 +257,11 @@ void sender_check(struct group *group)
             continue;
         }
 
-        /* The session goes on while the core tracks it. After that, the peer's match index, up to which its log is
-         * known to equal the leader's, shows whether the install has succeeded. */
+        /* The session goes on if it is not offered yet, or if the core still tracks it. */
         if (session->state == SESSION_OPENING || peer->install_session == session->install.session)
             continue;
+
+        /* The core is done with the install. It has succeeded if the peer's log now matches up to the target. */
         if (peer->match >= session->install.target.index)
             session_succeed(session);
         else
@@ -298,6 +299,7 @@ static void choose_install_kind(struct session *session)
     if (session->is_ordered)
         return; /* open_done sets the reason */
 
+    /* A delta needs the records of all deletes that the peer has missed, and must save at least half of the bytes. */
     if (!estimate->delta_possible) {
         session->reason = NODE_WHY_FLOOR;
     } else if (estimate->delta_bytes >= estimate->full_bytes / 2) {
@@ -355,7 +357,8 @@ static enum err load_target_config(struct session *session, struct why *why)
 }
 
 /* Returns a new session id, made of the node's id, its start counter, and a count of its sessions. The id must be
- * unique across nodes and restarts, because the peer stores it in its install marker, which can outlive this leader. */
+ * unique across nodes and restarts: the peer stores it, and resumes its unfinished copy if it is offered the same
+ * id. */
 static uint64_t next_session_id(struct node *node)
 {
     node->catchup->started++;
@@ -514,6 +517,8 @@ void sender_run(struct node *node)
         memmove(catchup->waiting, catchup->waiting + 1, catchup->waiting_count * sizeof(next));
 
         struct group *group = node_group(node, next.slot);
+
+        /* A need from an earlier term is out of date, and is dropped. */
         if (group->role == RAFT_LEADER && raft_current_term(group->raft) == next.term)
             sender_need(group, &next.need);
     }
@@ -685,7 +690,8 @@ static bool link_is_sending(const struct session *session)
  * cursor if the peer asks for a chunk again, or for one that this session has not reached. */
 static void session_fetch(struct session *session, const struct chunk_fetch *fetch)
 {
-    /* A FETCH is a repeat if it does not advance beyond the previous one, or if the link has broken since. */
+    /* The peer repeats a FETCH when a chunk has not arrived. After a broken link, any FETCH counts as a repeat, because
+     * chunks may have been lost. */
     bool lacks_only_end = !session->is_busy && session->is_done && fetch->number == session->next;
     bool is_repeat = session->was_fetched && (fetch->number <= session->fetched || session->is_lost);
     bool is_in_transit = is_repeat && !session->is_lost && link_is_sending(session);
@@ -705,8 +711,8 @@ static void session_fetch(struct session *session, const struct chunk_fetch *fet
         return;
     }
 
-    /* Restart at the peer's position, unless the session simply continues. A peer can also be further on than the
-     * session: by the number of its chunk, or by a cursor while the session is still at its first chunk. */
+    /* Normally the session just continues. It moves to the peer's position after a repeat, or if the peer is further
+     * on: it asks for a later chunk, or already has a cursor although the session is at its start. */
     bool is_ahead = fetch->number > session->next;
     bool starts_at_cursor = session->next == 0 && fetch->cursor.len != 0;
     if (is_repeat || is_ahead || starts_at_cursor) {

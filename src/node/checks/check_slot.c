@@ -83,15 +83,17 @@ static void drop_snapshot(struct replica_check *check)
 
 /* ---- a replica: background thread ------------------------------------------------------------ */
 
-/* Called by msg_recompute_paced while it reads, with the total of `bytes` so far. Sleeps as needed to keep to
- * rate_of_checks. At that rate, the check of a slot in a large store takes an hour. So it does not sleep while a
- * purge waits for the check's snapshot to be closed. Returns false if the check must end. */
+/* Slows the reading of the rows down to rate_of_checks, by sleeping. msg_recompute_paced calls it with the total of
+ * `bytes` that it has read so far. Returns false if the check must end. */
 static bool limit_rate(uint64_t bytes, void *arg)
 {
     struct replica_check *check = arg;
     struct node *node = check->group->node;
     pace_add(node, &check->pace, bytes - check->counted_bytes, rate_of_checks(node));
     check->counted_bytes = bytes;
+
+    /* pace_wait sleeps briefly, and returns false once the check is within its rate. Do not sleep while a purge waits
+     * for the check's snapshot to be closed, because a check at that rate can take an hour. */
     while (!atomic_load(&check->must_end) && !atomic_load(&node->purge_waits) && pace_wait(node, &check->pace))
         continue;
 
@@ -206,7 +208,8 @@ static void read_rows_done(struct node_background_job *job)
                   check->index, LOG_QUOTED(fault));
     }
 
-    /* Damaged rows are reported with the stored digest, which is still right (step 3 at the top of the file). */
+    /* If the rows are damaged, answer with the stored digest instead of the computed one. It still describes the right
+     * rows, and so counts towards the majority. */
     LIST_EACH (item, &check->calls) {
         struct node_call *call = WAITER_OF(item);
         if (call->check.index != check->index)
@@ -237,7 +240,8 @@ void check_snapshot(struct group *group, raft_index index, raft_term term, struc
     assert(snapshot != NULL && index <= group->applied);
     struct replica_check *check = check_of(group);
 
-    /* The job is reading an earlier snapshot. check_slot_each_second answers the call for the new one with "busy". */
+    /* Only one snapshot can be read at a time. If an earlier one still is, drop the new one. check_slot_each_second
+     * then answers its call with "busy". */
     if (check->is_running) {
         store_snapshot_free(group->node->store, snapshot);
         return;
@@ -296,6 +300,8 @@ void check_slot_each_second(struct group *group)
     /* Stop reading if no call waits for the result any more. */
     if (check->is_running && !is_wanted(check))
         atomic_store(&check->must_end, true);
+
+    /* Close a snapshot for which no call has come in time. */
     bool is_unused = !check->is_running && check->snapshot != NULL;
     if (is_unused && node->now_ms - check->since_ms > NODE_CHECK_WAIT_MS)
         drop_snapshot(check);
@@ -310,7 +316,7 @@ void check_slot_each_second(struct group *group)
         const char *reason = why_unchecked(group);
         if (reason != NULL)
             answer_unchecked(node, call, reason);
-        else if (group->applied >= call->check.index) /* the CHECK command is applied, but its snapshot is gone */
+        else if (group->applied >= call->check.index)
             answer_unchecked(node, call, check->is_running ? "busy" : "restarted");
         else if (node->now_ms - call->priv.asked_ms > NODE_CHECK_WAIT_MS)
             answer_unchecked(node, call, "behind");
@@ -415,9 +421,11 @@ static void set_result(struct node_admin_item *item, enum node_checked checked, 
     (void)snprintf(item->skipped_reason, sizeof(item->skipped_reason), "%s", reason);
 }
 
-/* Compares the members' answers, and sets *ret_right to the right digest. Intact members with another digest become
- * diverged. Returns false if no digest is right. Intact members then become diverged if their digests differ, and
- * otherwise unchecked. */
+/* Compares the members' answers, and sets *ret_right to the right digest. Returns false if there is none.
+ *
+ * A member's NODE_CHECKED_OK only says that its rows match its own digest, so this corrects such results in `admin`. A
+ * member with another digest than the right one becomes diverged. Without a right digest, none stays ok: all become
+ * diverged if their digests differ, and unchecked if they agree but are too few. */
 static bool judge_answers(const struct group *group, struct node_admin *admin, struct hash128 *ret_right)
 {
     bool has_right_digest = find_right_digest(group, admin, ret_right);

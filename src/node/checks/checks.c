@@ -47,7 +47,8 @@ void checks_forget(struct group *group)
     struct slot_checks *checks = checks_of(group);
     checks->checked_ms = 0; /* the next damaged row may start a check at once */
 
-    /* A copy does not repair a damaged SST file of RocksDB, so do not ask for the next copy soon (digest.c). */
+    /* The rows have just been replaced by a copy. That does not repair a damaged SST file of RocksDB, so the replica
+     * may soon be found wrong again. Delay the next copy, or one would follow another. */
     if (group->node->has_damaged_table)
         checks->copy_due_ms = group->node->now_ms + NODE_DAMAGED_COPY_MS;
 

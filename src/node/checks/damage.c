@@ -145,6 +145,7 @@ static void scan_for_damage(struct node *node)
  * the leader's log is shorter than that, and would never grow in an idle slot. */
 static void lengthen_log_for_amnesia(struct group *group)
 {
+    /* Add one entry at a time: only when all earlier ones are committed. */
     if (group->role != RAFT_LEADER || group->commit != group->last.index)
         return;
 
@@ -203,7 +204,8 @@ void damage_run(struct node *node)
 
 void damage_stops_apply(struct group *group, const char *text)
 {
-    /* During an install the state stays: the entry was handed to the disk thread before the install began. */
+    /* Halt the replica. But if an install has begun since the entry went to the disk thread, the damaged row is being
+     * replaced already, and the state stays. */
     if (group->state != REPLICA_INSTALLING)
         replica_enter(group, group->state == REPLICA_QUARANTINED ? REPLICA_DAMAGED : REPLICA_HALTED);
     receiver_halt(group);

@@ -164,7 +164,7 @@ raft_index digest_pause(const struct group *group, raft_index from, raft_index t
     if (group_is_alone(group))
         return to;
 
-    /* Round `from` up to the next multiple of the stride. */
+    /* All replicas record their digest at the multiples of the stride. So end at the first one from `from` on. */
     raft_index stride = (from + NODE_DIGEST_STRIDE - 1) / NODE_DIGEST_STRIDE * NODE_DIGEST_STRIDE;
     raft_index pause = MIN(stride, to);
 
@@ -202,18 +202,21 @@ void digest_note_install(struct group *group, node_id peer)
         answer->had_install = answer->is_being_replaced = true;
 }
 
-/* Follows, once in each round, whether a member is behind the leader's `last` log index. When it has caught up again
- * without an install, counts and logs that as a catch-up by log. catchup/sender.c counts the other catch-ups. */
+/* For the metrics: notices when a member that was behind has caught up from the Raft log alone, without an install, and
+ * counts and logs that. Called once in each round. last_index is the end of the leader's log. */
 static void count_catchup_by_log(struct group *group, struct answer *answer, const struct raft_progress_status *peer,
                                  raft_index last)
 {
     struct node *node = group->node;
     uint64_t lag = last - peer->match;
+
+    /* A member is behind if it misses entries while it is down, or if it lags far. */
     bool misses_entries = !peer->active && lag > 0;
     if (misses_entries || lag > node->options.replica_lag_threshold)
         answer->was_behind = true;
 
-    /* The member is not behind, so an earlier install must not count for its next catch-up. */
+    /* A member can also get an install without being behind, as a repair. Forget that install once the member is up to
+     * date, or its next catch-up by log would not be counted. */
     if (!answer->was_behind && lag == 0)
         answer->had_install = false;
 
@@ -340,9 +343,9 @@ static bool begin_round(struct group *group, struct wire_digest *ret)
     reset_answers(group, &status);
     comparison->term = status.term;
 
-    /* Ask about the newest index that is a multiple of NODE_DIGEST_STRIDE, unless it was sent already; otherwise
-     * about the last applied index. Replicas that are ahead have recorded such a multiple, and replicas that are
-     * behind will stop at it. */
+    /* Under load, the other replicas rarely record their state at this replica's last applied index. But all record it
+     * at the multiples of NODE_DIGEST_STRIDE. So ask about the newest multiple instead, if there is one since the last
+     * question. */
     const struct digest_ring *strides = &comparison->strides;
     if (strides->count > 0) {
         const struct row_applied *newest = &strides->states[(strides->at + NODE_DIGESTS_KEPT - 1) % NODE_DIGESTS_KEPT];
@@ -364,7 +367,7 @@ void digest_each_second(struct node *node)
     struct wire_digest *digests = arena_alloc(&node->scratch, slots_count * sizeof(*digests));
     uint32_t count = 0;
 
-    /* The slots take turns. One frame carries all questions of this second. */
+    /* Only slots_count slots begin a round in each second, so they take turns. digest_at is the next one. */
     for (uint32_t i = 0; i < slots_count && !node->is_failed; i++) {
         struct group *group = &node->groups[checks->digest_at];
         checks->digest_at = (checks->digest_at + 1) % node->groups_count;
@@ -373,6 +376,7 @@ void digest_each_second(struct node *node)
         group_touch(group);
     }
 
+    /* Every other node gets all questions, in one frame. */
     for (uint32_t p = 0; p < node->peers_count && count > 0; p++)
         if (node->peers[p].member.id != node->options.id)
             send_digests(node, node->peers[p].member.id, digests, count);
@@ -501,9 +505,11 @@ static struct hash128 inverse_of(struct hash128 digest)
     return (struct hash128){~digest.low, ~digest.high};
 }
 
-/* If `digest` is the answer of a replica that is already quarantined (see inverse_of), orders a full install for it
- * and returns true. Such an answer counts for no digest. The install is ordered without a majority, because members
- * may have left since the quarantine. Returns false for any other answer. */
+/* Handles the answer of a replica that is already quarantined, which is the complement of the leader's digest: orders a
+ * full install for it, and returns true. Returns false for any other answer.
+ *
+ * The replica is known to be wrong, so this does not wait for a majority. There may be none any more, if members have
+ * left since the quarantine began. */
 static bool receive_quarantined(struct group *group, struct answer *answer, const struct wire_digest *digest)
 {
     const struct row_applied *sent = &comparison_of(group)->sent;
@@ -612,8 +618,8 @@ static void receive_question(struct group *group, node_id from, const struct wir
         local = &stored;
     }
 
-    /* The entry at that index is not yet handed to the disk thread, so a batch can still end there (digest_pause).
-     * Keep the question; digest_applied answers it then. */
+    /* Entries up to group->applying are already being applied. For a later index, a batch of entries can still be made
+     * to end exactly there (digest_pause). So keep the question, which digest_applied then answers. */
     if (local == NULL && digest->index > group->applying) {
         comparison->pending = *digest;
         comparison->pending_from = from;
