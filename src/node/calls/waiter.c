@@ -73,7 +73,8 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
         forward_stop_waiting(node, call);
     if (call->priv.stage == WAITER_UNCHECKED)
         checked_release_prefetch(call);
-    calls->leaderless_count -= call->priv.stage == WAITER_LEADERLESS;
+    if (call->priv.stage == WAITER_LEADERLESS)
+        calls->leaderless_count--;
     calls->open_count--;
     if (call->command != NULL) {
         calls->open_bytes -= call->command->len;

@@ -233,7 +233,7 @@ static struct sink_op *queue_sink_op(struct group *group, enum sink_kind kind)
      * it. */
     bool uses_job_batch = kind == SINK_BEGIN || kind == SINK_REMOVE;
     disk_add_task(group->node, uses_job_batch ? NODE_DISK_WRITE : NODE_DISK_INSTALL, &op->task);
-    catchup_of(group)->receiver.ops++;
+    catchup_of(group)->receiver.pending_ops++;
     return op;
 }
 
@@ -264,7 +264,7 @@ static void receiver_fetch(struct group *group)
                           .slot = group->slot,
                           .session = receiver->install.session,
                           .term = receiver->term,
-                          .fetch = {.number = receiver->written,
+                          .fetch = {.number = receiver->next_to_write,
                                     .cursor = buf_bytes(&receiver->cursor),
                                     .credits = choose_credits(group)}};
 
@@ -393,7 +393,7 @@ void receiver_remove(struct group *group, const struct marker *marker, receiver_
 bool receiver_is_idle(const struct group *group)
 {
     const struct receiver *receiver = &catchup_of(group)->receiver;
-    return receiver->ops == 0 && receiver->final_batch == NULL;
+    return receiver->pending_ops == 0 && receiver->final_batch == NULL;
 }
 
 /* ---- chunks ---------------------------------------------------------------------------------- */
@@ -404,7 +404,7 @@ static void receiver_try_finish(struct group *group)
     struct receiver *receiver = &catchup_of(group)->receiver;
     if (!receiver->has_end || receiver->is_finishing)
         return;
-    bool is_all_written = receiver->ops == 0 && receiver->end.number == receiver->written;
+    bool is_all_written = receiver->pending_ops == 0 && receiver->end.number == receiver->next_to_write;
     if (!is_all_written)
         return;
 
@@ -463,11 +463,11 @@ static void receive_rows_chunk(struct group *group, const struct chunk *chunk, n
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
     uint64_t number = chunk->rows.number;
-    if (number < receiver->wanted)
+    if (number < receiver->next_to_receive)
         return; /* a duplicate */
 
     /* Accept only the next chunk. Also limit how many chunks wait in memory for the disk thread. */
-    if (number > receiver->wanted || receiver->ops > NODE_CATCHUP_CREDITS) {
+    if (number > receiver->next_to_receive || receiver->pending_ops > NODE_CATCHUP_CREDITS) {
         drop_chunk(group, chunk, from, "an earlier chunk is missing");
         return; /* receiver_tick fetches the missing one */
     }
@@ -477,7 +477,7 @@ static void receive_rows_chunk(struct group *group, const struct chunk *chunk, n
     if (receiver->install.kind == RAFT_DELTA)
         prefetch_for_delta(op, chunk->rows.count);
 
-    receiver->wanted++;
+    receiver->next_to_receive++;
     receiver->progress_ms = group->node->now_ms;
     STAT_ADD(group->node, catchup_received_bytes_total, body.len);
 }
@@ -492,7 +492,7 @@ static void receive_end_chunk(struct group *group, const struct chunk *chunk, no
         return;
     }
 
-    if (end->number != receiver->wanted)
+    if (end->number != receiver->next_to_receive)
         return; /* chunks are missing: receiver_tick fetches them */
 
     receiver->has_end = true;
@@ -557,7 +557,7 @@ static void handle_begin_result(struct group *group, struct sink_op *op)
     /* Continue where the sink stands: at the first chunk, or at the stored cursor. Take the cursor's buffer from the
      * op. */
     receiver->is_ready = receiver->has_marker = true;
-    receiver->written = receiver->wanted = op->info.next_number;
+    receiver->next_to_write = receiver->next_to_receive = op->info.next_number;
     receiver->cursor = op->cursor;
     op->cursor = (struct buf)BUF_INIT;
     receiver->progress_ms = group->node->now_ms;
@@ -583,19 +583,19 @@ static void handle_rows_result(struct group *group, struct sink_op *op)
         receiver->has_end = false;
 
         /* Go back to the failed chunk, unless later ones still wait for the disk thread. receiver_tick fetches it. */
-        if (receiver->ops == 0)
-            receiver->wanted = receiver->written;
+        if (receiver->pending_ops == 0)
+            receiver->next_to_receive = receiver->next_to_write;
 
         if (op->err == ERR_CORRUPT) {
-            receiver->damaged++;
-            if (receiver->damaged > DAMAGED_MAX)
+            receiver->damaged_count++;
+            if (receiver->damaged_count > DAMAGED_MAX)
                 receiver_fail(group, "the rows of a catch-up are damaged", op->why.text);
         }
         return;
     }
 
-    receiver->damaged = 0;
-    receiver->written = op->info.next_number;
+    receiver->damaged_count = 0;
+    receiver->next_to_write = op->info.next_number;
     receiver->rows = op->info.rows;
     receiver->bytes = op->info.bytes;
 
@@ -640,7 +640,7 @@ static void handle_op_result(struct group *group, struct sink_op *op)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
     if (op->kind == SINK_REMOVE) {
-        receiver->ops--;
+        receiver->pending_ops--;
         op->on_removed(group, op->err, op->why.text);
         return;
     }
@@ -648,7 +648,7 @@ static void handle_op_result(struct group *group, struct sink_op *op)
     if (group->state != REPLICA_INSTALLING || receiver->install.session != op->session)
         return; /* another install has started meanwhile */
 
-    receiver->ops--;
+    receiver->pending_ops--;
     switch (op->kind) {
     case SINK_BEGIN:
     case SINK_RESUME:
@@ -683,15 +683,15 @@ static void receiver_put_configs(struct group *group, struct store_batch *batch,
     const struct raft_install *install = &catchup_of(group)->receiver.install;
 
     /* Remove the configurations that do not stay. One at the new one's index is simply overwritten below. */
-    uint32_t kept = 0;
+    uint32_t kept_count = 0;
     for (uint32_t i = 0; i < group->config_rows_count; i++) {
         raft_index index = group->config_rows[i];
         if (keeps_log && index > install->target.index)
-            group->config_rows[kept++] = index;
+            group->config_rows[kept_count++] = index;
         else if (index != install->config_pos.index)
             store_remove_config(batch, group->slot, index);
     }
-    group->config_rows_count = kept;
+    group->config_rows_count = kept_count;
 
     struct buf encoded = BUF_INIT;
     wire_config_encode(&encoded, &install->config);
@@ -700,7 +700,7 @@ static void receiver_put_configs(struct group *group, struct store_batch *batch,
 
     /* Insert the new index at the front of config_rows. */
     group_add_config_row(group, 0); /* grows the array by one element */
-    memmove(group->config_rows + 1, group->config_rows, kept * sizeof(raft_index));
+    memmove(group->config_rows + 1, group->config_rows, kept_count * sizeof(raft_index));
     group->config_rows[0] = install->config_pos.index;
 }
 
@@ -741,12 +741,12 @@ void receiver_installed(struct group *group, const struct raft_update *update)
     assert(group->state == REPLICA_INSTALLING && update->install_in.session == receiver->install.session);
 
     /* Add the new start of the log, and Raft's hard state (term, vote and commit index), to the final batch. */
-    struct store_batch *batch = receiver->final_batch;
+    struct store_batch *final_batch = receiver->final_batch;
     receiver->final_batch = NULL;
-    assert(batch != NULL);
-    receiver_reset_log(group, batch);
+    assert(final_batch != NULL);
+    receiver_reset_log(group, final_batch);
     struct raftlog_state hard = {update->term, update->vote, update->commit};
-    store_put_hard_state(batch, group->slot, &hard);
+    store_put_hard_state(final_batch, group->slot, &hard);
 
     /* The next disk job writes the final batch first, and then its own batch (disk_batch). That one may already hold an
      * older hard state, which would overwrite the new one. So put the new one there too. */
@@ -755,16 +755,16 @@ void receiver_installed(struct group *group, const struct raft_update *update)
     /* A full install has ended any quarantine, but a delta has not. If there is none now, remove its stored mark. Do so
      * in both batches, for the same reason as above. */
     if (!group_is_quarantined(group)) {
-        store_put_slot_value(batch, group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
+        store_put_slot_value(final_batch, group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
         store_put_slot_value(disk_batch(node), group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
     }
 
     /* A full install also ends the suspicion that the replica has lost log entries. */
     if (receiver->install.kind == RAFT_FULL)
-        store_put_slot_value(batch, group->slot, STORE_SLOT_SUSPECT, BYTES_NONE);
+        store_put_slot_value(final_batch, group->slot, STORE_SLOT_SUSPECT, BYTES_NONE);
 
     /* From here on, the replica counts as having applied the target. */
-    disk_add_installed(node, group->slot, target, batch);
+    disk_add_installed(node, group->slot, target, final_batch);
     group->applying = group->applied = target.index;
     receiver->has_marker = false;
     replica_enter(group, REPLICA_FINISHING);
@@ -809,7 +809,8 @@ void receiver_tick(struct node *node)
         struct receiver *receiver = &catchup_of(group)->receiver;
         if (!is_receiving(group))
             continue;
-        if (receiver->is_finishing || receiver->ops > 0) /* the install waits for the disk, not for the sender */
+        if (receiver->is_finishing ||
+            receiver->pending_ops > 0) /* the install waits for the disk, not for the sender */
             continue;
 
         if (raft_current_term(group->raft) != receiver->term) {
@@ -822,7 +823,7 @@ void receiver_tick(struct node *node)
         bool is_stalled = node->now_ms - receiver->progress_ms >= NODE_CATCHUP_REFETCH_MS;
         bool has_just_fetched = node->now_ms - receiver->fetched_ms < NODE_CATCHUP_REFETCH_MS;
         if (is_stalled && !has_just_fetched) {
-            receiver->wanted = receiver->written;
+            receiver->next_to_receive = receiver->next_to_write;
             receiver->has_end = false;
             receiver_fetch(group);
         }

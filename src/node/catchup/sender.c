@@ -57,31 +57,31 @@ struct session {
     enum session_state state;
     enum node_catchup_reason reason;
     raft_term term;
-    raft_index applied; /* when the session began */
-    bool is_ordered;    /* the Raft core demands a full install, see sender_order */
+    raft_index peer_applied_index; /* when the session began */
+    bool is_ordered;               /* the Raft core demands a full install, see sender_order */
     struct raft_install install;
 
-    bool is_busy; /* while set, the background thread owns the fields from job to why */
+    bool is_job_running; /* while set, the background thread owns the fields from job to why */
     struct node_background_job job;
     struct msg_source *source; /* owned */
     struct msg_source_info info;
     struct msg_source_estimate estimate;
-    struct buf cursor;      /* where chunk `next` begins */
-    struct buf next_cursor; /* where chunk `next` ends */
+    struct buf cursor;      /* where chunk next_chunk begins */
+    struct buf next_cursor; /* where chunk next_chunk ends */
     struct buf frame;       /* the chunk, encoded */
-    struct chunk_end end;   /* valid if is_done */
-    uint64_t next;          /* number of the chunk that is read next */
+    struct chunk_end end;   /* valid if has_read_all */
+    uint64_t next_chunk;    /* number of the chunk that is read next */
     uint32_t frame_rows;
-    bool is_done; /* no chunk is left */
+    bool has_read_all; /* no chunk is left */
     enum err err;
     struct why why;
 
-    bool is_lost;     /* the link broke: chunks that were sent may be lost */
-    bool was_fetched; /* a FETCH has arrived; `fetched` is the chunk number of the last one */
-    uint64_t fetched;
-    uint64_t limit;   /* chunks before this number may be sent */
-    bool must_rewind; /* restart at chunk rewind_to, which begins at rewind_cursor */
-    uint64_t rewind_to;
+    bool has_lost_link; /* the link broke: chunks that were sent may be lost */
+    bool was_fetched;   /* a FETCH has arrived; last_fetched_chunk is the chunk number of the last one */
+    uint64_t last_fetched_chunk;
+    uint64_t chunk_limit; /* chunks before this number may be sent */
+    bool must_rewind;     /* restart at chunk rewind_chunk, which begins at rewind_cursor */
+    uint64_t rewind_chunk;
     struct buf rewind_cursor;
     uint64_t bytes, rows, started_ms, heard_ms;
 };
@@ -110,8 +110,8 @@ static enum node_catchup_mode session_mode(const struct session *session)
 
 static void session_free(struct session *session)
 {
-    assert(!session->is_busy);
-    session->group->node->catchup->has_free_session = true;
+    assert(!session->is_job_running);
+    session->group->node->catchup->has_free_session = true; /* sender_run can now start a waiting install */
     list_remove(&session->link);
     msg_source_close(session->source);
     buf_done(&session->cursor);
@@ -126,7 +126,7 @@ static void session_close(struct session *session)
 {
     session->state = SESSION_ENDED;
     group_touch(session->group);
-    if (!session->is_busy)
+    if (!session->is_job_running)
         session_free(session);
 }
 
@@ -164,7 +164,7 @@ static void send_end(struct session *session)
                           .term = session->term,
                           .end = session->end};
     FAILPOINT("sender.end");
-    chunk.end.number = session->next;
+    chunk.end.number = session->next_chunk;
     chunk.end.config_pos = session->install.config_pos;
     chunk.end.config = session->install.config;
     sender_send(session->group->node, session->peer, &chunk);
@@ -210,7 +210,7 @@ static void session_succeed(struct session *session)
     atomic_fetch_add_explicit(&node->stats.catchups[mode][session->reason], 1, memory_order_relaxed);
 
     /* Keep the log after the target for a while: the peer needs those entries next. */
-    catchup_of(group)->kept_from = session->install.target.index;
+    catchup_of(group)->kept_after_index = session->install.target.index;
     catchup_of(group)->kept_until_ms = node->now_ms + NODE_CATCHUP_KEEP_MS;
 
     session_close(session);
@@ -287,7 +287,7 @@ static void session_job_dropped(struct node_background_job *job)
     struct session *session = CONTAINER_OF(job, struct session, job);
 
     /* Only mark the job as ended. sender_free then frees the session. */
-    session->is_busy = false;
+    session->is_job_running = false;
 }
 
 /* Chooses between a delta and a full install, from the estimate of their sizes, and records the reason for the
@@ -323,13 +323,13 @@ static void open_run(struct node_background_job *job)
 
     FAILPOINT("sender.open");
     msg_source_info(session->source, &session->info);
-    session->err = msg_source_estimate(session->source, session->applied, &session->estimate, &session->why);
+    session->err = msg_source_estimate(session->source, session->peer_applied_index, &session->estimate, &session->why);
     if (session->err != OK)
         return;
 
     choose_install_kind(session);
     bool is_delta = session->install.kind == RAFT_DELTA;
-    session->install.base = is_delta ? session->applied : 0;
+    session->install.base = is_delta ? session->peer_applied_index : 0;
     session->err = msg_source_start(session->source, is_delta ? MSG_INSTALL_DELTA : MSG_INSTALL_FULL,
                                     session->install.base, &session->why);
 }
@@ -361,8 +361,8 @@ static enum err load_target_config(struct session *session, struct why *why)
  * id. */
 static uint64_t next_session_id(struct node *node)
 {
-    node->catchup->started++;
-    uint64_t counter = node->catchup->started & ((1u << SESSION_COUNTER_BITS) - 1);
+    node->catchup->started_count++;
+    uint64_t counter = node->catchup->started_count & ((1u << SESSION_COUNTER_BITS) - 1);
     uint64_t boot = store_identity(node->store)->boot & ((1u << SESSION_BOOT_BITS) - 1);
     return node->options.id << (SESSION_COUNTER_BITS + SESSION_BOOT_BITS) | boot << SESSION_COUNTER_BITS | counter;
 }
@@ -419,8 +419,8 @@ static void open_done(struct node_background_job *job)
     struct session *session = CONTAINER_OF(job, struct session, job);
     struct group *group = session->group;
     struct node *node = group->node;
-    assert(session->is_busy);
-    session->is_busy = false;
+    assert(session->is_job_running);
+    session->is_job_running = false;
 
     if (session->err == ERR_DISK_FAILED)
         node_fail(node, session->err, session->why.text);
@@ -454,7 +454,7 @@ static void open_done(struct node_background_job *job)
              "slot=%u peer=%" PRIu64 " mode=%s reason=%s session=%" PRIx64 " from=%" PRIu64 " target=%" PRIu64
              " floor=%" PRIu64 " about_bytes=%" PRIu64,
              group->slot, session->peer, mode_names[session_mode(session)], reason_names[session->reason],
-             session->install.session, session->applied, session->install.target.index, session->info.floor,
+             session->install.session, session->peer_applied_index, session->install.target.index, session->info.floor,
              session->install.kind == RAFT_FULL ? session->estimate.full_bytes : session->estimate.delta_bytes);
     group_touch(group);
 }
@@ -546,7 +546,7 @@ void sender_need(struct group *group, const struct raft_need *need)
     session->group = group;
     session->peer = need->peer;
     session->term = raft_current_term(group->raft);
-    session->applied = need->applied;
+    session->peer_applied_index = need->applied;
     session->is_ordered = need->ordered;
     session->started_ms = session->heard_ms = node->now_ms;
     list_init(&session->link);
@@ -555,7 +555,7 @@ void sender_need(struct group *group, const struct raft_need *need)
     session->job.run = open_run;
     session->job.done = open_done;
     session->job.forget = session_job_dropped;
-    session->is_busy = true;
+    session->is_job_running = true;
     background_submit(node, &session->job);
 }
 
@@ -572,7 +572,7 @@ enum err sender_order(struct group *group, node_id peer, enum node_catchup_reaso
 
 /* ---- chunks ---------------------------------------------------------------------------------- */
 
-/* Reads and encodes the chunk with the number session->next into session->frame. After the last chunk, also prepares
+/* Reads and encodes the chunk with the number session->next_chunk into session->frame. After the last chunk, also prepares
  * session->end. Leaves the result in session->err. Thread: background */
 static void chunk_run(struct node_background_job *job)
 {
@@ -580,18 +580,18 @@ static void chunk_run(struct node_background_job *job)
     assert(session->source != NULL);
     struct chunk_out out;
     FAILPOINT("sender.chunk");
-    chunk_out_init(&out, session->group->slot, session->install.session, session->term, session->next);
+    chunk_out_init(&out, session->group->slot, session->install.session, session->term, session->next_chunk);
     buf_clear(&session->frame);
     buf_clear(&session->next_cursor);
-    session->err =
-        msg_source_next(session->source, buf_bytes(&session->cursor), job->node->options.catchup_chunk_rows,
-                        /* max_bytes: the default */ 0, &out, &session->next_cursor, &session->is_done, &session->why);
+    session->err = msg_source_next(session->source, buf_bytes(&session->cursor), job->node->options.catchup_chunk_rows,
+                                   /* max_bytes: the default */ 0, &out, &session->next_cursor, &session->has_read_all,
+                                   &session->why);
 
     if (session->err == OK) {
         session->frame_rows = out.head.rows.count;
         chunk_out_end(&out, buf_bytes(&session->next_cursor), &session->frame);
     }
-    if (session->err == OK && session->is_done)
+    if (session->err == OK && session->has_read_all)
         session->err = msg_source_end(session->source, buf_bytes(&session->next_cursor), &session->end, &session->why);
     chunk_out_done(&out);
     if (session->err == OK && FAILPOINT_FAILS("sender.failed"))
@@ -605,8 +605,8 @@ static void chunk_done(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
     struct node *node = session->group->node;
-    assert(session->is_busy);
-    session->is_busy = false;
+    assert(session->is_job_running);
+    session->is_job_running = false;
 
     if (session->state == SESSION_ENDED) {
         session_free(session);
@@ -641,9 +641,9 @@ static void chunk_done(struct node_background_job *job)
     struct buf cursor = session->cursor;
     session->cursor = session->next_cursor;
     session->next_cursor = cursor;
-    session->next++;
+    session->next_chunk++;
 
-    if (session->is_done)
+    if (session->has_read_all)
         send_end(session);
     group_touch(session->group);
     start_next_chunk(session);
@@ -654,27 +654,27 @@ static void chunk_done(struct node_background_job *job)
 static void start_next_chunk(struct session *session)
 {
     struct node *node = session->group->node;
-    if (session->is_busy || session->state != SESSION_STREAMING)
+    if (session->is_job_running || session->state != SESSION_STREAMING)
         return;
 
     if (session->must_rewind) {
         session->must_rewind = false;
-        session->is_done = false;
-        session->next = session->rewind_to;
+        session->has_read_all = false;
+        session->next_chunk = session->rewind_chunk;
         buf_clear(&session->cursor);
         buf_append_bytes(&session->cursor, buf_bytes(&session->rewind_cursor));
     }
 
-    if (session->is_done || node->is_ending)
+    if (session->has_read_all || node->is_ending)
         return;
-    bool has_credit = session->next < session->limit;
+    bool has_credit = session->next_chunk < session->chunk_limit;
     bool is_within_rate = node->catchup->tokens > 0;
     if (!has_credit || !is_within_rate)
         return;
 
     session->job.run = chunk_run;
     session->job.done = chunk_done;
-    session->is_busy = true;
+    session->is_job_running = true;
     background_submit(node, &session->job);
 }
 
@@ -692,32 +692,32 @@ static void session_fetch(struct session *session, const struct chunk_fetch *fet
 {
     /* The peer repeats a FETCH when a chunk has not arrived. After a broken link, any FETCH counts as a repeat, because
      * chunks may have been lost. */
-    bool lacks_only_end = !session->is_busy && session->is_done && fetch->number == session->next;
-    bool is_repeat = session->was_fetched && (fetch->number <= session->fetched || session->is_lost);
-    bool is_in_transit = is_repeat && !session->is_lost && link_is_sending(session);
+    bool is_repeat = session->was_fetched && (fetch->number <= session->last_fetched_chunk || session->has_lost_link);
+    bool is_in_transit = is_repeat && !session->has_lost_link && link_is_sending(session);
 
-    session->fetched = fetch->number;
-    session->limit = fetch->number + fetch->credits;
+    session->last_fetched_chunk = fetch->number;
+    session->chunk_limit = fetch->number + fetch->credits;
     session->was_fetched = true;
-    session->is_lost = false;
+    session->has_lost_link = false;
 
     /* The chunk is not lost: a slow link is still sending it. */
     if (is_in_transit)
         return;
 
-    /* The peer has all chunks, and lacks only the END. */
-    if (lacks_only_end) {
+    /* The peer asks for the chunk after the last one, so it lacks only the END. */
+    bool has_sent_all = !session->is_job_running && session->has_read_all;
+    if (has_sent_all && fetch->number == session->next_chunk) {
         send_end(session);
         return;
     }
 
     /* Normally the session just continues. It moves to the peer's position after a repeat, or if the peer is further
      * on: it asks for a later chunk, or already has a cursor although the session is at its start. */
-    bool is_ahead = fetch->number > session->next;
-    bool starts_at_cursor = session->next == 0 && fetch->cursor.len != 0;
+    bool is_ahead = fetch->number > session->next_chunk;
+    bool starts_at_cursor = session->next_chunk == 0 && fetch->cursor.len != 0;
     if (is_repeat || is_ahead || starts_at_cursor) {
         session->must_rewind = true;
-        session->rewind_to = fetch->number;
+        session->rewind_chunk = fetch->number;
         buf_clear(&session->rewind_cursor);
         buf_append_bytes(&session->rewind_cursor, fetch->cursor);
     }
@@ -754,7 +754,7 @@ static void refill_tokens(struct node *node)
     uint64_t rate = rate_of_copies(node);
     uint64_t passed_ms = node->now_ms - catchup->refilled_ms;
     catchup->refilled_ms = node->now_ms;
-    int64_t tokens_max = (int64_t)(rate / 4) + 1;
+    int64_t tokens_max = (int64_t)(rate / 4) + 1; /* never 0, or nothing could be sent */
 
     /* Count at most one second: that fills the bucket anyway, and refilled_ms is 0 at the first call. */
     passed_ms = MIN(passed_ms, 1000);
@@ -782,7 +782,8 @@ void sender_lost(struct node *node, node_id peer)
 {
     for (struct list *item = node->catchup->sessions.next; item != &node->catchup->sessions; item = item->next) {
         struct session *session = CONTAINER_OF(item, struct session, link);
-        session->is_lost |= session->peer == peer;
+        if (session->peer == peer)
+            session->has_lost_link = true;
     }
 }
 
@@ -804,22 +805,22 @@ raft_index sender_pin(const struct group *group)
             continue;
 
         /* The target of an opening session is not known yet, so it keeps the whole log. */
-        raft_index at = session->state == SESSION_OPENING ? group->base.index : session->install.target.index;
-        pin = MIN(at, pin);
+        raft_index needed_after = session->state == SESSION_OPENING ? group->base.index : session->install.target.index;
+        pin = MIN(needed_after, pin);
     }
 
     /* The log is also kept for a while after a session has succeeded, because the peer needs those entries next. */
     const struct slot_catchup *catchup = catchup_of(group);
-    bool is_kept = catchup->kept_from != 0 && node->now_ms < catchup->kept_until_ms;
+    bool is_kept = catchup->kept_after_index != 0 && node->now_ms < catchup->kept_until_ms;
     if (is_kept)
-        pin = MIN(pin, catchup->kept_from);
+        pin = MIN(pin, catchup->kept_after_index);
     return pin;
 }
 
 void sender_unpin(struct group *group, const char *text)
 {
     end_sessions(group, ERR_TIMEOUT, text);
-    catchup_of(group)->kept_from = 0;
+    catchup_of(group)->kept_after_index = 0;
 }
 
 /* ---- what clients see ------------------------------------------------------------------------ */

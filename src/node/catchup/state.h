@@ -19,23 +19,23 @@ struct receiver {
     node_id from;
     raft_term term;
     struct raft_install install;
-    uint64_t written;  /* number of the chunk after the last written one */
-    uint64_t wanted;   /* number of the chunk after the last received one */
-    struct buf cursor; /* where chunk `written` begins */
+    uint64_t next_to_write;   /* number of the chunk after the last written one */
+    uint64_t next_to_receive; /* number of the chunk after the last received one */
+    struct buf cursor;        /* where chunk next_to_write begins */
     uint64_t rows, bytes;
     uint64_t started_ms, fetched_ms;
     uint64_t progress_ms;            /* time of the last progress */
-    uint32_t ops;                    /* tasks for the disk thread (struct sink_op) that are queued or running */
+    uint32_t pending_ops;            /* tasks for the disk thread (struct sink_op) that are queued or running */
     struct store_batch *final_batch; /* owned: the last rows, written before the Raft core's next writes */
     bool has_end;                    /* the sender has sent everything; end is valid */
     struct chunk_end end;
-    uint32_t damaged; /* consecutive chunks that could not be written */
+    uint32_t damaged_count; /* consecutive chunks that could not be written */
 };
 
 struct slot_catchup {
     struct receiver receiver;
-    struct msg_sink *sink; /* owned: writes the rows of the install. Thread: disk */
-    raft_index kept_from;  /* log entries after this index are kept until kept_until_ms; 0: none */
+    struct msg_sink *sink;       /* owned: writes the rows of the install. Thread: disk */
+    raft_index kept_after_index; /* log entries after this index are kept until kept_until_ms; 0: none */
     uint64_t kept_until_ms;
     node_id ordered_peer;                    /* the peer on which sender_order last forced a full install */
     enum node_catchup_reason ordered_reason; /* the reason for that install */
@@ -56,10 +56,10 @@ struct catchup {
     struct list sessions;                                /* struct session */
     struct waiting_need waiting[NODE_CATCHUP_NEEDS_MAX]; /* oldest first */
     uint32_t waiting_count;
-    bool has_free_session; /* a session has ended since the last turn */
-    uint64_t started;      /* number of sessions since startup */
-    int64_t tokens;        /* token bucket for the rate limit: bytes that may be sent now */
-    uint64_t refilled_ms;  /* when tokens was last refilled */
+    bool has_free_session;  /* a session has ended since the last turn */
+    uint64_t started_count; /* number of sessions since startup */
+    int64_t tokens;         /* token bucket for the rate limit: bytes that may be sent now */
+    uint64_t refilled_ms;   /* when tokens was last refilled */
 
     /* receiver.c */
     struct group *favoured; /* the only slot that fetches several chunks at a time; NULL: none */

@@ -313,10 +313,12 @@ void check_slot_each_second(struct group *group)
         if (has_snapshot)
             continue;
 
+        /* The snapshot is taken when the CHECK command is applied. If that has happened, the snapshot is gone: it was dropped because another check is running, or else presumably lost in a restart. */
+        bool has_missed_snapshot = group->applied >= call->check.index;
         const char *reason = why_unchecked(group);
         if (reason != NULL)
             answer_unchecked(node, call, reason);
-        else if (group->applied >= call->check.index)
+        else if (has_missed_snapshot)
             answer_unchecked(node, call, check->is_running ? "busy" : "restarted");
         else if (node->now_ms - call->priv.asked_ms > NODE_CHECK_WAIT_MS)
             answer_unchecked(node, call, "behind");
@@ -403,14 +405,14 @@ static bool any_member_is(const struct node_admin *admin, enum node_checked chec
 /* Whether two replicas have different digests, although the rows of each match its own. */
 static bool is_split(const struct node_admin *admin)
 {
-    const struct node_admin_item *first = NULL;
+    const struct node_admin_item *previous = NULL;
     for (uint32_t i = 0; i < admin->items_count; i++) {
         const struct node_admin_item *item = &admin->items[i];
         if (item->checked != NODE_CHECKED_OK)
             continue;
-        if (first != NULL && !hash128_is_equal(first->digest, item->digest))
+        if (previous != NULL && !hash128_is_equal(previous->digest, item->digest))
             return true;
-        first = item;
+        previous = item;
     }
     return false;
 }

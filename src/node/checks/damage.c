@@ -105,10 +105,15 @@ static void check_if_damaged(struct group *group)
         return;
 
     if (can_check_help(group) && !was_checked_recently(group)) {
-        char job[NODE_JOB_ID_BYTES];
-        if (transfer_leadership(group) || node_start_check(node, group->slot, job, /* why */ NULL) != OK)
-            return; /* retried in a second */
-        note_check_started(group, job);
+        char job_id[NODE_JOB_ID_BYTES];
+
+        /* With a damaged row, this replica cannot repair others, so it first gives up leading. After either return, is_damaged stays set, and this function tries again in a second. */
+        bool is_transferring = transfer_leadership(group);
+        if (is_transferring)
+            return;
+        if (node_start_check(node, group->slot, job_id, /* why */ NULL) != OK)
+            return;
+        note_check_started(group, job_id);
     }
 
     /* The report is handled. The next read of the damaged row sets is_damaged again. */

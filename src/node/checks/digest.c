@@ -57,7 +57,7 @@ struct answer {
 /* The last states (log index and digest) that this replica has reached by applying entries. */
 struct digest_ring {
     struct row_applied states[NODE_DIGESTS_KEPT];
-    uint32_t count, at;
+    uint32_t count, next_at; /* next_at: where the next state goes */
 };
 
 struct comparison {
@@ -91,10 +91,18 @@ static struct comparison *comparison_of(struct group *group)
 /* Adds a state to the ring. If the ring is full, it replaces the oldest state. */
 static void ring_add(struct digest_ring *ring, const struct row_applied *state)
 {
-    ring->states[ring->at] = *state;
-    ring->at = (ring->at + 1) % NODE_DIGESTS_KEPT;
+    ring->states[ring->next_at] = *state;
+    ring->next_at = (ring->next_at + 1) % NODE_DIGESTS_KEPT;
     if (ring->count < NODE_DIGESTS_KEPT)
         ring->count++;
+}
+
+/* Returns the state that was added last, or NULL if the ring is empty. */
+static const struct row_applied *ring_newest(const struct digest_ring *ring)
+{
+    if (ring->count == 0)
+        return NULL;
+    return &ring->states[(ring->next_at + NODE_DIGESTS_KEPT - 1) % NODE_DIGESTS_KEPT];
 }
 
 static const struct row_applied *ring_find(const struct digest_ring *ring, raft_index index)
@@ -165,13 +173,13 @@ raft_index digest_pause(const struct group *group, raft_index from, raft_index t
         return to;
 
     /* All replicas record their digest at the multiples of the stride. So end at the first one from `from` on. */
-    raft_index stride = (from + NODE_DIGEST_STRIDE - 1) / NODE_DIGEST_STRIDE * NODE_DIGEST_STRIDE;
-    raft_index pause = MIN(stride, to);
+    raft_index next_multiple = (from + NODE_DIGEST_STRIDE - 1) / NODE_DIGEST_STRIDE * NODE_DIGEST_STRIDE;
+    raft_index last_index = MIN(next_multiple, to);
 
     /* Stop earlier if the leader's question waits for an index in this batch. */
     if (comparison != NULL && comparison->pending.index >= from)
-        pause = MIN(pause, comparison->pending.index);
-    return pause;
+        last_index = MIN(last_index, comparison->pending.index);
+    return last_index;
 }
 
 void digest_discard_states(struct group *group)
@@ -204,32 +212,32 @@ void digest_note_install(struct group *group, node_id peer)
 
 /* For the metrics: notices when a member that was behind has caught up from the Raft log alone, without an install, and
  * counts and logs that. Called once in each round. last_index is the end of the leader's log. */
-static void count_catchup_by_log(struct group *group, struct answer *answer, const struct raft_progress_status *peer,
-                                 raft_index last)
+static void count_catchup_by_log(struct group *group, struct answer *member, const struct raft_progress_status *peer,
+                                 raft_index last_index)
 {
     struct node *node = group->node;
-    uint64_t lag = last - peer->match;
+    uint64_t lag = last_index - peer->match;
 
     /* A member is behind if it misses entries while it is down, or if it lags far. */
     bool misses_entries = !peer->active && lag > 0;
     if (misses_entries || lag > node->options.replica_lag_threshold)
-        answer->was_behind = true;
+        member->was_behind = true;
 
     /* A member can also get an install without being behind, as a repair. Forget that install once the member is up to
      * date, or its next catch-up by log would not be counted. */
-    if (!answer->was_behind && lag == 0)
-        answer->had_install = false;
+    if (!member->was_behind && lag == 0)
+        member->had_install = false;
 
     bool is_up_to_date = peer->state == RAFT_REPLICATE && peer->active && lag == 0;
-    if (!answer->was_behind || !is_up_to_date)
+    if (!member->was_behind || !is_up_to_date)
         return;
 
-    if (!answer->had_install) {
+    if (!member->had_install) {
         atomic_fetch_add_explicit(&node->stats.catchups[NODE_BY_LOG][NODE_WHY_BEHIND], 1, memory_order_relaxed);
         log_info("node", "catch-up ended: the log was enough", "slot=%u peer=%" PRIu64 " mode=log match=%" PRIu64,
                  group->slot, peer->peer, peer->match);
     }
-    answer->was_behind = answer->had_install = false;
+    member->was_behind = member->had_install = false;
 }
 
 /* Rebuilds the leader's records (comparison->answers) for a new round from the slot's current members. Keeps the
@@ -346,12 +354,9 @@ static bool begin_round(struct group *group, struct wire_digest *ret)
     /* Under load, the other replicas rarely record their state at this replica's last applied index. But all record it
      * at the multiples of NODE_DIGEST_STRIDE. So ask about the newest multiple instead, if there is one since the last
      * question. */
-    const struct digest_ring *strides = &comparison->strides;
-    if (strides->count > 0) {
-        const struct row_applied *newest = &strides->states[(strides->at + NODE_DIGESTS_KEPT - 1) % NODE_DIGESTS_KEPT];
-        if (newest->index > comparison->sent.index)
-            local = *newest;
-    }
+    const struct row_applied *at_stride = ring_newest(&comparison->strides);
+    if (at_stride != NULL && at_stride->index > comparison->sent.index)
+        local = *at_stride;
 
     comparison->sent = local;
     comparison->is_quarantined = false;
@@ -550,7 +555,7 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
     STAT_ADD(node, digests_equal_total, is_equal);
     STAT_ADD(node, digests_different_total, !is_equal);
     answer->has_answered = true;
-    answer->digest = is_equal ? comparison->sent.digest : digest->digest;
+    answer->digest = digest->digest;
     answer->index = digest->index;
     answer->silent = 0;
     judge_round(group);
@@ -561,14 +566,14 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
 
 /* Quarantines this replica when the leader reports that its digest is wrong. Ignores the report unless it comes from
  * the current leader, and this replica's own records confirm the difference. */
-static void receive_verdict(struct group *group, node_id from, const struct wire_digest *digest)
+static void receive_verdict(struct group *group, node_id from, const struct wire_digest *verdict)
 {
     const struct comparison *comparison = checks_of(group)->comparison;
-    const struct row_applied *local = comparison == NULL ? NULL : find_state(comparison, digest->index);
-    bool has_other_digest = local != NULL && !hash128_is_equal(local->digest, digest->digest);
+    const struct row_applied *local = comparison == NULL ? NULL : find_state(comparison, verdict->index);
+    bool has_other_digest = local != NULL && !hash128_is_equal(local->digest, verdict->digest);
 
     /* The replica's own records are its digest at that index, or its last check of all rows (check_slot.c). */
-    bool is_confirmed = has_other_digest || check_disagrees(group, digest->index, digest->digest);
+    bool is_confirmed = has_other_digest || check_disagrees(group, verdict->index, verdict->digest);
     if (group->leader != from || !is_confirmed)
         return;
     if (group->state == REPLICA_INSTALLING) /* the wrong rows are being replaced already */
@@ -578,55 +583,54 @@ static void receive_verdict(struct group *group, node_id from, const struct wire
         log_error("node",
                   "this replica has diverged from the majority: it refuses requests until a full "
                   "copy replaces it",
-                  "slot=%u index=%" PRIu64, group->slot, digest->index);
+                  "slot=%u index=%" PRIu64, group->slot, verdict->index);
         alarm_raise(group->node, NODE_ALARM_DIVERGED, "slot %u: this replica differs from a majority at index %" PRIu64,
-                    group->slot, digest->index);
+                    group->slot, verdict->index);
     }
     quarantine_local_replica(group);
 }
 
 /* Answers the leader's question about this replica's digest at a log index. */
-static void receive_question(struct group *group, node_id from, const struct wire_digest *digest)
+static void receive_question(struct group *group, node_id from, const struct wire_digest *question)
 {
     struct comparison *comparison = comparison_of(group);
-    /* Answer "unknown" to a node that is not the leader, during an install, and while the next copy is delayed. A
-     * full copy does not repair a damaged SST file of RocksDB, so without that delay the replica would be copied
-     * endlessly. */
+
+    /* The answer of a quarantined replica makes the leader send a full copy. But no copy repairs a damaged SST file of RocksDB. To avoid endless copies, such a replica answers "unknown" until copy_due_ms. */
     bool defers_copy =
         group->is_diverged && group->node->has_damaged_table && group->node->now_ms < checks_of(group)->copy_due_ms;
     if (group->leader != from || group->state == REPLICA_INSTALLING || defers_copy) {
-        send_answer(group, from, digest, /* local: unknown */ NULL);
+        send_answer(group, from, question, /* local: unknown */ NULL);
         return;
     }
 
     if (atomic_load(&group->is_diverged)) {
         /* A quarantined replica's digest can be right although its rows are damaged. So it sends a wrong digest on
          * purpose, and each new leader learns of the quarantine. */
-        struct row_applied wrong = {.digest = inverse_of(digest->digest)};
-        send_answer(group, from, digest, &wrong);
+        struct row_applied wrong = {.digest = inverse_of(question->digest)};
+        send_answer(group, from, question, &wrong);
         return;
     }
 
-    const struct row_applied *local = find_state(comparison, digest->index);
+    const struct row_applied *local = find_state(comparison, question->index);
     struct row_applied stored;
     store_last_applied(group->node->store, group->slot, &stored);
 
     /* The current state is not recorded yet if it was reached before a restart, or by an install. Take it from the
      * store. */
-    if (local == NULL && digest->index == group->applied && stored.index == digest->index) {
+    if (local == NULL && question->index == group->applied && stored.index == question->index) {
         digest_applied(group, &stored);
         local = &stored;
     }
 
     /* Entries up to group->applying are already being applied. For a later index, a batch of entries can still be made
      * to end exactly there (digest_pause). So keep the question, which digest_applied then answers. */
-    if (local == NULL && digest->index > group->applying) {
-        comparison->pending = *digest;
+    if (local == NULL && question->index > group->applying) {
+        comparison->pending = *question;
         comparison->pending_from = from;
         return;
     }
 
-    send_answer(group, from, digest, local);
+    send_answer(group, from, question, local);
 }
 
 void digest_receive(struct node *node, node_id from, const struct wire_digest *digests, uint32_t count)
