@@ -58,8 +58,9 @@ void node_watch_read_thread(struct node *node, uint32_t number)
     store_count_reads(&thread->lane.reads); /* from now on, the store counts the reads of this thread there */
 }
 
-/* Raises the times in *ret to those of a watched thread, if they are longer. These threads also do other work, such
- * as sending a backup, so only the time inside reads counts. */
+/* Measures how long a watched thread has been in its current read (hung_ms), and how long its current piece of work has
+ * been reading (oldest_ms). Raises the times in *ret to these. Such a thread also does other things, such as sending a
+ * backup, so both times restart whenever it is seen outside a read. */
 static void tick_read_thread(struct watched_thread *thread, uint64_t tick, uint64_t tick_ms,
                              struct background_reads *ret)
 {
@@ -80,19 +81,18 @@ static void tick_read_thread(struct watched_thread *thread, uint64_t tick, uint6
     ret->oldest_ms = MAX((tick - thread->work_began_tick) * tick_ms, ret->oldest_ms);
 }
 
-/* Of the jobs, examines only the running ones: queued jobs are newer, so they cannot be the oldest. */
 struct background_reads background_tick_reads(struct node *node)
 {
     struct background_reads ret = {0};
     uint64_t tick = ++node->background->tick, tick_ms = node->options.tick_ms;
 
-    /* The store increments a lane's count of reads before and after each read. So any change shows that the job has
-     * made progress. */
+    /* Only running jobs are examined: the queued ones are newer, so none of them is the oldest. */
     for (unsigned lane = NODE_BACKGROUND_READ; lane < NODE_BACKGROUND_LANES; lane++) {
         const struct node_background_job *job = node->background->running[lane];
         if (job == NULL)
             continue;
 
+        /* The store increments the lane's count before and after each read. So any change is progress. */
         struct read_lane *state = read_lane(node, lane);
         unsigned reads = atomic_load_explicit(&state->reads, memory_order_relaxed);
         if (reads != state->seen_reads)
@@ -194,7 +194,7 @@ void node_background_done(struct node *node, struct node_background_job *job)
     assert(job == node->background->running[lane]);
     node->background->running[lane] = NULL;
 
-    /* Time has passed since the last turn, and `done` may use now_ms. */
+    /* now_ms is the loop's cached time. Refresh it for `done`, because the loop may have been waiting. */
     node->now_ms = node_now_us(node) / 1000;
     job->done(job);
     start_next_job(node, lane);

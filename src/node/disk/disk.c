@@ -185,7 +185,7 @@ static void add_entry(struct disk_apply *apply, struct disk_run *run, struct dis
         alloc_grow(apply->entries, apply->entries_count, &apply->entries_capacity, sizeof(struct disk_entry));
     apply->entries[apply->entries_count++] = entry;
 
-    /* Keep the totals that disk_is_full and node_disk_is_short use. */
+    /* Keep track of the cost: whether the log must be read from disk, and how much memory the entries take. */
     if (entry.kind == DISK_ENTRY_NOT_LOADED)
         apply->reads_log = true;
     else
@@ -360,7 +360,7 @@ static void move_runs(struct disk_apply *from, struct disk_apply *to, slot_id sl
     for (uint32_t r = 0; r < from->runs_count; r++) {
         struct disk_run *old = &from->runs[r];
         uint32_t first = old->first, count = old->count;
-        if (only_unapplied) { /* these entries follow the applied ones */
+        if (only_unapplied) { /* in a finished run, `count` entries are applied, and the unapplied ones follow */
             first += old->count;
             count = old->unapplied_count;
         }
@@ -387,8 +387,8 @@ void disk_park(struct group *group, struct disk_apply *from)
     drop_runs(group);
     assert(parked->entries[0].index == group->applied + 1);
 
-    /* Count how often the first entry was parked: after NODE_PARKINGS_MAX times, the disk thread blocks to read its
-     * rows. It does not count if the job ran out of time before it even read the entry from the log. */
+    /* An entry must not be parked for ever: after NODE_PARKINGS_MAX attempts, the disk thread waits for its rows. So
+     * count this attempt. There was none if the job ran out of time before it had loaded the entry from the log. */
     bool was_tried = parked->entries[0].kind != DISK_ENTRY_NOT_LOADED;
     parked->entries[0].parkings += was_tried;
     STAT_ADD(group->node, apply_pauses_total, 1);
@@ -551,8 +551,8 @@ void disk_report(struct node *node)
             continue;
         }
 
-        /* A group whose only member is this node has no other leader to choose, so it may always lead. That, with
-         * unlimited free space, needs to be reported only once. */
+        /* This node is the group's only member, so it must lead whatever the state of its disk. Tell the core that it
+         * may, and that its space is unlimited, unless the core was told so already. */
         if (group->may_lead != RAFT_LEAD_YES || group->free_mb != UINT32_MAX) {
             report_to_core(group, RAFT_LEAD_YES, /* free_mb */ UINT32_MAX);
             group_touch(group);
@@ -580,14 +580,16 @@ static bool has_peer_applied(const struct group *group, raft_index index)
     return false;
 }
 
-/* Starts a race for the next slot, round-robin, that this node leads and that has parked entries. A node that is
- * outrun has given up its leaderships. It also times slots in which it is a follower, to learn whether it is still
- * slow. */
+/* Starts a race for the last parked entry of a slot. Takes the first suitable slot after that of the previous race, and
+ * does nothing if there is none. */
 static void begin_race(struct node *node)
 {
     struct disk *disk = node->disk;
     for (uint32_t i = 1; i <= node->groups_count && disk->race.index == 0; i++) {
         const struct group *group = &node->groups[(disk->race.slot + i) % node->groups_count];
+
+        /* Normally only a leader races. But a node that is outrun has given up its leaderships, and must still learn
+         * whether it is slow. */
         bool may_race = group->role == RAFT_LEADER || disk->is_outrun;
         if (may_race && disk_is_parked(group)) {
             const struct disk_apply *parked = disk_parked(group);
@@ -618,10 +620,11 @@ static void lose_race(struct node *node)
                 "entries wait much longer for their rows than on other nodes: these lead the slots of this node");
 }
 
-/* Called at each tick. Detects that this node reads more slowly than the others. A fixed time limit cannot
- * distinguish a slow disk from high load, but all replicas apply the same entries. So a leader races its followers:
- * it loses if a follower applies a parked entry quickly and the leader takes NODE_RACE_FACTOR times as long. If the
- * followers are slow too, races pause for a while, because some follower would eventually win by chance. */
+/* Detects that this node reads more slowly than the others. Called at each tick.
+ *
+ * A fixed time limit cannot tell a slow disk from high load. But all replicas apply the same entries, so a leader can
+ * race its followers. It loses if a follower applies a parked entry within quick_ms, and the leader itself takes
+ * NODE_RACE_FACTOR times as long. */
 static void watch_race(struct node *node)
 {
     struct disk *disk = node->disk;
@@ -644,7 +647,9 @@ static void watch_race(struct node *node)
     if (race->age_ms < NODE_RACE_FACTOR * quick_ms)
         return;
 
-    /* This node has taken too long. If it is outrun already, that keeps the alarm raised. */
+    /* This node has taken too long, and the race ends. An outrun node notes that it is still slow. Any other loses only
+     * to a quick follower. If all were slow, the cause may be load: races then pause, or some follower would eventually
+     * win by chance. */
     race->index = 0;
     if (disk->is_outrun)
         disk->late_seen_ms = node->now_ms;
@@ -654,10 +659,9 @@ static void watch_race(struct node *node)
         disk->race_resume_ms = node->now_ms + NODE_READ_CALM_MS;
 }
 
-/* Raises the alarm slow_disk while work waits long for reads, and ends it afterwards. oldest_ms: how long the oldest
- * such work has waited. Slow reads that do finish are no reason to give up leadership: they can be slow on all nodes
- * at once, and then no node would lead. While is_slow is set (a write or read has hung recently), disk_watch
- * controls the alarm. */
+/* Raises the alarm slow_disk while work waits long for reads, and ends it after NODE_READ_CALM_MS without that.
+ * oldest_ms: how long the oldest such work has waited. The node keeps its leaderships, because reads can be slow on all
+ * nodes at once, and then none would lead. */
 static void watch_late_reads(struct node *node, uint64_t oldest_ms)
 {
     struct disk *disk = node->disk;

@@ -20,7 +20,8 @@ enum {
 /* Returns the bytes of rows per second that are needed to read the store within within_ms, but at least `least`. */
 static uint64_t rate_for(uint64_t store_bytes, uint64_t within_ms, uint64_t least)
 {
-    /* The rate is rounded up, and limited so that the product below cannot overflow. */
+    /* store_bytes is the compressed size, so the rows are about COMPRESSION times as large. The rate is rounded up, and
+     * limited so that the product cannot overflow. */
     uint64_t per_ms = MIN(store_bytes / within_ms + 1, UINT32_MAX);
     return MAX(per_ms * COMPRESSION * 1000, least);
 }
@@ -30,10 +31,11 @@ uint64_t rate_for_check(uint64_t store_bytes, uint64_t interval_ms)
     return rate_for(store_bytes, interval_ms == 0 ? DAY_MS : interval_ms, CHECK_MIN_BYTES_PER_S);
 }
 
-/* The whole store is to be copied within a day. The rate must also let the copy of one slot finish within
- * NODE_CATCHUP_PIN_MS, after which an install is abandoned, even while NODE_CATCHUP_OUT_MAX installs share the rate. */
 uint64_t rate_for_copy(uint64_t store_bytes, uint32_t slots)
 {
+    /* The whole store should be copied within a day, or sooner if it has few slots: the copy of one slot is abandoned
+     * after NODE_CATCHUP_PIN_MS, and shares the rate with up to NODE_CATCHUP_OUT_MAX copies in all. So each slot may
+     * take only that fraction of the time at the full rate. */
     uint64_t all_slots_ms = (uint64_t)NODE_CATCHUP_PIN_MS * MAX(slots, 1) / NODE_CATCHUP_OUT_MAX;
     return rate_for(store_bytes, MIN(all_slots_ms, DAY_MS), COPY_MIN_BYTES_PER_S);
 }

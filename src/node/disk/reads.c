@@ -55,7 +55,8 @@ struct prefetcher {
     struct list *prefetches; /* owned array, by slot */
     uint32_t prefetches_count;
     struct list due;
-    uint64_t slow_until_ms; /* until then, new entries are prefetched, because a lookup has recently needed the disk */
+    /* A lookup has recently needed the disk. So until this time, the rows of all new log entries are prefetched. */
+    uint64_t slow_until_ms;
 };
 
 /* ---- one prefetch ---------------------------------------------------------------------------- */
@@ -112,8 +113,6 @@ static void read_job_free(struct read_job *read)
     free(read);
 }
 
-/* The queued reads must be cancelled: they keep the call's command in memory, and the limit on commands in progress
- * (calls/admission.c) no longer counts a call that has ended. So such commands could otherwise fill the memory. */
 void prefetch_release(struct prefetch *prefetch)
 {
     if (prefetch == NULL)
@@ -126,7 +125,8 @@ void prefetch_release(struct prefetch *prefetch)
         return;
     }
 
-    /* A read that has begun cannot be cancelled. The prefetch then continues in read_job_done. */
+    /* Cancel the queued reads. They keep the command in memory, so abandoned commands could pile up behind a slow disk.
+     * A read that has begun cannot be cancelled, and the prefetch then continues in read_job_done. */
     LIST_EACH (item, &prefetch->jobs) {
         struct read_job *read = CONTAINER_OF(item, struct read_job, link);
         if (background_cancel(&read->job))
@@ -350,7 +350,7 @@ void reads_expect(struct group *group, raft_index index, struct blob *command)
     struct node *node = group->node;
     bool expects_disk_reads = node->now_ms < node->reads->slow_until_ms || disk_is_parked(group);
 
-    /* The only voter of a slot has prefetched the rows before it proposed the command (calls/checked.c). */
+    /* A slot's only voter needs no prefetch here: it reads the rows of each command before it proposes the command. */
     if (expects_disk_reads && !group_is_only_voter(group) && node->reads->prefetches_count < NODE_PREFETCHES_MAX)
         (void)prefetch_soon(group, index, command);
 }
@@ -371,6 +371,8 @@ static struct prefetch *find_or_start_prefetch(struct group *group, const struct
 void reads_for_parked(struct group *group)
 {
     struct disk_apply *parked = disk_parked(group);
+
+    /* An entry has needed the disk, so for a while prefetch the rows of every new log entry (reads_expect). */
     group->node->reads->slow_until_ms = group->node->now_ms + NODE_READS_SLOW_MS;
 
     /* The entries resume as soon as the first one has its rows. */

@@ -96,9 +96,9 @@ static uint64_t hard_mb(const struct node *node)
     return node->options.disk_hard_free_bytes >> 20;
 }
 
-/* Tells the store how much space its compactions must leave free. They stop when only the hard limit is free, so
- * that they do not cause the release of the ballast. Without a ballast they continue down to half of that limit,
- * because only a compaction can free the space of deleted messages. */
+/* Tells the store how much space its compactions must leave free. While the ballast exists, that is the hard limit,
+ * because going below it would release the ballast. Without a ballast it is half as much, because only a compaction can
+ * then free the space of deleted messages. */
 static void limit_compactions(struct node *node, uint64_t hard_bytes)
 {
     store_keep_free(node->store, node->space->ballast == BALLAST_PRESENT ? hard_bytes : hard_bytes / 2);
@@ -143,7 +143,8 @@ bool space_refuses_appends(const struct group *group)
     return space_is_low(group->node) || raft_is_disk_low(group->raft);
 }
 
-/* Whether a command frees space on this node, by removing delete records or by moving slots to other nodes. */
+/* Whether a command can free space on this node: RAISE_FLOOR removes old delete records, and MEMBERS can move slots to
+ * other nodes. */
 static bool frees_space(uint8_t kind)
 {
     return kind == COMMAND_RAISE_FLOOR || kind == COMMAND_MEMBERS;
@@ -170,8 +171,8 @@ static bool is_exhausted(const struct node *node, const struct raft_status *stat
     return is_full && lacks_committed;
 }
 
-/* Whether at least half of the voters refuse deletes, so that none could commit. The leader must then propose no
- * delete: the entry would block the first entry of the next term, and with it all reads. */
+/* Whether at least half of the voters refuse deletes, so that none could commit. The leader must then propose none. No
+ * entry behind it could commit either, and a new leader serves no reads until it has committed an entry. */
 static bool are_most_exhausted(const struct group *group)
 {
     struct raft_status status;
@@ -189,6 +190,7 @@ static bool are_most_exhausted(const struct group *group)
 
 bool space_is_exhausted_for(const struct group *group, uint8_t kind)
 {
+    /* A leader that still accepts appends has space for everything. Commands that free space are never refused. */
     if (!space_refuses_appends(group) || frees_space(kind))
         return false;
     return refuses(group->node, NO_DELETES) || are_most_exhausted(group);
@@ -216,7 +218,7 @@ static bool refuses_request(struct node *node, struct bytes encoded)
 
 bool space_refuses(const struct group *group, struct bytes encoded)
 {
-    /* Appends are the first to be refused. */
+    /* Appends are refused first. So a leader that still accepts them accepts everything. */
     if (!space_refuses_appends(group))
         return false;
 
@@ -224,6 +226,7 @@ bool space_refuses(const struct group *group, struct bytes encoded)
     if (space_is_exhausted_for(group, kind))
         return true;
 
+    /* Space is short, but not exhausted. Refuse only what stores messages, or could fill the disk in another way. */
     if (kind == COMMAND_CONSUMER || kind == COMMAND_DELETE_JOB)
         return refuses_request(group->node, encoded);
     return command_stores(kind);
@@ -489,12 +492,14 @@ static node_id choose_leader(const struct group *group)
     const struct node *node = group->node;
     bool refuses_deletes = refuses(node, NO_DELETES) && node->space->level >= SPACE_FULL;
     if (refuses_deletes) {
-        /* A leader with more than the hard limit, and a margin of 1 MiB, can at least serve deletes. But a majority
-         * must have that much, or the new leader would log deletes that cannot commit (are_most_exhausted). */
+        /* This node refuses even deletes. Another leader could at least serve those if it has more than the hard limit
+         * (plus a margin of 1 MiB). But a majority must have that much too, or they could not commit. */
         uint64_t least_mb = hard_mb(node) + 1;
         return others_can_commit(group, least_mb) ? find_successor(group, least_mb) : 0;
     }
-    /* If no majority has more than the soft limit, no leader could accept appends. This one still serves deletes. */
+
+    /* Otherwise a transfer is only for the sake of appends. It is useless if no majority of the voters has more than
+     * the soft limit, because no leader could then accept them. */
     if (raft_is_disk_low(group->raft))
         return 0;
     return find_successor(group, space_low_mb(&node->options));
@@ -623,12 +628,12 @@ static uint32_t count_acceptable(const struct node *node, const struct raft_pack
     return count;
 }
 
-/* Whether a full follower accepts entries after all, because the slot cannot commit them without it. first_refused is
- * the index of the first entry that the follower would refuse.
+/* Whether a full follower must accept entries after all, because the slot cannot commit them without it. first_refused
+ * is the log index of the first entry that it would refuse.
  *
- * While a majority has space, the slot continues without this follower, which catches up later. But the leader may have
- * logged appends before it learned of the full disks, and deletes wait behind them. So if a refused entry stays
- * uncommitted for NODE_SPACE_WAIT_MS, the follower accepts entries for NODE_SPACE_NEEDED_MS. */
+ * Normally the other voters commit such an entry, and this follower catches up later. But their disks may be full too,
+ * and deletes would then be stuck behind the entry. So the first call starts a timer. If the entry is still uncommitted
+ * after NODE_SPACE_WAIT_MS, the follower accepts entries for NODE_SPACE_NEEDED_MS. */
 static bool is_needed(struct group *group, raft_index first_refused)
 {
     uint64_t now_ms = group->node->now_ms;
@@ -651,6 +656,8 @@ static bool is_needed(struct group *group, raft_index first_refused)
 static const struct raft_packet *limit_if_full(struct group *group, const struct raft_packet *packet,
                                                struct raft_packet *shortened)
 {
+    /* group->refused is the log index of a refused entry that is not committed yet, or 0. is_needed sets it, and lets
+     * the follower accept entries after all if it stays set for long. */
     if (!refuses(group->node, NO_REPLICATION)) {
         group->refused = 0;
         return packet;
@@ -690,7 +697,8 @@ const struct raft_packet *space_admit(struct group *group, const struct raft_pac
         bytes += accepted->entries[i].size_bytes;
     if (bytes == 0)
         return accepted;
-    /* The entries must wait for the next measurement. The leader sends them again. */
+
+    /* If the share is used up, drop the packet. The leader sends its entries again. */
     if (!space_has_share(group->node))
         return NULL;
 

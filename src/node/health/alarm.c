@@ -177,9 +177,9 @@ uint32_t node_get_alarms(struct node *node, struct node_alarm ret[NODE_ALARM_KIN
         if (alarm.count == 0)
             continue;
 
-        /* A kept alarm reports a past event. It is active only if its cause is found to persist: replicas still
-         * differ, the cluster that has replaced this node's cluster still serves (meets_rival), or a table is still
-         * damaged. */
+        /* A kept alarm reports a past event, and so is normally not active. For three kinds, the cause can persist:
+         * replicas still differ; another cluster, which has replaced this one, still serves (meets_rival); or a
+         * database file is still damaged. */
         if (kinds[kind].is_kept)
             alarm.active = false;
         if (kind == NODE_ALARM_DIVERGED)

@@ -162,14 +162,15 @@ static bool assign_next_slot(struct node *node, struct check_job *job, struct sl
     while (job->next < job->end) {
         slot_id slot = job->next++;
 
-        /* A periodic job skips the slots that are not due. They count as done for its progress. */
+        /* A periodic job takes only the slots that this node leads, and whose interval is at least half over. The
+         * others count as done for its progress. */
         if (job->is_periodic && !leads_unchecked(&node->groups[slot], node->options.check_interval_ms / 2)) {
             job->done_count++;
             jobs_report(node->job_table, job->id, job->done_count);
             continue;
         }
 
-        if (job->is_periodic) /* the slot counts as checked even if the check fails */
+        if (job->is_periodic)
             node->groups[slot].last_check_ms = node->now_ms;
 
         *checker = (struct slot_checker){.node = node, .has_slot = true};
@@ -229,6 +230,8 @@ static void start_queued(struct node *node)
     if (!atomic_exchange(&checks->may_be_queued, false))
         return;
 
+    /* This flag belongs to the queued job. Reset it even if that job was cancelled, so that the next does not get
+     * it. */
     bool is_periodic = checks->is_periodic;
     checks->is_periodic = false;
     if (!jobs_begin(node->job_table, NODE_JOB_CHECK, node_time_ms(node), id, &slot))
@@ -282,7 +285,7 @@ static void queue_periodic(struct node *node)
     if (interval_ms == 0) /* periodic checks are turned off */
         return;
 
-    /* Pause after the start, and between two periodic jobs. */
+    /* Wait for pause_ms before the first periodic job (due_ms is still 0), and between two of them. */
     uint64_t pause_ms = MIN(interval_ms, (uint64_t)NODE_CHECK_FIRST_MS);
     if (checks->due_ms == 0)
         checks->due_ms = node->now_ms + pause_ms;
@@ -299,8 +302,7 @@ static void queue_periodic(struct node *node)
 
     checks->due_ms = node->now_ms + pause_ms;
     char id[NODE_JOB_ID_BYTES];
-    /* ERR_CONFLICT means that another check is queued or running. Slots that the other check omits are checked after
-     * pause_ms. */
+    /* This fails if another check is queued or running. The next attempt is then made after pause_ms. */
     enum err err =
         jobs_add(node->job_table, NODE_JOB_CHECK, JOBS_NO_SLOT, node->groups_count, node_time_ms(node), id, NULL);
     if (err == OK) {

@@ -224,8 +224,9 @@ static bool free_job_with_id(struct delete_jobs_work *work, struct list *jobs, s
     return false;
 }
 
-/* Ends a step. With has_more, the next step begins at `next`; otherwise the sweep ends. Returns true if the sweep
- * has ended, and has found no work and skipped no damaged row. */
+/* Ends a step. With has_more, the next step begins at the channel `next` and its message next_seq. Otherwise the sweep
+ * ends, and is reset for the next one. Returns true if the job needs no further sweep in its state: this one has ended,
+ * has found no work, and has skipped no damaged row. */
 static bool end_step(struct sweep *sweep, bool has_more, struct channel next, uint64_t next_seq)
 {
     bool is_empty = !has_more && !sweep->has_found && !sweep->has_damage;
@@ -308,9 +309,8 @@ static void list_jobs_done(struct group *group, struct task *task)
     }
 }
 
-/* Reads the job's row into task->stored, and prepares the query and the origin of the job's commands from it.
- * query.below_index is the log index of the job's BEGIN, and so the key of the row. With wants_totals, also counts
- * what the job has deleted so far. Errors: ERR_NOT_FOUND if the job is not running, and those of the store */
+/* Reads the job's row into task->stored, and copies its selection to task->query. With wants_totals, also counts what
+ * the job has deleted so far. Errors: ERR_NOT_FOUND if the job is not running, and those of the store */
 static enum err read_job(const struct group *group, struct task *task, bool wants_totals)
 {
     enum err err = msg_get_running_job(group->node->msg, task->slot, task->query.below_index, wants_totals,
@@ -451,7 +451,7 @@ static enum err find_channels_run(const struct group *group, struct task *task)
         err = msg_plan_forgets(group->node->msg, &query, &plan->arena, &plan->forgets, &task->why);
     }
 
-    /* This step has the commands in [next, end). */
+    /* This step continues where the previous one has ended. */
     plan->next = plan->end;
     plan->end = MIN(plan->next + NODE_JOB_STEP_FORGETS, plan->forgets.count);
     for (uint32_t i = plan->next; err == OK && i < plan->end; i++) {
@@ -547,7 +547,8 @@ static enum task_outcome outcome_of(const struct group *group, const struct task
 {
     bool is_list = task->kind == TASK_LIST_JOBS;
 
-    /* During an install or a removal, the task may have read incomplete rows, whatever its error says. */
+    /* While the replica is being replaced or removed, the task may have read incomplete rows, whatever its error
+     * says. */
     if (!replica_is_complete(group))
         return TASK_SLOT_DAMAGED;
 
@@ -642,8 +643,8 @@ static void start_step(struct group *group, struct task *task, struct running_jo
 
 /* ---- ending jobs ------------------------------------------------------------------------------- */
 
-/* Whether this node may propose commands for the slot's jobs. A new leader first applies an entry of its own term,
- * because an earlier entry may end a job. */
+/* Whether this node may propose commands for the slot's jobs. A new leader may not know yet that a job has ended. So it
+ * waits until it has applied an entry of its own term, and with it all earlier entries. */
 static bool may_work(const struct group *group)
 {
     if (group->role != RAFT_LEADER || group->is_undecided)
@@ -744,8 +745,8 @@ static struct running_job *choose_job(const struct led_slot *slot, uint64_t now_
     for (struct list *at = slot->searching.next; at != &slot->searching; at = at->next) {
         struct running_job *job = job_at(at);
 
-        /* The distance wraps around: it is smallest for the next higher hash, and largest for the last operator
-         * itself. The list is oldest first, so of an operator's jobs the oldest wins. */
+        /* The next operator is the one with the next higher hash, wrapping around. If the last hash was 5, then 6 has
+         * the distance 0, and 5 itself the largest. Among equals the first in the list wins, which is the oldest. */
         uint64_t distance = job->operator_hash - slot->last_operator_hash - 1;
         if (now_ms >= job->damage_retry_ms && (ret == NULL || distance < nearest)) {
             ret = job;
@@ -755,16 +756,14 @@ static struct running_job *choose_job(const struct led_slot *slot, uint64_t now_
     return ret;
 }
 
-/* Starts the slot's next task, if it has one. Returns false if the rotation should move on to the next slot. While
- * the slot's commands are not applied, the rotation stays here for up to a second, so that the node has few such
- * commands in flight. */
+/* Starts the slot's next task, if it has one. Returns true if the slot keeps its turn in the rotation: it has started a
+ * task, or expects to soon. */
 static bool start_next_task(struct group *group, struct task *task)
 {
     struct led_slot *slot = led_slot_of(group);
     uint64_t now_ms = group->node->now_ms;
     if (slot->listed_term != group->term) {
-        /* The term has changed since this node listed the jobs. It may not have seen them end, so they must not
-         * stay. */
+        /* The jobs in memory are kept up to date only in the term in which they were listed. So drop them all. */
         free_jobs(group->node->delete_jobs, &slot->searching, UINT64_MAX);
         free_jobs(group->node->delete_jobs, &slot->clean, UINT64_MAX);
     }
@@ -780,7 +779,8 @@ static bool start_next_task(struct group *group, struct task *task)
         return true;
     }
 
-    /* The next step waits for the commands of the last one, or it would find the same messages again. */
+    /* The next step waits until the commands of the last one are applied, or it would find the same messages again. The
+     * slot keeps its turn for up to a second, so that the node has few such commands in flight. */
     if (group->applied < slot->proposed)
         return now_ms - slot->proposed_ms < NODE_SECOND_MS;
 
@@ -811,7 +811,8 @@ void delete_jobs_turn(struct node *node)
 
     work->is_active = serve_next_slot(node, work);
 
-    /* The ENDs are proposed together: when it is time, or when no slot has other work. */
+    /* Propose the ENDs together, so that they share one write of the log: when it is time (normally once a second), or
+     * when no slot has other work. */
     for (uint32_t i = 0; i < node->groups_count && (work->is_time_to_end || !work->is_active); i++)
         end_clean_jobs(&node->groups[i], &work->task);
     work->is_time_to_end = false;
@@ -856,11 +857,13 @@ static bool ends_job(enum delete_job_step step)
 
 void delete_job_changed(struct group *group, raft_index index, const struct blob *encoded)
 {
-    assert(index <= group->applied); /* list_jobs_done relies on that */
+    /* Otherwise a listing that starts now would take an older job for one that began after it (list_jobs_done). */
+    assert(index <= group->applied);
     struct delete_jobs_work *work = group->node->delete_jobs;
     struct led_slot *slot = led_slot_of(group);
 
-    /* An END may have made room for further ones (ENDS_MAX), and may have left something to purge. */
+    /* Have the next turn look for work. If the command is an END, the ENDs that ENDS_MAX has held back can follow, and
+     * the job's deleted bytes may now have to be purged from the files. */
     work->is_active = true;
     work->is_time_to_end |= slot->has_more_ends;
     purge_reread(group);

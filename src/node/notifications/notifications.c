@@ -59,7 +59,7 @@ void notifications_add(struct node *node, struct node_notification notification)
         *place = notifier->notifications_count;
     }
 
-    /* Merge the range into the one that is already queued for the slot. */
+    /* Extend the queued range by the new one. That changes nothing if it has just been queued itself. */
     struct node_notification *queued = &notifier->notifications[*place - 1];
     queued->after = MIN(queued->after, notification.after);
     queued->through = notification.through;

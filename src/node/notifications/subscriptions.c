@@ -44,7 +44,8 @@ struct subscription {
     node_id source;                       /* the node that should send the notifications; 0: none */
     node_id fallback;                     /* another replica, asked until `source` answers; 0: none */
     uint64_t answered_ms;                 /* when the last answer came, or the wait for one began */
-    /* The loop changes these under the lock. `ring` has all changes of the entries in (after, heard]. */
+    /* The loop changes these under the lock. Other nodes have reported the slot's changes up to the log index
+     * heard_index. `ring` has all changes of the entries in (complete_after, heard_index]. */
     raft_index after, heard;
     struct wire_change *ring; /* owned; change n is at n % NOTIFICATION_CHANGES_MAX. NULL until the first change */
     uint64_t added;           /* number of changes that were ever added to the ring */
@@ -125,7 +126,8 @@ void node_subscribe(struct node *node, uint32_t slot, uint64_t until_ms)
             return;
     } while (!atomic_compare_exchange_weak(wanted, &before_ms, until_ms + NODE_SUBSCRIPTION_MS));
 
-    /* If the subscription had ended, wake the node's event loop, so that the reader does not wait for the next tick. */
+    /* The event loop would notice a new subscription only at its next tick. Wake it now if the old one had expired, and
+     * the reader depends on other nodes because the replica here cannot be read. */
     if (before_ms <= node_now_us(node) / 1000 && !replica_may(node_group(node, slot), REPLICA_READ)) {
         atomic_store(&node->subscriptions->is_due, true);
         node->world.wake(node->world.arg);
@@ -230,6 +232,7 @@ static void take_notification(struct node *node, node_id from, const struct wire
     if (from == subscription->source)
         subscription->fallback = 0;
 
+    /* The notification covers the log indexes (after, through]. It must bring something new, and leave no gap. */
     if (!subscription->is_active || notification->through <= heard_before)
         return;
     if (notification->after > heard_before) { /* a frame was lost: subscribe again */
