@@ -272,7 +272,9 @@ static bool decode_request(struct node *node, const struct call_request *request
     if (request->kind == CALL_COMMAND) {
         struct command command;
         enum err err = command_decode(request->body, &node->scratch, &command, NULL);
-        if (err != OK || command.kind == COMMAND_MEMBERS)
+        if (err == OK && command.kind == COMMAND_MEMBERS)
+            return false;
+        if (err != OK)
             return false;
 
         call->kind = NODE_CALL_COMMAND;

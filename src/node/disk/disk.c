@@ -33,8 +33,6 @@
 #include "node/state/node_state.h"
 #include "sys/log.h"
 
-/* Returns whether the job has the part. Also returns true for NODE_DISK_PARTS, which ends the loop in
- * disk_part_from. */
 static bool job_has_part(const struct node_disk_job *job, enum node_disk_part part)
 {
     switch (part) {
@@ -49,13 +47,13 @@ static bool job_has_part(const struct node_disk_job *job, enum node_disk_part pa
     case NODE_DISK_PARTS:
         break;
     }
-    return true;
+    return false;
 }
 
 uint8_t disk_part_from(const struct node_disk_job *job, unsigned part)
 {
     assert(part <= NODE_DISK_PARTS);
-    while (!job_has_part(job, part))
+    while (part < NODE_DISK_PARTS && !job_has_part(job, part))
         part++;
     return (uint8_t)part;
 }
@@ -585,7 +583,7 @@ static bool has_peer_applied(const struct group *group, raft_index index)
 static void begin_race(struct node *node)
 {
     struct disk *disk = node->disk;
-    for (uint32_t i = 1; i <= node->groups_count && disk->race.index == 0; i++) {
+    for (uint32_t i = 1; i <= node->groups_count; i++) {
         const struct group *group = &node->groups[(disk->race.slot + i) % node->groups_count];
 
         /* Normally only a leader races. But a node that is outrun has given up its leaderships, and must still learn
@@ -595,6 +593,7 @@ static void begin_race(struct node *node)
             const struct disk_apply *parked = disk_parked(group);
             raft_index last_parked = parked->entries[parked->entries_count - 1].index;
             disk->race = (struct race){.slot = group->slot, .index = last_parked};
+            return;
         }
     }
 }
@@ -666,6 +665,7 @@ static void watch_late_reads(struct node *node, uint64_t oldest_ms)
 {
     struct disk *disk = node->disk;
     if (disk->is_slow) {
+        /* A write or read has hung recently. That is worse, and disk_watch raises and ends the alarm for it. */
         disk->is_late = disk->is_outrun = false;
     } else if (oldest_ms > NODE_READ_LATE_MS) {
         disk->late_seen_ms = node->now_ms;
@@ -685,17 +685,17 @@ static void watch_late_reads(struct node *node, uint64_t oldest_ms)
 
 void disk_watch(struct node *node)
 {
-    uint64_t age_ms = node->disk->in_flight == NULL ? 0 : node->now_ms - node->disk->in_flight_since_ms;
-    if (age_ms > NODE_DISK_STUCK_MS) {
+    uint64_t job_age_ms = node->disk->in_flight == NULL ? 0 : node->now_ms - node->disk->in_flight_since_ms;
+    if (job_age_ms > NODE_DISK_STUCK_MS) {
         node_fail(node, ERR_DISK_FAILED, "a write to the disk did not finish within 30 s");
         return;
     }
-    /* Measure the duration of single reads, not the time for which an entry is parked. An entry that needs many reads
-     * is slow on all replicas at once, and then no node would lead. */
+
+    /* The disk hangs if the running job or a single read takes too long. The total wait of an entry does not count: one that needs many reads is slow on all replicas at once, and then no node would lead. */
     struct background_reads reads = background_tick_reads(node);
 
-    bool write_hangs = age_ms > NODE_DISK_SLOW_MS;
-    enum raft_may_lead before = may_lead_now(node);
+    bool write_hangs = job_age_ms > NODE_DISK_SLOW_MS;
+    enum raft_may_lead may_lead_before = may_lead_now(node);
     node->disk->is_hanging = write_hangs || reads.hung_ms > NODE_READ_HUNG_MS;
 
     /* The disk counts as slow from the moment it hangs until NODE_DISK_CALM_MS afterwards. */
@@ -704,7 +704,7 @@ void disk_watch(struct node *node)
         if (!node->disk->is_slow) {
             node->disk->is_slow = true;
             log_warn("node", "the disk is slow, handing over leadership", "age_ms=%" PRIu64,
-                     write_hangs ? age_ms : reads.hung_ms);
+                     write_hangs ? job_age_ms : reads.hung_ms);
             alarm_raise(node, NODE_ALARM_SLOW_DISK,
                         "%s has taken more than %d ms: other nodes lead the slots of this node if they can",
                         write_hangs ? "a write" : "a read", write_hangs ? NODE_DISK_SLOW_MS : NODE_READ_HUNG_MS);
@@ -718,6 +718,6 @@ void disk_watch(struct node *node)
     watch_race(node);
     watch_late_reads(node, reads.oldest_ms);
 
-    if (may_lead_now(node) != before)
+    if (may_lead_now(node) != may_lead_before)
         disk_report(node);
 }

@@ -38,7 +38,7 @@ struct prefetch {
     struct list jobs;           /* struct read_job: queued or running */
     uint32_t rounds;            /* how often step 2 has run */
     bool is_held;               /* the caller of reads_check or reads_fetch has not released it yet */
-    bool is_awaited;            /* the group's parked entries (disk.h) are applied when this prefetch ends */
+    bool resumes_parked;        /* the group's parked entries (disk.h) are applied when this prefetch ends */
     struct why why;             /* the first error */
 };
 
@@ -56,7 +56,7 @@ struct prefetcher {
     uint32_t prefetches_count;
     struct list due;
     /* A lookup has recently needed the disk. So until this time, the rows of all new log entries are prefetched. */
-    uint64_t slow_until_ms;
+    uint64_t prefetch_all_until_ms;
 };
 
 /* ---- one prefetch ---------------------------------------------------------------------------- */
@@ -93,18 +93,22 @@ static void prefetch_end(struct prefetch *prefetch)
     list_remove(&prefetch->link);
     prefetch->group->node->reads->prefetches_count--;
 
-    if (prefetch->is_awaited)
+    if (prefetch->resumes_parked)
         disk_resume(prefetch->group);
     if (!prefetch->is_held)
         prefetch_free(prefetch);
 }
 
+/* A prefetch stays in its slot's list until it ends. */
+static bool has_ended(const struct prefetch *prefetch)
+{
+    return list_is_empty(&prefetch->link);
+}
+
 enum err prefetch_result(const struct prefetch *prefetch, struct why *why)
 {
     *why = prefetch->why;
-
-    /* A prefetch stays in its slot's list until it ends. */
-    return list_is_empty(&prefetch->link) ? prefetch->why.err : ERR_WOULD_WAIT;
+    return has_ended(prefetch) ? prefetch->why.err : ERR_WOULD_WAIT;
 }
 
 static void read_job_free(struct read_job *read)
@@ -120,7 +124,7 @@ void prefetch_release(struct prefetch *prefetch)
     prefetch->is_held = false;
 
     /* If the prefetch has ended, it was kept only for the caller. */
-    if (list_is_empty(&prefetch->link)) {
+    if (has_ended(prefetch)) {
         prefetch_free(prefetch);
         return;
     }
@@ -209,7 +213,7 @@ static void start_read_jobs(struct prefetch *prefetch)
     uint32_t shares = MAX(MIN(prefetch->missing.count, (uint32_t)NODE_PREFETCH_SHARES), 1u);
 
     /* A lookup has needed the disk, so for a while prefetch the rows of every new log entry (reads_expect). */
-    node->reads->slow_until_ms = node->now_ms + NODE_READS_SLOW_MS;
+    node->reads->prefetch_all_until_ms = node->now_ms + NODE_READS_SLOW_MS;
 
     for (uint32_t i = 0; i < shares; i++) {
         struct read_job *read = alloc(sizeof(*read));
@@ -348,7 +352,7 @@ static struct prefetch *prefetch_soon(struct group *group, raft_index index, str
 void reads_expect(struct group *group, raft_index index, struct blob *command)
 {
     struct node *node = group->node;
-    bool expects_disk_reads = node->now_ms < node->reads->slow_until_ms || disk_is_parked(group);
+    bool expects_disk_reads = node->now_ms < node->reads->prefetch_all_until_ms || disk_is_parked(group);
 
     /* A slot's only voter needs no prefetch here: it reads the rows of each command before it proposes the command. */
     if (expects_disk_reads && !group_is_only_voter(group) && node->reads->prefetches_count < NODE_PREFETCHES_MAX)
@@ -373,10 +377,10 @@ void reads_for_parked(struct group *group)
     struct disk_apply *parked = disk_parked(group);
 
     /* An entry has needed the disk, so for a while prefetch the rows of every new log entry (reads_expect). */
-    group->node->reads->slow_until_ms = group->node->now_ms + NODE_READS_SLOW_MS;
+    group->node->reads->prefetch_all_until_ms = group->node->now_ms + NODE_READS_SLOW_MS;
 
     /* The entries resume as soon as the first one has its rows. */
-    find_or_start_prefetch(group, &parked->entries[0])->is_awaited = true;
+    find_or_start_prefetch(group, &parked->entries[0])->resumes_parked = true;
 
     /* Read the rows of the following entries in parallel, so that they need not be parked one after the other. */
     for (uint32_t i = 1; i < MIN(parked->entries_count, (uint32_t)NODE_PREFETCH_ENTRIES); i++) {

@@ -40,8 +40,9 @@ struct slot_checker {
 
 struct check_job {
     char id[NODE_JOB_ID_BYTES];
-    bool is_periodic;               /* a periodic job: only the slots that this node leads */
-    uint32_t next, end, done_count; /* the next slot to check, the end of the range, the number finished */
+    bool is_periodic;             /* a periodic job: only the slots that this node leads */
+    uint32_t next_slot, end_slot; /* the slots in [next_slot, end_slot) are not begun yet */
+    uint32_t done_count;
     struct slot_checker checkers[NODE_CHECK_SLOTS];
 };
 
@@ -159,8 +160,8 @@ static bool leads_unchecked(const struct group *group, uint64_t for_ms)
 /* Assigns the next slot that needs a check to the checker. Returns false if there is none. */
 static bool assign_next_slot(struct node *node, struct check_job *job, struct slot_checker *checker)
 {
-    while (job->next < job->end) {
-        slot_id slot = job->next++;
+    while (job->next_slot < job->end_slot) {
+        slot_id slot = job->next_slot++;
 
         /* A periodic job takes only the slots that this node leads, and whose interval is at least half over. The
          * others count as done for its progress. */
@@ -170,6 +171,7 @@ static bool assign_next_slot(struct node *node, struct check_job *job, struct sl
             continue;
         }
 
+        /* Count the slot as checked now, so that a check that fails is not repeated before the next interval. */
         if (job->is_periodic)
             node->groups[slot].last_check_ms = node->now_ms;
 
@@ -239,13 +241,13 @@ static void start_queued(struct node *node)
 
     struct check_job *job = alloc_zero(sizeof(*job));
     memcpy(job->id, id, sizeof(job->id));
-    job->next = slot < 0 ? 0 : (uint32_t)slot;
-    job->end = slot < 0 ? node->groups_count : (uint32_t)slot + 1;
+    job->next_slot = slot < 0 ? 0 : (uint32_t)slot;
+    job->end_slot = slot < 0 ? node->groups_count : (uint32_t)slot + 1;
     job->is_periodic = is_periodic;
 
     checks->job = job;
     checks->has_work = true;
-    log_info("node", "consistency check started", "job=%s slots=%u own=%d", job->id, job->end - job->next,
+    log_info("node", "consistency check started", "job=%s slots=%u own=%d", job->id, job->end_slot - job->next_slot,
              job->is_periodic);
 }
 

@@ -60,7 +60,7 @@ enum job_state {
 struct forget_plan {
     struct arena arena;
     struct msg_forgets forgets;
-    uint32_t next, end; /* the current step has the commands in [next, end) */
+    uint32_t step_start, step_end; /* the current step has the commands in [step_start, step_end) */
 };
 
 /* What legal holds have kept a job from removing. */
@@ -99,15 +99,15 @@ struct running_job {
 
 /* The jobs of one slot, and the state of its steps. Valid while this node leads the slot. */
 struct led_slot {
-    struct list searching;       /* owned jobs that are DELETING or FORGETTING, oldest first */
-    struct list clean;           /* owned jobs that are CLEAN or ENDING */
-    raft_term listed_term;       /* the term in which this node last read the jobs from the store; 0: never */
-    bool must_list;              /* the two lists may be stale although listed_term is current: read them again */
-    bool has_more_ends;          /* more jobs are ready to end, but ENDS_MAX was reached */
-    uint64_t last_operator_hash; /* the operator_hash of the job that has made the last step */
-    raft_index proposed;         /* the index of the last command that a step has proposed */
-    uint64_t proposed_ms;        /* and its time */
-    uint64_t retry_ms;           /* after an error or a refused command, no step begins before this time */
+    struct list searching;          /* owned jobs that are DELETING or FORGETTING, oldest first */
+    struct list clean;              /* owned jobs that are CLEAN or ENDING */
+    raft_term listed_term;          /* the term in which this node last read the jobs from the store; 0: never */
+    bool must_list;                 /* the two lists may be stale although listed_term is current: read them again */
+    bool has_more_ends;             /* more jobs are ready to end, but ENDS_MAX was reached */
+    uint64_t last_operator_hash;    /* the operator_hash of the job that has made the last step */
+    raft_index last_proposed_index; /* the index of the last command that a step has proposed */
+    uint64_t proposed_ms;           /* and its time */
+    uint64_t retry_ms;              /* after an error or a refused command, no step begins before this time */
 };
 
 enum task_kind { TASK_NONE, TASK_LIST_JOBS, TASK_FIND_MESSAGES, TASK_FIND_CHANNELS, TASK_KINDS };
@@ -124,7 +124,7 @@ struct task {
 
     /* LIST_JOBS */
     /* The slot's applied index when the task began. Jobs that begin after it are added by delete_job_changed. */
-    raft_index applied;
+    raft_index applied_at_start;
     struct msg_delete_jobs listed;
 
     /* FIND_MESSAGES, FIND_CHANNELS */
@@ -138,7 +138,7 @@ struct task {
 
 struct delete_jobs_work {
     struct led_slot *slots; /* owned; one for each slot */
-    slot_id next;           /* the slot that is served next */
+    slot_id next_slot;      /* the slot that is served next */
     bool is_active;         /* some slot may have work; if false, the slots are checked again in the next second */
     /* Propose the ENDs that are due. Normally set once a second, so that many ENDs share one write of the log. */
     bool is_time_to_end;
@@ -229,7 +229,7 @@ static bool free_job_with_id(struct delete_jobs_work *work, struct list *jobs, s
  * has found no work, and has skipped no damaged row. */
 static bool end_step(struct sweep *sweep, bool has_more, struct channel next, uint64_t next_seq)
 {
-    bool is_empty = !has_more && !sweep->has_found && !sweep->has_damage;
+    bool is_finished = !has_more && !sweep->has_found && !sweep->has_damage;
 
     free((void *)sweep->next.id.data);
     if (has_more) {
@@ -239,7 +239,7 @@ static bool end_step(struct sweep *sweep, bool has_more, struct channel next, ui
         *sweep = (struct sweep){0};
     }
 
-    return is_empty;
+    return is_finished;
 }
 
 /* Moves a job to its next state, after a sweep that has found nothing. */
@@ -258,7 +258,7 @@ static void enter_next_state(struct group *group, struct running_job *job)
     job->state = JOB_CLEAN;
     list_remove(&job->link);
     list_append(&led_slot_of(group)->clean, &job->link);
-    group->node->delete_jobs->next = (group->slot + 1) % group->node->groups_count;
+    group->node->delete_jobs->next_slot = (group->slot + 1) % group->node->groups_count;
 }
 
 /* Proposes a command of a step, and notes its log index, for which the slot's next step waits. If that fails, pauses
@@ -273,7 +273,7 @@ static bool propose(struct group *group, struct command *command)
         return false;
     }
 
-    slot->proposed = pos.index;
+    slot->last_proposed_index = pos.index;
     slot->proposed_ms = group->node->now_ms;
     return true;
 }
@@ -289,20 +289,20 @@ static enum err list_jobs_run(const struct group *group, struct task *task)
 }
 
 /* Replaces the jobs in memory by those that list_jobs_run has read. Jobs that began after the task (after the log
- * index task->applied) stay as they are: delete_job_changed has added them. */
+ * index task->applied_at_start) stay as they are: delete_job_changed has added them. */
 static void list_jobs_done(struct group *group, struct task *task)
 {
     struct delete_jobs_work *work = group->node->delete_jobs;
     struct led_slot *slot = led_slot_of(group);
-    free_jobs(work, &slot->searching, task->applied);
-    free_jobs(work, &slot->clean, task->applied);
+    free_jobs(work, &slot->searching, task->applied_at_start);
+    free_jobs(work, &slot->clean, task->applied_at_start);
 
     /* The jobs that remain are newer than all listed ones. So the listed jobs are inserted before them: the list is
      * circular, and list_append inserts before the link that it is given. */
     struct list *later = slot->searching.next;
     for (uint32_t i = 0; i < task->listed.count; i++) {
         const struct msg_delete_job *row = &task->listed.items[i];
-        if (row->log_index > task->applied)
+        if (row->log_index > task->applied_at_start)
             continue;
         struct running_job *job = job_new(work, row->job, &row->selection, &row->origin, row->log_index, row->began_ms);
         list_append(later, &job->link);
@@ -313,14 +313,18 @@ static void list_jobs_done(struct group *group, struct task *task)
  * the job has deleted so far. Errors: ERR_NOT_FOUND if the job is not running, and those of the store */
 static enum err read_job(const struct group *group, struct task *task, bool wants_totals)
 {
-    enum err err = msg_get_running_job(group->node->msg, task->slot, task->query.below_index, wants_totals,
-                                       &task->arena, &task->stored, &task->why);
-    if (err == OK) {
-        task->query.selection = task->stored.selection;
-        task->stored.origin.request_id = task->stored.job; /* the delete log names the job as the request */
-        task->stored.origin.erases = task->stored.erases;
-    }
-    return err;
+    raft_index begin_index = task->query.below_index; /* the log index of the job's BEGIN is the key of its row */
+    enum err err = msg_get_running_job(group->node->msg, task->slot, begin_index, wants_totals, &task->arena,
+                                       &task->stored, &task->why);
+    if (err != OK)
+        return err;
+
+    task->query.selection = task->stored.selection;
+
+    /* Each command of the job carries this origin, which says who has asked for the delete. The job's id serves as the id of the request. */
+    task->stored.origin.request_id = task->stored.job;
+    task->stored.origin.erases = task->stored.erases;
+    return OK;
 }
 
 /* Removes from task->found the channels whose deletes would meet a damaged row, and so would halt the replica. */
@@ -383,21 +387,13 @@ static enum err find_messages_run(const struct group *group, struct task *task)
     return err;
 }
 
-/* Proposes a DELETE for each channel that was found, and ends the step. */
-static void find_messages_done(struct group *group, struct task *task)
+/* Proposes a DELETE for each channel that the task has found. Stops at the first one that is refused. */
+static void propose_deletes(struct group *group, const struct task *task)
 {
-    struct running_job *job = task->job;
+    const struct running_job *job = task->job;
     const struct msg_selected *found = &task->found;
-    assert(job->state == JOB_DELETING);
-    assert(task->query.below_index == job->log_index); /* later messages are not the job's */
 
-    if (found->has_damage)
-        damage_found(group->node, group->slot);
-    job->sweep.has_damage |= found->has_damage;
-
-    /* A job that erases has the deleted bytes purged from the files, which its END starts. That END is far off if
-     * channels must be forgotten first, or rows repaired. The last DELETE of each sweep then starts a purge too
-     * (COMMAND_ERASE). */
+    /* If the job *erases*, the deleted bytes must also be purged from the files soon. Normally its END starts that purge. But the END is far off if channels must be forgotten first, or rows repaired. The last DELETE of each sweep then starts a purge too (COMMAND_ERASE). */
     bool purges_now = task->stored.erases && (job->wants_forget || job->sweep.has_damage);
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
@@ -412,9 +408,24 @@ static void find_messages_done(struct group *group, struct task *task)
         if (!propose(group, &command))
             break;
     }
+}
 
-    /* job->held keeps the count for the END, because end_step clears the sweep. */
+/* Deletes the messages that find_messages_run has found, and ends the step. */
+static void find_messages_done(struct group *group, struct task *task)
+{
+    struct running_job *job = task->job;
+    const struct msg_selected *found = &task->found;
+    assert(job->state == JOB_DELETING);
+    assert(task->query.below_index == job->log_index); /* later messages are not the job's */
+
+    if (found->has_damage)
+        damage_found(group->node, group->slot);
+    job->sweep.has_damage |= found->has_damage;
+
+    propose_deletes(group, task);
     job->sweep.has_found |= found->channels_count > 0;
+
+    /* The END reports how many held messages the last sweep has skipped. Copy the count, because end_step resets the sweep. */
     job->sweep.held.messages += task->held_messages;
     job->held.messages = job->sweep.held.messages;
 
@@ -452,27 +463,21 @@ static enum err find_channels_run(const struct group *group, struct task *task)
     }
 
     /* This step continues where the previous one has ended. */
-    plan->next = plan->end;
-    plan->end = MIN(plan->next + NODE_JOB_STEP_FORGETS, plan->forgets.count);
-    for (uint32_t i = plan->next; err == OK && i < plan->end; i++) {
+    plan->step_start = plan->step_end;
+    plan->step_end = MIN(plan->step_start + NODE_JOB_STEP_FORGETS, plan->forgets.count);
+    for (uint32_t i = plan->step_start; err == OK && i < plan->step_end; i++) {
         const struct command command = {.kind = COMMAND_FORGET, .forget = plan->forgets.commands[i]};
         err = upkeep_check_command(group, &command, &task->why);
     }
     return err;
 }
 
-/* Proposes the FORGET commands that find_channels_run has chosen. If their plan has more commands, the job keeps it
- * for its next step. Otherwise the sweep moves on. In a job that erases, the last command of the sweep starts a
- * purge. */
-static void find_channels_done(struct group *group, struct task *task)
+/* Proposes the FORGET commands of this step, and stops at the first one that is refused. If the job erases, the last command of the sweep also starts the purge, which removes the deleted bytes from the files. */
+static void propose_forgets(struct group *group, const struct task *task)
 {
-    struct running_job *job = task->job;
     const struct msg_forgets *forgets = &task->plan->forgets;
-    assert(job->state == JOB_FORGETTING);
-    assert(job->wants_forget);
-    assert(task->plan->end <= forgets->count);
 
-    for (uint32_t i = task->plan->next; i < task->plan->end; i++) {
+    for (uint32_t i = task->plan->step_start; i < task->plan->step_end; i++) {
         bool is_last = !forgets->more && i + 1 == forgets->count;
         struct command command = {.kind = COMMAND_FORGET,
                                   .flags = task->stored.erases && is_last ? COMMAND_ERASE : 0,
@@ -490,14 +495,26 @@ static void find_channels_done(struct group *group, struct task *task)
         if (!propose(group, &command))
             break;
     }
+}
 
-    /* job->held keeps the flag for the END, because end_step clears the sweep. */
+/* Proposes the FORGET commands that find_channels_run has chosen from its plan. If the plan has more commands, the job keeps it for its next step. Otherwise the sweep moves on. */
+static void find_channels_done(struct group *group, struct task *task)
+{
+    struct running_job *job = task->job;
+    const struct msg_forgets *forgets = &task->plan->forgets;
+    assert(job->state == JOB_FORGETTING);
+    assert(job->wants_forget);
+    assert(task->plan->step_end <= forgets->count);
+
+    propose_forgets(group, task);
     job->sweep.has_found |= forgets->count > 0;
+
+    /* The END reports whether the last sweep has skipped a held channel. Copy the flag, because end_step resets the sweep. */
     job->sweep.held.has_empty_channel |= forgets->has_held;
     job->held.has_empty_channel = job->sweep.held.has_empty_channel;
-    job->damage_retry_ms = 0;
+    job->damage_retry_ms = 0; /* the step has met no damaged row */
 
-    if (task->plan->end < forgets->count) { /* the next step continues this plan */
+    if (task->plan->step_end < forgets->count) { /* the next step continues this plan */
         job->plan = task->plan;
         task->plan = NULL;
     } else if (end_step(&job->sweep, forgets->more, forgets->last, /* next_seq */ 0)) {
@@ -614,7 +631,7 @@ static void start_task(struct group *group, struct task *task, enum task_kind ki
     task->kind = kind;
     task->slot = group->slot;
     task->term = group->term;
-    task->applied = group->applied;
+    task->applied_at_start = group->applied;
     background_submit(group->node, &task->background);
 }
 
@@ -622,7 +639,7 @@ static void start_task(struct group *group, struct task *task, enum task_kind ki
  * step (job->plan), the task owns them while it runs. */
 static void start_step(struct group *group, struct task *task, struct running_job *job)
 {
-    assert(group->applied >= led_slot_of(group)->proposed); /* else it would find the same messages again */
+    assert(group->applied >= led_slot_of(group)->last_proposed_index); /* else it would find the same messages again */
     assert(task->plan == NULL);
     /* The query has a copy of the id, because the job can end while the task runs. */
     struct channel next = {job->sweep.next.type, arena_copy(&task->arena, job->sweep.next.id)};
@@ -707,7 +724,7 @@ static enum err propose_end(struct group *group, const struct running_job *job)
 static void end_clean_jobs(struct group *group, const struct task *task)
 {
     struct led_slot *slot = led_slot_of(group);
-    uint32_t ends = 0, ends_max = MAX(ENDS_MAX / group->node->groups_count, 1);
+    uint32_t ending_count = 0, ending_max = MAX(ENDS_MAX / group->node->groups_count, 1);
     bool is_listing = task->kind == TASK_LIST_JOBS && task->slot == group->slot;
     slot->has_more_ends = false;
     if (needs_list(group) || is_listing || !may_work(group))
@@ -716,7 +733,7 @@ static void end_clean_jobs(struct group *group, const struct task *task)
     /* Jobs whose END is proposed but not yet applied count towards the limit too. */
     for (struct list *at = slot->clean.next; at != &slot->clean; at = at->next) {
         struct running_job *job = job_at(at);
-        if (ends == ends_max) {
+        if (ending_count == ending_max) {
             slot->has_more_ends = true;
             return;
         }
@@ -729,7 +746,7 @@ static void end_clean_jobs(struct group *group, const struct task *task)
             job->state = JOB_ENDING;
         }
 
-        ends++;
+        ending_count++;
     }
 }
 
@@ -774,14 +791,14 @@ static bool start_next_task(struct group *group, struct task *task)
     if (needs_list(group)) {
         slot->listed_term = group->term;
         slot->must_list = false;
-        slot->proposed = 0;
+        slot->last_proposed_index = 0;
         start_task(group, task, TASK_LIST_JOBS);
         return true;
     }
 
     /* The next step waits until the commands of the last one are applied, or it would find the same messages again. The
      * slot keeps its turn for up to a second, so that the node has few such commands in flight. */
-    if (group->applied < slot->proposed)
+    if (group->applied < slot->last_proposed_index)
         return now_ms - slot->proposed_ms < NODE_SECOND_MS;
 
     struct running_job *job = choose_job(slot, now_ms);
@@ -796,9 +813,9 @@ static bool start_next_task(struct group *group, struct task *task)
 static bool serve_next_slot(struct node *node, struct delete_jobs_work *work)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
-        if (start_next_task(&node->groups[work->next], &work->task))
+        if (start_next_task(&node->groups[work->next_slot], &work->task))
             return true;
-        work->next = (work->next + 1) % node->groups_count;
+        work->next_slot = (work->next_slot + 1) % node->groups_count;
     }
     return false;
 }
@@ -813,8 +830,9 @@ void delete_jobs_turn(struct node *node)
 
     /* Propose the ENDs together, so that they share one write of the log: when it is time (normally once a second), or
      * when no slot has other work. */
-    for (uint32_t i = 0; i < node->groups_count && (work->is_time_to_end || !work->is_active); i++)
-        end_clean_jobs(&node->groups[i], &work->task);
+    if (work->is_time_to_end || !work->is_active)
+        for (uint32_t i = 0; i < node->groups_count; i++)
+            end_clean_jobs(&node->groups[i], &work->task);
     work->is_time_to_end = false;
 }
 

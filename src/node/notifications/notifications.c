@@ -21,8 +21,8 @@ struct notifier {
     bool has_ended_call;
     struct node_notification *notifications; /* owned; at most one local and one remote item per slot */
     uint32_t notifications_count;
-    /* owned; two per slot, local and remote (place_of): 1 + the index of its item in `notifications`; 0: none */
-    uint32_t *places;
+    /* owned; two per slot, local and remote (position_of): 1 + the index of its item in `notifications`; 0: none */
+    uint32_t *positions;
 };
 
 void notifications_new(struct node *node)
@@ -32,35 +32,35 @@ void notifications_new(struct node *node)
 
     size_t max = 2 * (size_t)node->groups_count; /* a local and a remote notification for each slot */
     node->notifier->notifications = alloc_array(max, sizeof(*node->notifier->notifications));
-    node->notifier->places = alloc_array(max, sizeof(*node->notifier->places));
+    node->notifier->positions = alloc_array(max, sizeof(*node->notifier->positions));
 }
 
 void notifications_free(struct node *node)
 {
     mutex_done(&node->notifier->lock);
     free(node->notifier->notifications);
-    free(node->notifier->places);
+    free(node->notifier->positions);
     free(node->notifier);
 }
 
 /* Returns where the notifier notes the position of the queued notification with the same slot and origin (local or
  * remote). The value there is 1 + its index in the queue, or 0 if none is queued. */
-static uint32_t *place_of(struct notifier *notifier, struct node_notification notification)
+static uint32_t *position_of(struct notifier *notifier, struct node_notification notification)
 {
-    return &notifier->places[2 * notification.slot + notification.is_remote];
+    return &notifier->positions[2 * notification.slot + notification.is_remote];
 }
 
 void notifications_add(struct node *node, struct node_notification notification)
 {
     struct notifier *notifier = node->notifier;
-    uint32_t *place = place_of(notifier, notification);
-    if (*place == 0) {
+    uint32_t *position = position_of(notifier, notification);
+    if (*position == 0) {
         notifier->notifications[notifier->notifications_count++] = notification;
-        *place = notifier->notifications_count;
+        *position = notifier->notifications_count;
     }
 
     /* Extend the queued range by the new one. That changes nothing if it has just been queued itself. */
-    struct node_notification *queued = &notifier->notifications[*place - 1];
+    struct node_notification *queued = &notifier->notifications[*position - 1];
     queued->after = MIN(queued->after, notification.after);
     queued->through = notification.through;
 }
@@ -97,7 +97,7 @@ void node_notify_listener(struct node *node)
 
     notifier->has_ended_call = false;
     for (uint32_t i = 0; i < notifier->notifications_count; i++)
-        *place_of(notifier, notifier->notifications[i]) = 0;
+        *position_of(notifier, notifier->notifications[i]) = 0;
     notifier->notifications_count = 0;
 }
 
@@ -123,15 +123,15 @@ static void match_channel(void *arg, uint64_t channel, uint64_t index)
 }
 
 /* Returns whether the entries of `notification` may have changed the channel with this hash. That is assumed if
- * their changes are no longer known. channel 0 stands for any channel. */
-static bool may_have_changed(struct node *node, struct node_notification notification, uint64_t channel)
+ * their changes are no longer known. The hash 0 stands for any channel. */
+static bool may_have_changed(struct node *node, struct node_notification notification, uint64_t wanted_hash)
 {
     if (notification.through <= notification.after)
         return false;
-    if (channel == 0)
+    if (wanted_hash == 0)
         return true;
 
-    struct wanted_channel wanted = {.channel = channel};
+    struct wanted_channel wanted = {.channel = wanted_hash};
     bool are_changes_known = node_visit_changed(node, notification, match_channel, &wanted);
     return wanted.is_found || !are_changes_known;
 }

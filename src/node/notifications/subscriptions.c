@@ -17,7 +17,6 @@
  *   reader    a client that waits for a change of some channels
  *   source    the node at which this node subscribes to a slot, usually its leader
  *   fallback  another replica, at which it also subscribes while the source is silent
- *   heard     the log index up to which other nodes have reported the slot's changes
  *   change    the hash of a channel, and the log index of an entry that has changed it. A subscription keeps the
  *             latest changes in a ring buffer, the *ring* */
 #include "node/notifications/subscriptions.h"
@@ -46,9 +45,9 @@ struct subscription {
     uint64_t answered_ms;                 /* when the last answer came, or the wait for one began */
     /* The loop changes these under the lock. Other nodes have reported the slot's changes up to the log index
      * heard_index. `ring` has all changes of the entries in (complete_after, heard_index]. */
-    raft_index after, heard;
+    raft_index complete_after, heard_index;
     struct wire_change *ring; /* owned; change n is at n % NOTIFICATION_CHANGES_MAX. NULL until the first change */
-    uint64_t added;           /* number of changes that were ever added to the ring */
+    uint64_t added_count;     /* number of changes that were ever added to the ring */
 };
 
 /* Another node that has subscribed here. */
@@ -120,15 +119,15 @@ void node_subscribe(struct node *node, uint32_t slot, uint64_t until_ms)
     /* Extend the subscription, unless it lasts long enough already. Other threads may do the same at once. It is
      * extended further than needed, so that most calls only read. */
     atomic_uint_fast64_t *wanted = &node->subscriptions->slots[slot].wanted_until_ms;
-    uint64_t before_ms = atomic_load(wanted);
+    uint64_t old_until_ms = atomic_load(wanted);
     do {
-        if (before_ms > until_ms)
+        if (old_until_ms > until_ms)
             return;
-    } while (!atomic_compare_exchange_weak(wanted, &before_ms, until_ms + NODE_SUBSCRIPTION_MS));
+    } while (!atomic_compare_exchange_weak(wanted, &old_until_ms, until_ms + NODE_SUBSCRIPTION_MS));
 
     /* The event loop would notice a new subscription only at its next tick. Wake it now if the old one had expired, and
      * the reader depends on other nodes because the replica here cannot be read. */
-    if (before_ms <= node_now_us(node) / 1000 && !replica_may(node_group(node, slot), REPLICA_READ)) {
+    if (old_until_ms <= node_now_us(node) / 1000 && !replica_may(node_group(node, slot), REPLICA_READ)) {
         atomic_store(&node->subscriptions->is_due, true);
         node->world.wake(node->world.arg);
     }
@@ -155,7 +154,7 @@ static node_id next_fallback(const struct group *group, const struct subscriptio
  * this node does not follow it. Returns whether any choice has changed. */
 static bool choose_sources(struct node *node)
 {
-    bool ret = false;
+    bool has_changed = false;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct group *group = &node->groups[i];
         struct subscription *subscription = &node->subscriptions->slots[i];
@@ -163,7 +162,7 @@ static bool choose_sources(struct node *node)
         bool was_active = subscription->is_active;
         subscription->is_active = atomic_load(&subscription->wanted_until_ms) > node->now_ms && !follows(group);
         node_id source = subscription->is_active ? group_route(group) : 0;
-        ret |= source != subscription->source;
+        has_changed |= source != subscription->source;
         subscription->source = source;
 
         /* After a long silence, ask the next replica in addition to the source. A subscription that has only just
@@ -174,18 +173,18 @@ static bool choose_sources(struct node *node)
         } else if (node->now_ms - subscription->answered_ms >= NODE_SUBSCRIPTION_SILENT_MS) {
             subscription->fallback = next_fallback(group, subscription);
             subscription->answered_ms = node->now_ms;
-            ret = true;
+            has_changed = true;
         }
 
         /* A replica that can be read, but has lost its leader, has already woken the readers for the entries that it
          * has applied. So the subscription can begin after these. */
-        if (subscription->is_active && replica_may(group, REPLICA_READ) && subscription->heard < group->applied) {
+        if (subscription->is_active && replica_may(group, REPLICA_READ) && subscription->heard_index < group->applied) {
             mutex_lock(&node->subscriptions->lock);
-            subscription->after = subscription->heard = group->applied;
+            subscription->complete_after = subscription->heard_index = group->applied;
             mutex_unlock(&node->subscriptions->lock);
         }
     }
-    return ret;
+    return has_changed;
 }
 
 /* Sends each peer one subscription, for all slots of which that peer is the source or the fallback. */
@@ -200,7 +199,7 @@ static void send_subscriptions(struct node *node)
             const struct subscription *subscription = &node->subscriptions->slots[i];
             if (subscription->source == node->peers[p].member.id || subscription->fallback == node->peers[p].member.id)
                 slots[notification.slots_count++] = (struct wire_slot_notification){
-                    .slot = i, .after = subscription->heard, .through = subscription->heard};
+                    .slot = i, .after = subscription->heard_index, .through = subscription->heard_index};
         }
         send_notification(node, node->peers[p].member.id, &notification);
     }
@@ -214,10 +213,10 @@ static void add_change(struct subscription *subscription, struct wire_change cha
 
     /* In a full ring, the change replaces the oldest one. The ring then has all changes only above the log index of
      * the replaced one. An unused place has the index 0. */
-    struct wire_change *oldest = &subscription->ring[subscription->added % NOTIFICATION_CHANGES_MAX];
-    subscription->after = MAX(subscription->after, oldest->index);
+    struct wire_change *oldest = &subscription->ring[subscription->added_count % NOTIFICATION_CHANGES_MAX];
+    subscription->complete_after = MAX(subscription->complete_after, oldest->index);
     *oldest = change;
-    subscription->added++;
+    subscription->added_count++;
 }
 
 /* Handles another node's notification for one slot: records which channels it reports as changed, and queues a
@@ -225,7 +224,7 @@ static void add_change(struct subscription *subscription, struct wire_change cha
 static void take_notification(struct node *node, node_id from, const struct wire_slot_notification *notification)
 {
     struct subscription *subscription = &node->subscriptions->slots[notification->slot];
-    raft_index heard_before = subscription->heard;
+    raft_index heard_before = subscription->heard_index;
 
     /* Any answer ends the silence. If it comes from the source, the fallback is not needed. */
     subscription->answered_ms = node->now_ms;
@@ -245,8 +244,8 @@ static void take_notification(struct node *node, node_id from, const struct wire
         if (notification->changes[i].index > heard_before)
             add_change(subscription, notification->changes[i]);
     if (!notification->is_listed)
-        subscription->after = notification->through; /* the changes are not listed, so the ring lacks them */
-    subscription->heard = notification->through;
+        subscription->complete_after = notification->through; /* the changes are not listed, so the ring lacks them */
+    subscription->heard_index = notification->through;
     mutex_unlock(&node->subscriptions->lock);
 
     const struct node_notification changed = {
@@ -257,7 +256,7 @@ static void take_notification(struct node *node, node_id from, const struct wire
 raft_index subscriptions_heard(struct node *node, slot_id slot)
 {
     mutex_lock(&node->subscriptions->lock);
-    raft_index ret = node->subscriptions->slots[slot].heard;
+    raft_index ret = node->subscriptions->slots[slot].heard_index;
     mutex_unlock(&node->subscriptions->lock);
     return ret;
 }
@@ -268,13 +267,14 @@ bool subscriptions_visit(struct node *node, struct node_notification notificatio
     const struct subscription *subscription = &node->subscriptions->slots[notification.slot];
     mutex_lock(&node->subscriptions->lock);
 
-    /* The ring has all changes only above the log index subscription->after. */
-    bool is_known = subscription->after <= notification.after;
+    /* The ring has all changes only above the log index subscription->complete_after. */
+    bool is_known = subscription->complete_after <= notification.after;
 
     /* Visit the changes from the newest to the oldest. */
-    uint64_t count = MIN(subscription->added, (uint64_t)NOTIFICATION_CHANGES_MAX);
+    uint64_t count = MIN(subscription->added_count, (uint64_t)NOTIFICATION_CHANGES_MAX);
     for (uint64_t age = 0; is_known && age < count; age++) {
-        struct wire_change change = subscription->ring[(subscription->added - 1 - age) % NOTIFICATION_CHANGES_MAX];
+        struct wire_change change =
+            subscription->ring[(subscription->added_count - 1 - age) % NOTIFICATION_CHANGES_MAX];
         if (change.index <= notification.after)
             break;
         if (change.index <= notification.through)
@@ -352,17 +352,18 @@ static void notify_subscriber(struct node *node, struct subscriber *subscriber)
 {
     struct wire_slot_notification slots[FRAME_SLOTS];
     struct wire_notification notification = {.slots = slots};
-    for (struct subscribed_slot *sent = subscriber->slots; sent < subscriber->slots + subscriber->slots_count; sent++) {
-        struct group *group = node_group(node, sent->slot);
-        if (group->applied > sent->index && replica_may(group, REPLICA_READ)) {
-            slots[notification.slots_count++] = notification_after(group, sent->index);
-            sent->index = group->applied;
-        } else if (!sent->is_answered && follows(group)) {
+    for (struct subscribed_slot *subscribed = subscriber->slots;
+         subscribed < subscriber->slots + subscriber->slots_count; subscribed++) {
+        struct group *group = node_group(node, subscribed->slot);
+        if (group->applied > subscribed->index && replica_may(group, REPLICA_READ)) {
+            slots[notification.slots_count++] = notification_after(group, subscribed->index);
+            subscribed->index = group->applied;
+        } else if (!subscribed->is_answered && follows(group)) {
             /* Nothing has changed. Answer anyway, or the subscriber would turn to another replica. */
             slots[notification.slots_count++] = (struct wire_slot_notification){
-                .slot = sent->slot, .after = sent->index, .through = sent->index, .is_listed = true};
+                .slot = subscribed->slot, .after = subscribed->index, .through = subscribed->index, .is_listed = true};
         }
-        sent->is_answered = true;
+        subscribed->is_answered = true;
 
         if (notification.slots_count == FRAME_SLOTS)
             send_notification(node, subscriber->id, &notification);
