@@ -20,6 +20,7 @@ static const int64_t allowed_ms[NODE_WORKS] = {
 
 void owed_set(struct owed *owed, uint64_t now_ms, const char *blocked_by)
 {
+    /* If nothing was due so far, the wait begins now. A change of the reason does not restart it. */
     if (owed->blocked_by == NULL)
         owed->since_ms = (int64_t)now_ms;
     owed->blocked_by = blocked_by;

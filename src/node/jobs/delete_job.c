@@ -483,13 +483,15 @@ static void propose_forgets(struct group *group, const struct task *task)
                                   .flags = task->stored.erases && is_last ? COMMAND_ERASE : 0,
                                   .forget = forgets->commands[i]};
 
-        /* The plan has only what was found in the rows. The job supplies the origin, and the two fields that delete
-         * records keep in place of the channel's name (struct channel_trace). name_key becomes the slot's key for
-         * pseudonyms, if this is its first FORGET. */
+        /* The plan has only what was found in the rows, so add what the job knows: who has asked for it, and two hints
+         * that stay in place of the channel's name. They tell which consumers (registered readers) the channel may have
+         * concerned: a prefix of its id, but never the whole id, and a list of those that it has not. */
         command.forget.origin = task->stored.origin;
         if (command_may_keep_prefix(command.forget.channel, task->stored.selection.token_prefix))
             command.forget.token_prefix = task->stored.selection.token_prefix;
         command.forget.foreign_consumers = task->stored.selection.foreign_consumers;
+
+        /* The slot's first FORGET stores this number as the slot's key for pseudonyms. */
         command.forget.name_key = group->node->world.random_u64(group->node->world.arg);
 
         if (!propose(group, &command))

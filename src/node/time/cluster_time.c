@@ -99,12 +99,14 @@ static bool has_recent_clock(const struct node *node, const struct peer *peer, u
     return peer->clock_heard_ms != 0 && boot_now(node) - peer->clock_heard_ms < within_ms;
 }
 
-/* Sends this node's wall clock to the peer in a CLOCK frame, together with its trusted time and the times of the
- * last backups. answered_ms is the asked_ms of the peer's request that the frame answers, or 0 for a new request. */
+/* Sends this node's wall clock to the peer in a CLOCK frame, together with its trusted time and the times of the last
+ * backups.
+ *
+ * A frame can ask, answer, or both. A node asks by putting its boot clock into asked_ms. The answer echoes that value
+ * in answered_ms, from which the asker learns the round trip. Pass answered_ms 0 to ask without answering. */
 static void send_clock(struct node *node, const struct peer *peer, uint64_t answered_ms)
 {
-    /* A request carries the boot clock in asked_ms, which the answer echoes. An answer also asks back if this node
-     * lacks a recent clock of the peer. */
+    /* An answer also asks back if this node lacks a recent clock of the peer. */
     bool asks = answered_ms == 0 || !has_recent_clock(node, peer, TIME_FRESH_MS);
     struct frame_clock clock = {.asked_ms = asks ? boot_now(node) : 0,
                                 .last_backup_ms = node_last_backup_ms(node, NODE_BACKUP_ANY),
@@ -127,8 +129,7 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
     if (peer == NULL || from == node->options.id)
         return;
 
-    /* answered_ms is the time at which this node asked; 0: the frame is no answer. Store the peer's clock as an
-     * offset, assuming that the peer read it halfway through the round trip. */
+    /* An answer echoes in answered_ms the boot clock at which this node has asked. */
     bool is_answer = clock->answered_ms != 0 && clock->answered_ms <= boot_ms && trip_ms <= TIME_TRIP_MAX_MS;
     if (is_answer) {
         peer->clock_ms = offset_of(clock->wall_ms, boot_ms - trip_ms / 2);
@@ -136,8 +137,7 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
         peer->clock_heard_ms = boot_ms;
     }
 
-    /* The peer asks for this node's clock if asked_ms is not 0. A request within an answer that came too late is
-     * ignored. Otherwise two nodes with a slow link would ask each other forever. */
+    /* The peer asks for this node's clock if asked_ms is not 0. */
     if (clock->asked_ms != 0 && (is_answer || clock->answered_ms == 0))
         send_clock(node, peer, clock->asked_ms);
 }
@@ -244,6 +244,7 @@ static void update_brake(struct node *node, const struct poll *poll)
         alarm_end(node, NODE_ALARM_CLOCK_JUMPED);
     }
 
+    /* The trusted time follows the current time, but stands still while the brake is set. */
     time->is_braked = has_jumped;
     time->trusted_ms = has_jumped ? poll->trusted_ms : now_ms;
 }
@@ -322,14 +323,17 @@ static void apply_rules(struct node *node)
     struct cluster_time *time = node->time;
     struct poll poll = take_poll(node);
     bool is_confirmed = follow_majority(node, &poll);
-    /* Newly added nodes can form a majority that has no trusted time, and so no brake. While some members have not
-     * replied, wait up to TIME_FRESH_MS for their trusted time. */
+
+    /* The brake needs a trusted time, and newly added nodes have none. If only such nodes have replied, a silent member
+     * may still have one. So allow no expiry during this node's first TIME_FRESH_MS in the cluster. */
     bool may_learn_trusted = poll.trusted_ms == 0 && poll.heard < poll.members;
     if (may_learn_trusted && boot_now(node) - time->joined_ms < TIME_FRESH_MS)
         is_confirmed = false;
 
     if (is_confirmed)
         update_brake(node, &poll);
+
+    /* Expiry reads the time through an offset of its own. TIME_NO_OFFSET there means that nothing may expire. */
     bool may_expire = is_confirmed && !time->is_braked;
     atomic_store(&node->clock.expiry_offset_ms, may_expire ? atomic_load(&node->clock.offset_ms) : TIME_NO_OFFSET);
 
@@ -364,8 +368,9 @@ bool time_turn(struct node *node)
         time->is_braked = false;
         time->trusted_ms = node_time_ms(node);
     }
-    /* Apply the rules only in a cluster; until then `history` is 0. Otherwise this node would bring its own trusted
-     * time into the cluster that adds it. */
+
+    /* `history` is 0 until the node belongs to a cluster. The rules must wait for that, or the node would trust its own
+     * clock, and bring that trusted time into the cluster. joined_ms advances until the node has joined. */
     if (atomic_load(&node->history) == 0)
         time->joined_ms = boot_ms;
     else if (is_due || is_cleared || !time->has_time)

@@ -145,8 +145,8 @@ static void schedule_add(struct schedule *schedule, const struct msg_due *due, u
     struct scheduled_channel *item = map_find(schedule->items, key);
     uint64_t due_ms = MAX(due->due_ms, from_ms);
 
-    /* ttl_from_ms is a time before which no message of the channel expires by its ttl. A new item has 0, which is
-     * always true. */
+    /* ttl_from_ms tells the next check where to begin: no message of the channel expires earlier by its ttl. So keep
+     * the lower value. A new item has 0, which means from the beginning. */
     if (item != NULL)
         item->ttl_from_ms = MIN(item->ttl_from_ms, due->ttl_from_ms);
 
@@ -203,8 +203,8 @@ static void on_due_earlier(void *arg, uint32_t slot, const struct msg_due *due)
     if (schedule->term == 0)
         return;
 
-    /* An empty id means that the rules have changed, which needs a scan. MSG_AGAIN_MS keeps a busy channel from
-     * being checked more than once a second. */
+    /* The delay of MSG_AGAIN_MS keeps a busy channel from being checked more than once a second. An empty id means that
+     * the rules have changed. Any channel may then be due now, which starts a scan. */
     if (due->channel.id.len > 0)
         schedule_add(schedule, due, now_ms + MSG_AGAIN_MS, now_ms);
     else
@@ -277,7 +277,7 @@ static void note_damage(struct group *group)
     schedule->damage_ms = group->node->now_ms;
     owed_set(&schedule->damage, group->node->now_ms, "damaged");
 
-    /* During an install the rows are incomplete, which is no damage. */
+    /* While the replica's rows are being replaced by a copy, they are incomplete. That is no damage. */
     if (replica_is_complete(group))
         damage_found(group->node, group->slot);
 }
@@ -442,7 +442,8 @@ static void move_due_to_query(struct expiry *expiry, struct schedule *schedule)
         struct bytes id = arena_copy(&expiry->arena, bytes_of(item->key + 1, item->key_len - 1));
         channels[query->count++] = (struct msg_due){{item->key[0], id}, item->node.key, item->ttl_from_ms};
 
-        /* ttl_from_ms of the item now collects the changes that are reported while the step runs. */
+        /* The query has taken over ttl_from_ms, the earliest time at which a ttl may end. Reset the item's value, so
+         * that schedule_add can lower it to the step's result, or to that of a message that arrives meanwhile. */
         item->ttl_from_ms = MSG_NEVER;
         remove_from_heap(schedule, item);
     }
@@ -538,7 +539,8 @@ void expiry_turn(struct node *node)
         expiry->unawaited = 0;
     }
 
-    /* Start a step for the next slot that has work. Stay active while a slot is about to have its commands applied. */
+    /* Start a step for the next slot that has work. If none has, look again in the next turn only if a slot waits for
+     * its commands to be applied, because it may have more work then. */
     bool will_continue = false;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         expiry->slot = (expiry->slot + 1) % node->groups_count;
@@ -568,8 +570,9 @@ void expiry_second(struct node *node)
             owed_set(&schedule->damage, node->now_ms, group->is_undecided ? "undecided" : "damaged");
         else if (!is_leader || node->now_ms - schedule->damage_ms > 2 * DAMAGED_MS)
             owed_set(&schedule->damage, node->now_ms, NULL);
-        /* After a restore, reads wait for expiry only while this node is the slot's only voter and expiry is not
-         * blocked. Otherwise they could wait forever: another voter may become leader, and damaged rows stop expiry. */
+
+        /* After a restore, reads wait until this node has deleted what has expired since the backup. End that wait if
+         * it could last forever: another voter may become leader, or expiry is blocked. */
         if (!group_is_only_voter(group) || schedule->damage.blocked_by != NULL)
             end_restore_wait(group);
     }
@@ -594,7 +597,6 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     overdue_offer_owed(ret, NODE_WORK_EXPIRY, slot, &schedule->damage, node->now_ms);
     if (!time_is_trusted(node)) /* an alarm already reports this */
         return;
-    /* The slot has no schedule yet. If it waits for the running step, report that step's age as the slot's delay. */
     if (schedule->term != group->term) {
         if (expiry->is_busy && may_work(group))
             overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)now_ms - (int64_t)expiry->query.now_ms, NULL);

@@ -72,6 +72,8 @@ static void flush_forget(struct node_background_job *job)
 void flush_tick(struct node *node)
 {
     struct flush *flush = node->upkeep->flush;
+
+    /* The store says when a flush is due, except that one which has found the disk full is repeated at retry_ms. */
     bool is_due = flush->retry_ms != 0 ? node->now_ms >= flush->retry_ms : store_is_flush_due(node->store);
     if (flush->is_busy || !is_due)
         return;

@@ -76,10 +76,12 @@ void group_log_reset(struct group *group)
     upkeep->damaged = 0;
 }
 
-/* log_bytes also counts entries that were removed. The first sample has its value at the beginning of the log. */
 uint64_t group_log_bytes(const struct group *group)
 {
     const struct slot_upkeep *upkeep = upkeep_of(group);
+
+    /* log_bytes is a running total, which includes removed entries. The first sample has the total at the base, so the
+     * difference is what the log still has. */
     return upkeep->samples_count == 0 ? upkeep->log_bytes : upkeep->log_bytes - upkeep->samples[0].bytes;
 }
 
@@ -114,6 +116,8 @@ static void estimate_samples(struct group *group)
         struct command command;
         if (store_get_entry(node->store, group->slot, index, &value, &row) != OK)
             break; /* a read that needs this entry reports the error */
+
+        /* Only commands have a time. Any other entry gets that of the previous sample. */
         if (row.kind == RAFT_ENTRY_DATA && command_decode(row.payload, &node->scratch, &command, NULL) == OK)
             time_ms = command.time_ms;
 
@@ -173,7 +177,7 @@ static raft_index find_target(const struct group *group, uint64_t time_ms)
         kept = upkeep->log_bytes - upkeep->samples[i].bytes;
     }
 
-    /* Each option that keeps entries lowers the index. Only log_max_bytes overrides them. */
+    /* Remove only what none of the three options keeps. But log_max_bytes overrides them. */
     raft_index to = minus_or_zero(group->applied, options->log_keep_applied);
     raft_index by_count = minus_or_zero(group->last.index, options->log_min_keep);
     if (keep_ms == 0) /* no entry is kept for its age */
@@ -271,9 +275,9 @@ void group_log_remove_applied(struct group *group, struct store_batch *batch)
     remove_configs(group, to);
 }
 
-/* Moves the slot out of the Raft log's oldest file, if the files are too large, so that this file can be deleted.
- * Returns the index through which the caller must compact the slot's log for that, or 0. If these entries cannot be
- * removed yet, has them copied to the newest file instead, and returns 0. */
+/* Gets the slot's entries out of the oldest log file when the files have grown too large, so that this file can be
+ * deleted. If the entries may be removed, returns the index through which the caller must compact the log. Otherwise
+ * has them copied to the newest file, and returns 0. Also returns 0 if there is nothing to do. */
 static raft_index vacate_oldest_file(struct group *group)
 {
     raft_index old = store_log_oldest(group->node->store, group->slot, group->node->upkeep->entries_bytes);
@@ -294,15 +298,18 @@ static raft_index vacate_oldest_file(struct group *group)
 void group_log_save_commit(struct group *group)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
-    if (group->commit > upkeep->commit && group->state != REPLICA_REMOVING) { /* the removal stores a later index */
+
+    /* The removal of a replica stores a later commit index itself, which must not be overwritten. */
+    if (group->commit > upkeep->commit && group->state != REPLICA_REMOVING) {
         store_put_hard_state(disk_batch(group->node), group->slot,
                              &(struct raftlog_state){group->term, group->vote, group->commit});
         upkeep->commit = group->commit;
     }
 }
 
-/* Returns how many entries a compaction must remove at least. Normally it waits for many, unless some entries must go
- * (is_urgent), or the log is larger than log_max_bytes. */
+/* Returns the fewest entries that are worth a compaction. Normally that is a quarter of log_min_keep, up to
+ * NODE_COMPACT_MIN_ENTRIES. One is enough if some entries must go (is_urgent), or if the log is larger than
+ * log_max_bytes. */
 static uint64_t min_entries_to_remove(const struct group *group, bool is_urgent)
 {
     const struct node_options *options = &group->node->options;
@@ -402,14 +409,15 @@ static void reduce_size(struct group *group, raft_index to)
     struct slot_upkeep *upkeep = upkeep_of(group);
     struct group_log_sample end = {.index = group->last.index, .bytes = upkeep->log_bytes};
 
-    /* Until the first sample, log_bytes counts only the entries that were appended since the node started. */
+    /* Without samples, log_bytes is simply the size of the entries after last_at_start, which were appended since the
+     * node started. Subtract the part of them that is removed. */
     if (upkeep->samples_count == 0) {
         struct group_log_sample start = {.index = MAX(group->base.index, group->last_at_start)};
         upkeep->log_bytes -= removed_bytes(start, end, to);
         return;
     }
 
-    /* The size is counted from the first sample, so move that to the new base. */
+    /* With samples, the size is log_bytes minus the bytes of the first sample. So move that sample to the new base. */
     drop_samples(upkeep, to);
     struct group_log_sample *first = &upkeep->samples[0];
     first->bytes += removed_bytes(*first, upkeep->samples_count > 1 ? upkeep->samples[1] : end, to);
@@ -454,6 +462,7 @@ const char *group_log_shorten(struct group *group, raft_index to, bool waits_for
     if (waits_for_members && raft_shared(group->raft) < to) /* a member lacks some of the entries */
         return "replica_behind";
 
+    /* Begin to remove as much as is allowed. Even without an obstacle, the caller must still wait for the disk. */
     if (compact_through(group, limit_target(group, to, &why), /* min_entries */ 1))
         disk_want_sync(group->node);
     return why == NULL ? "raft_log" : why;

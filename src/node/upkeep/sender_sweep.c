@@ -103,8 +103,8 @@ static void begin_sweep(struct sender_sweep *sweep, struct group *group)
     sweep->awaited = 0;
     sweep->unawaited = 0;
 
-    /* Any entry that an earlier leader has left in the log may be a DELETE_JOB or FORGET, so assume that the last
-     * one is. */
+    /* last_name_removal is the log index of the last DELETE_JOB or FORGET, but it is set only when this node proposes
+     * one. An earlier leader may have left others in the log, so assume that the log's last entry is one. */
     group->last_name_removal = status.last.index;
 }
 
@@ -204,8 +204,8 @@ static void step_done(struct node_background_job *job)
         return;
     }
 
-    /* Damaged rows have hidden names from the sweep. Clearing result.applied makes the slot due in the next period,
-     * even if nothing is applied until then. */
+    /* Damaged rows have hidden names from the sweep, so it must be repeated in the next period. But a slot is skipped
+     * while its applied index equals the one noted for its last sweep. So note 0 instead. */
     if (sweep->err != OK || sweep->found.has_damage) {
         sweep->result.applied = 0;
         damage_found(job->node, group->slot);

@@ -92,9 +92,10 @@ struct sender_sweep *sender_sweep_new(uint32_t slots);
 void sender_sweep_free(struct sender_sweep *sweep); /* no background work may be open */
 void sender_sweep_second(struct node *node);
 
-/* Periodic work for one slot. Each function is called at most once per second for a slot. */
+/* Periodic work for one slot. Each function is called at most once per second for a slot. time_ms is the cluster
+ * time. */
 void group_log_second(struct group *group, uint64_t now_ms);
-void current_second(struct group *group, uint64_t time_ms); /* current.c; time_ms: the cluster time */
+void current_second(struct group *group, uint64_t time_ms);
 void dedup_generation_second(struct group *group, uint64_t now_ms);
 void delete_log_second(struct group *group);
 
