@@ -26,12 +26,13 @@ void owed_set(struct owed *owed, uint64_t now_ms, const char *blocked_by)
     owed->blocked_by = blocked_by;
 }
 
-void overdue_offer(struct node_metrics *ret, enum node_work work, int32_t slot, int64_t due_ms, const char *blocked_by)
+void overdue_offer(struct node_metrics *ret, enum node_work work, int32_t slot, int64_t due_for_ms,
+                   const char *blocked_by)
 {
-    if (due_ms <= allowed_ms[work])
+    if (due_for_ms <= allowed_ms[work])
         return;
 
-    uint64_t overdue_ms = (uint64_t)(due_ms - allowed_ms[work]);
+    uint64_t overdue_ms = (uint64_t)(due_for_ms - allowed_ms[work]);
     if (overdue_ms > ret->overdue[work].ms) {
         ret->overdue[work] = (struct node_overdue){
             .ms = overdue_ms, .slot = slot, .blocked_by = blocked_by != NULL ? blocked_by : "running"};

@@ -18,10 +18,11 @@ struct owed {
 /* Records that the item is due and waits for blocked_by, or that it is done (NULL). since_ms keeps the time of the
  * first call with a reason. */
 void owed_set(struct owed *owed, uint64_t now_ms, const char *blocked_by);
-/* Reports an item that has been due for due_ms. Each kind of work is allowed some time; *ret keeps the item that
+/* Reports an item that became due due_for_ms ago. Each kind of work is allowed some time; *ret keeps the item that
  * exceeds this time the most. slot -1: the item belongs to no slot. blocked_by: a static string; NULL: the work is
  * running. */
-void overdue_offer(struct node_metrics *ret, enum node_work work, int32_t slot, int64_t due_ms, const char *blocked_by);
+void overdue_offer(struct node_metrics *ret, enum node_work work, int32_t slot, int64_t due_for_ms,
+                   const char *blocked_by);
 
 /* Like overdue_offer, for an item that is tracked in *owed. Does nothing if it is not due. */
 void overdue_offer_owed(struct node_metrics *ret, enum node_work work, int32_t slot, const struct owed *owed,

@@ -130,7 +130,14 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
         return;
 
     /* An answer echoes in answered_ms the boot clock at which this node has asked. */
-    bool is_answer = clock->answered_ms != 0 && clock->answered_ms <= boot_ms && trip_ms <= TIME_TRIP_MAX_MS;
+    bool is_answer = clock->answered_ms != 0;
+    bool is_timely = clock->answered_ms <= boot_ms && trip_ms <= TIME_TRIP_MAX_MS;
+
+    /* Ignore a late answer, and also a request in it. Otherwise two nodes with a slow link would ask each other forever. */
+    if (is_answer && !is_timely)
+        return;
+
+    /* Store the peer's clock as an offset, assuming that the peer read it halfway through the round trip. */
     if (is_answer) {
         peer->clock_ms = offset_of(clock->wall_ms, boot_ms - trip_ms / 2);
         peer->trusted_ms = MIN(clock->trusted_ms, TIME_LAST_MS);
@@ -138,7 +145,7 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
     }
 
     /* The peer asks for this node's clock if asked_ms is not 0. */
-    if (clock->asked_ms != 0 && (is_answer || clock->answered_ms == 0))
+    if (clock->asked_ms != 0)
         send_clock(node, peer, clock->asked_ms);
 }
 

@@ -27,9 +27,9 @@ static void prefetch_state(struct node *node, slot_id slot, uint64_t unused)
     (void)err; /* this only fills the cache; the loop's own read reports the error */
 }
 
-/* On the slot's leader, proposes a new generation if one is due. now_ms is the wall-clock time of the cluster, and
+/* On the slot's leader, proposes a new generation if one is due. time_ms is the wall-clock time of the cluster, and
  * node->now_ms the monotonic time. */
-void dedup_generation_second(struct group *group, uint64_t now_ms)
+void dedup_generation_second(struct group *group, uint64_t time_ms)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
@@ -44,14 +44,14 @@ void dedup_generation_second(struct group *group, uint64_t now_ms)
         return;
 
     uint64_t interval_ms = MIN(quarter_ms / CHECKS_PER_GENERATION, (uint64_t)INTERVAL_MAX_MS);
-    if (node->now_ms - upkeep->generation_ms < interval_ms)
+    if (node->now_ms - upkeep->generation_checked_ms < interval_ms)
         return;
 
     /* If the slot's state is not in memory, reads_pass has another thread read it, and returns false. A later call
      * then tries again. The gate keeps track of that read between the calls. */
     if (!reads_pass(&upkeep->generation_gate, group, prefetch_state, /* unused */ 0))
         return;
-    upkeep->generation_ms = node->now_ms;
+    upkeep->generation_checked_ms = node->now_ms;
 
     struct msg_slot_state state;
     struct why why;
@@ -64,14 +64,14 @@ void dedup_generation_second(struct group *group, uint64_t now_ms)
         return;
 
     /* Track how long the newest generation has been dated in the future, by at least the length of a generation. */
-    if (state.dedup_started_ms < now_ms + quarter_ms)
+    if (state.dedup_started_ms < time_ms + quarter_ms)
         upkeep->future_since_ms = 0;
     else if (upkeep->future_since_ms == 0)
         upkeep->future_since_ms = node->now_ms;
     bool is_future = upkeep->future_since_ms != 0 && node->now_ms - upkeep->future_since_ms >= FUTURE_WAIT_MS;
 
     /* A slot without records needs no new generation. */
-    bool is_old = now_ms >= state.dedup_started_ms + quarter_ms;
+    bool is_old = time_ms >= state.dedup_started_ms + quarter_ms;
     if (state.dedup_rows > 0 && (is_old || is_future)) {
         struct command command = {.kind = COMMAND_DEDUP_GENERATION, .dedup_generation = {.window_ms = window_ms}};
         struct raft_pos pos;

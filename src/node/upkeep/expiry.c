@@ -73,8 +73,9 @@ struct schedule {
     struct heap due;   /* the items by due time */
 
     /* earliest due time of the channels left out of the schedule; the next scan begins SCAN_EARLY_MS before it */
-    uint64_t scan_ms;
-    uint64_t scanning_ms; /* the value that scan_ms had when the running scan began; MSG_NEVER: no scan is running */
+    uint64_t unscheduled_due_ms;
+    uint64_t
+        running_scan_due_ms; /* the value that unscheduled_due_ms had when the running scan began; MSG_NEVER: no scan is running */
     uint64_t scanned_ms;  /* time of the latest step of a scan; if no scan is running, the end of the last one */
     struct channel after; /* the running scan continues after this channel; its id is owned */
 
@@ -82,16 +83,16 @@ struct schedule {
     /* Both monotonic. proposed_ms: when the last command was proposed. retry_ms: no step begins before this time. */
     uint64_t proposed_ms, retry_ms;
     /* why ("damaged" or "undecided") and since when expiry is blocked, for the report of overdue work */
-    struct owed damage;
+    struct owed blocked;
     uint64_t damage_ms; /* monotonic: when a step last found damaged rows */
 };
 
 struct expiry {
-    struct schedule *slots; /* owned */
-    uint64_t now_ms;        /* cluster time of this turn of the loop */
-    slot_id slot;           /* the slot that ran the last step */
-    bool is_active;         /* a slot may have something to do now */
-    uint32_t unawaited;     /* commands proposed since expiry last waited for its commands to be applied */
+    struct schedule *slots;   /* owned */
+    uint64_t now_ms;          /* cluster time of this turn of the loop */
+    slot_id slot;             /* the slot that ran the last step */
+    bool is_active;           /* a slot may have something to do now */
+    uint32_t unawaited_count; /* commands proposed since expiry last waited for its commands to be applied */
 
     struct node_background_job job;
     /* While is_busy, the background thread owns the fields below. is_obsolete: the step's schedule was discarded. */
@@ -116,7 +117,7 @@ static void schedule_discard(struct schedule *schedule)
     heap_done(&schedule->due);
     map_free(schedule->items, free);
     free((void *)schedule->after.id.data);
-    *schedule = (struct schedule){.damage = schedule->damage, .damage_ms = schedule->damage_ms};
+    *schedule = (struct schedule){.blocked = schedule->blocked, .damage_ms = schedule->damage_ms};
 }
 
 /* Returns the channel's key in the map, its type and id. The key is stored in `space`. */
@@ -135,15 +136,15 @@ static void remove_from_heap(struct schedule *schedule, struct scheduled_channel
     item->is_in_heap = false;
 }
 
-/* Schedules the channel for due->due_ms, but not before from_ms. If it is already scheduled earlier, it keeps that
- * time. A time more than AHEAD_MS ahead is not scheduled: it only lowers scan_ms, so that a later scan finds the
+/* Schedules the channel for due->due_ms, but not before earliest_ms. If it is already scheduled earlier, it keeps that
+ * time. A time more than AHEAD_MS ahead is not scheduled: it only lowers unscheduled_due_ms, so that a later scan finds the
  * channel. */
-static void schedule_add(struct schedule *schedule, const struct msg_due *due, uint64_t from_ms, uint64_t now_ms)
+static void schedule_add(struct schedule *schedule, const struct msg_due *due, uint64_t earliest_ms, uint64_t now_ms)
 {
     uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
     struct bytes key = key_of(due->channel, space);
     struct scheduled_channel *item = map_find(schedule->items, key);
-    uint64_t due_ms = MAX(due->due_ms, from_ms);
+    uint64_t due_ms = MAX(due->due_ms, earliest_ms);
 
     /* ttl_from_ms tells the next check where to begin: no message of the channel expires earlier by its ttl. So keep
      * the lower value. A new item has 0, which means from the beginning. */
@@ -151,7 +152,7 @@ static void schedule_add(struct schedule *schedule, const struct msg_due *due, u
         item->ttl_from_ms = MIN(item->ttl_from_ms, due->ttl_from_ms);
 
     if (due_ms > now_ms + AHEAD_MS) {
-        schedule->scan_ms = MIN(schedule->scan_ms, due_ms);
+        schedule->unscheduled_due_ms = MIN(schedule->unscheduled_due_ms, due_ms);
         return;
     }
 
@@ -186,11 +187,11 @@ static uint64_t heap_first_ms(const struct heap *heap)
     return heap_peek(heap) == NULL ? MSG_NEVER : heap_peek(heap)->key;
 }
 
-/* Returns the earliest time at which a channel is due. That includes the channels that only the next scan (scan_ms)
- * or the running one (scanning_ms) will find. */
+/* Returns the earliest time at which a channel is due. That includes the channels that only the next scan (unscheduled_due_ms)
+ * or the running one (running_scan_due_ms) will find. */
 static uint64_t first_due_ms(const struct schedule *schedule)
 {
-    return MIN(heap_first_ms(&schedule->due), MIN(schedule->scan_ms, schedule->scanning_ms));
+    return MIN(heap_first_ms(&schedule->due), MIN(schedule->unscheduled_due_ms, schedule->running_scan_due_ms));
 }
 
 /* Callback for msg_take_due: schedules a channel that an applied command has made due earlier. A slot without a
@@ -208,7 +209,7 @@ static void on_due_earlier(void *arg, uint32_t slot, const struct msg_due *due)
     if (due->channel.id.len > 0)
         schedule_add(schedule, due, now_ms + MSG_AGAIN_MS, now_ms);
     else
-        schedule->scan_ms = MIN(schedule->scan_ms, now_ms);
+        schedule->unscheduled_due_ms = MIN(schedule->unscheduled_due_ms, now_ms);
 }
 
 /* ---- background thread ----------------------------------------------------------------------- */
@@ -266,7 +267,7 @@ static bool propose(struct group *group, const struct command *command)
 
     schedule->proposed = pos;
     schedule->proposed_ms = node->now_ms;
-    node->upkeep->expiry->unawaited++;
+    node->upkeep->expiry->unawaited_count++;
     return true;
 }
 
@@ -275,16 +276,16 @@ static void note_damage(struct group *group)
 {
     struct schedule *schedule = schedule_of(group);
     schedule->damage_ms = group->node->now_ms;
-    owed_set(&schedule->damage, group->node->now_ms, "damaged");
+    owed_set(&schedule->blocked, group->node->now_ms, "damaged");
 
     /* While the replica's rows are being replaced by a copy, they are incomplete. That is no damage. */
     if (replica_is_complete(group))
         damage_found(group->node, group->slot);
 }
 
-/* Proposes the commands that a step has found for one channel, and schedules the channel again. since_ms is the time
+/* Proposes the commands that a step has found for one channel, and schedules the channel again. old_due_ms is the time
  * at which it was due. */
-static void propose_and_reschedule(struct group *group, const struct msg_expired_channel *item, uint64_t since_ms,
+static void propose_and_reschedule(struct group *group, const struct msg_expired_channel *item, uint64_t old_due_ms,
                                    uint64_t now_ms)
 {
     struct schedule *schedule = schedule_of(group);
@@ -300,9 +301,9 @@ static void propose_and_reschedule(struct group *group, const struct msg_expired
     /* If a command is refused, the channel keeps its old due time, and so is checked again at once. */
     for (uint32_t i = 0; i < item->commands_count; i++)
         if (!propose(group, &item->commands[i]))
-            due.due_ms = since_ms;
+            due.due_ms = old_due_ms;
 
-    schedule_add(schedule, &due, since_ms, now_ms);
+    schedule_add(schedule, &due, old_due_ms, now_ms);
     schedule_release(schedule, due.channel);
 }
 
@@ -313,10 +314,10 @@ static void advance_scan(struct group *group, const struct msg_expired *found, u
     struct bytes id = found->next.id;
 
     /* The scan has skipped damaged rows. Begin another one after DAMAGED_MS. SCAN_EARLY_MS is added because a scan
-     * begins that long before scan_ms. */
+     * begins that long before unscheduled_due_ms. */
     if (found->has_damage) {
         note_damage(group);
-        schedule->scan_ms = MIN(schedule->scan_ms, now_ms + SCAN_EARLY_MS + DAMAGED_MS);
+        schedule->unscheduled_due_ms = MIN(schedule->unscheduled_due_ms, now_ms + SCAN_EARLY_MS + DAMAGED_MS);
     }
 
     free((void *)schedule->after.id.data);
@@ -324,7 +325,7 @@ static void advance_scan(struct group *group, const struct msg_expired *found, u
     if (id.len > 0)
         schedule->after = (struct channel){found->next.type, bytes_of(alloc_copy(id.data, id.len), id.len)};
     else
-        schedule->scanning_ms = MSG_NEVER;
+        schedule->running_scan_due_ms = MSG_NEVER; /* no channel is left: the scan has ended */
 
     schedule->scanned_ms = now_ms;
 }
@@ -428,6 +429,14 @@ static void end_restore_wait(struct group *group)
     read_applied(group);
 }
 
+/* Whether the messages that had expired before a restore are deleted: the log that existed at the start is applied, and all channels that were due at the end of the last scan are done. Channels that became due later do not count, because with new messages arriving, some may always be due. No scan may be running. */
+static bool is_backlog_deleted(const struct group *group)
+{
+    const struct schedule *schedule = schedule_of(group);
+    uint64_t scan_end_ms = schedule->scanned_ms;
+    return heap_first_ms(&schedule->due) > scan_end_ms && group->applied >= group->last_at_start;
+}
+
 /* Moves up to STEP_CHANNELS channels that are due from the heap into the query of the next step. An item's key is
  * the channel's type in one byte, followed by its id. */
 static void move_due_to_query(struct expiry *expiry, struct schedule *schedule)
@@ -464,28 +473,23 @@ static bool begin_step(struct group *group)
         schedule_discard(schedule);
         schedule->term = group->term;
         schedule->items = map_new();
-        schedule->scan_ms = now_ms;
-        schedule->scanning_ms = MSG_NEVER;
+        schedule->unscheduled_due_ms = now_ms;
+        schedule->running_scan_due_ms = MSG_NEVER;
     }
 
     /* Begin a scan if none is running, and a channel outside the schedule will soon be due. */
-    if (schedule->scanning_ms == MSG_NEVER && schedule->scan_ms <= now_ms + SCAN_EARLY_MS) {
-        schedule->scanning_ms = schedule->scan_ms;
-        schedule->scan_ms = MSG_NEVER;
+    if (schedule->running_scan_due_ms == MSG_NEVER && schedule->unscheduled_due_ms <= now_ms + SCAN_EARLY_MS) {
+        schedule->running_scan_due_ms = schedule->unscheduled_due_ms;
+        schedule->unscheduled_due_ms = MSG_NEVER;
     }
-    bool scans = schedule->scanning_ms != MSG_NEVER;
-    /* After a restore, release the reads once all channels that were due at the end of the scan are done, and the
-     * log that existed at the start is applied. Do not wait until no channel is due: with new messages arriving,
-     * that may never happen. */
-    uint64_t restored_ms = schedule->scanned_ms;
-    bool has_caught_up = !scans && heap_first_ms(&schedule->due) > restored_ms;
-    if (has_caught_up && group->applied >= group->last_at_start)
+    bool is_scanning = schedule->running_scan_due_ms != MSG_NEVER;
+    if (!is_scanning && is_backlog_deleted(group))
         end_restore_wait(group);
 
-    if (!scans && heap_first_ms(&schedule->due) > now_ms)
+    if (!is_scanning && heap_first_ms(&schedule->due) > now_ms)
         return false;
 
-    expiry->query = (struct msg_expired_query){.slot = group->slot, .now_ms = now_ms, .scans = scans};
+    expiry->query = (struct msg_expired_query){.slot = group->slot, .now_ms = now_ms, .scans = is_scanning};
     expiry->query.after = (struct channel){schedule->after.type, arena_copy(&expiry->arena, schedule->after.id)};
     move_due_to_query(expiry, schedule);
 
@@ -533,10 +537,10 @@ void expiry_turn(struct node *node)
         return;
 
     /* After many proposals, wait up to a second for them to be applied. This limits the commands in flight. */
-    if (expiry->unawaited >= STEP_CHANNELS) {
+    if (expiry->unawaited_count >= STEP_CHANNELS) {
         if (waits_for_recent_apply(&node->groups[expiry->slot]))
             return;
-        expiry->unawaited = 0;
+        expiry->unawaited_count = 0;
     }
 
     /* Start a step for the next slot that has work. If none has, look again in the next turn only if a slot waits for
@@ -567,13 +571,13 @@ void expiry_second(struct node *node)
 
         /* Record what blocks expiry. Damage that no step has met again for some time counts as repaired. */
         if (is_leader && !may_work(group))
-            owed_set(&schedule->damage, node->now_ms, group->is_undecided ? "undecided" : "damaged");
+            owed_set(&schedule->blocked, node->now_ms, group->is_undecided ? "undecided" : "damaged");
         else if (!is_leader || node->now_ms - schedule->damage_ms > 2 * DAMAGED_MS)
-            owed_set(&schedule->damage, node->now_ms, NULL);
+            owed_set(&schedule->blocked, node->now_ms, NULL);
 
         /* After a restore, reads wait until this node has deleted what has expired since the backup. End that wait if
          * it could last forever: another voter may become leader, or expiry is blocked. */
-        if (!group_is_only_voter(group) || schedule->damage.blocked_by != NULL)
+        if (!group_is_only_voter(group) || schedule->blocked.blocked_by != NULL)
             end_restore_wait(group);
     }
 
@@ -589,20 +593,21 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     const struct expiry *expiry = node->upkeep->expiry;
     uint64_t now_ms = node_time_ms(node);
 
-    /* The channels of a running step are not in the heap, but they are still due. */
-    uint64_t due_ms = first_due_ms(schedule);
-    if (expiry->is_busy && expiry->query.slot == group->slot && expiry->query.count > 0)
-        due_ms = MIN(due_ms, expiry->query.channels[0].due_ms);
-
-    overdue_offer_owed(ret, NODE_WORK_EXPIRY, slot, &schedule->damage, node->now_ms);
+    overdue_offer_owed(ret, NODE_WORK_EXPIRY, slot, &schedule->blocked, node->now_ms);
     if (!time_is_trusted(node)) /* an alarm already reports this */
         return;
+
+    /* A new leader has no schedule until its first step. The node runs only one step at a time, so report the age of the running one as the slot's delay. */
     if (schedule->term != group->term) {
         if (expiry->is_busy && may_work(group))
             overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)now_ms - (int64_t)expiry->query.now_ms, NULL);
         return;
     }
 
+    /* Report the channel that has been due the longest. Those of a running step are not in the heap, but in its query, with the earliest first. */
+    uint64_t due_ms = first_due_ms(schedule);
+    if (expiry->is_busy && expiry->query.slot == group->slot && expiry->query.count > 0)
+        due_ms = MIN(due_ms, expiry->query.channels[0].due_ms);
     if (due_ms < now_ms)
         overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)(now_ms - due_ms),
                       waits_for_apply(group) ? "not_applied" : NULL);

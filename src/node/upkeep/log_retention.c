@@ -72,8 +72,8 @@ void group_log_reset(struct group *group)
     upkeep->samples_count = 0;
     upkeep->raft_log.blocked_by = NULL;
     upkeep->log_bytes = 0;
-    upkeep->commit = 0;
-    upkeep->damaged = 0;
+    upkeep->saved_commit = 0;
+    upkeep->damaged_index = 0;
 }
 
 uint64_t group_log_bytes(const struct group *group)
@@ -100,13 +100,13 @@ static void estimate_samples(struct group *group)
 
     /* The entries that were appended since the start are counted in log_bytes already. Set their bytes aside,
      * because they belong after the estimated ones. */
-    uint64_t since_start = upkeep->log_bytes;
+    uint64_t appended_bytes = upkeep->log_bytes;
     upkeep->log_bytes = 0;
     add_sample(upkeep, group->base.index, /* time_ms */ 0);
 
     /* Divide the old entries into parts, and let the last entry of each part stand for all of it. */
     uint64_t count = count_from_before_start(group), parts = MIN(count, (uint64_t)ESTIMATED_SAMPLES);
-    raft_index previous = group->base.index;
+    raft_index previous_index = group->base.index;
     uint64_t time_ms = 0;
     struct store_value value;
     store_value_init(&value);
@@ -121,14 +121,14 @@ static void estimate_samples(struct group *group)
         if (row.kind == RAFT_ENTRY_DATA && command_decode(row.payload, &node->scratch, &command, NULL) == OK)
             time_ms = command.time_ms;
 
-        upkeep->log_bytes += (row.payload.len + sizeof(row)) * (index - previous);
-        previous = index;
+        upkeep->log_bytes += (row.payload.len + sizeof(row)) * (index - previous_index);
+        previous_index = index;
         if (index <= group->commit) /* a leader may still replace later entries */
             add_sample(upkeep, index, time_ms);
     }
     store_value_done(&value);
 
-    upkeep->log_bytes += since_start;
+    upkeep->log_bytes += appended_bytes;
     group_touch(group);
 }
 
@@ -170,11 +170,11 @@ static raft_index find_target(const struct group *group, uint64_t time_ms)
             by_age = upkeep->samples[i].index;
 
     /* The oldest sample after which the log fits into log_max_bytes. */
-    uint64_t kept = group_log_bytes(group);
+    uint64_t kept_bytes = group_log_bytes(group);
     uint64_t max_bytes = options->log_max_bytes == 0 ? UINT64_MAX : options->log_max_bytes;
-    for (uint32_t i = 0; i < upkeep->samples_count && kept > max_bytes; i++) {
+    for (uint32_t i = 0; i < upkeep->samples_count && kept_bytes > max_bytes; i++) {
         by_bytes = upkeep->samples[i].index;
-        kept = upkeep->log_bytes - upkeep->samples[i].bytes;
+        kept_bytes = upkeep->log_bytes - upkeep->samples[i].bytes;
     }
 
     /* Remove only what none of the three options keeps. But log_max_bytes overrides them. */
@@ -257,7 +257,7 @@ static bool compact_through(struct group *group, raft_index to, raft_index min_e
     store_compact_prefix(disk_batch(group->node), group->slot, to, term);
     remove_configs(group, to);
     disk_add_compaction(group->node, group->slot, to);
-    upkeep_of(group)->compacting = to;
+    upkeep_of(group)->compacting_index = to;
     return true;
 }
 
@@ -280,14 +280,14 @@ void group_log_remove_applied(struct group *group, struct store_batch *batch)
  * has them copied to the newest file, and returns 0. Also returns 0 if there is nothing to do. */
 static raft_index vacate_oldest_file(struct group *group)
 {
-    raft_index old = store_log_oldest(group->node->store, group->slot, group->node->upkeep->entries_bytes);
-    if (old == 0)
+    raft_index last_in_file = store_log_oldest(group->node->store, group->slot, group->node->upkeep->entries_bytes);
+    if (last_in_file == 0)
         return 0;
 
     const char *why;
-    bool can_remove = !is_being_reset(group) && limit_target(group, old, &why) >= old;
+    bool can_remove = !is_being_reset(group) && limit_target(group, last_in_file, &why) >= last_in_file;
     if (can_remove)
-        return old;
+        return last_in_file;
 
     disk_move_log(group->node, group->slot);
     return 0;
@@ -300,10 +300,10 @@ void group_log_save_commit(struct group *group)
     struct slot_upkeep *upkeep = upkeep_of(group);
 
     /* The removal of a replica stores a later commit index itself, which must not be overwritten. */
-    if (group->commit > upkeep->commit && group->state != REPLICA_REMOVING) {
+    if (group->commit > upkeep->saved_commit && group->state != REPLICA_REMOVING) {
         store_put_hard_state(disk_batch(group->node), group->slot,
                              &(struct raftlog_state){group->term, group->vote, group->commit});
-        upkeep->commit = group->commit;
+        upkeep->saved_commit = group->commit;
     }
 }
 
@@ -327,9 +327,9 @@ void group_log_second(struct group *group, uint64_t time_ms)
     group_log_save_commit(group);
 
     /* Entries in the oldest file, and damaged entries, must go whatever the options say. */
-    raft_index must_go = vacate_oldest_file(group);
+    raft_index must_go_through = vacate_oldest_file(group);
     if (group_log_has_damaged(group))
-        must_go = MAX(must_go, upkeep->damaged);
+        must_go_through = MAX(must_go_through, upkeep->damaged_index);
 
     bool is_empty = group->last.index == group->base.index;
     if (is_empty || group_log_is_compacting(group) || is_being_reset(group))
@@ -343,31 +343,31 @@ void group_log_second(struct group *group, uint64_t time_ms)
     sample_applied(group, time_ms);
     end_long_installs(group);
 
-    const char *why;
+    const char *blocked_by;
     raft_index wanted = find_target(group, time_ms);
-    raft_index target = MAX(must_go, wanted);
-    raft_index to = limit_target(group, target, &why);
-    uint64_t min_entries = min_entries_to_remove(group, must_go != 0);
+    raft_index target = MAX(must_go_through, wanted);
+    raft_index to = limit_target(group, target, &blocked_by);
+    uint64_t min_entries = min_entries_to_remove(group, must_go_through != 0);
     bool has_begun = compact_through(group, to, min_entries);
 
     /* If enough entries should have gone, but something keeps them, report that as overdue work. */
     bool is_owed = !has_begun && target >= group->base.index + min_entries;
-    owed_set(&upkeep->raft_log, group->node->now_ms, is_owed ? why : NULL);
+    owed_set(&upkeep->raft_log, group->node->now_ms, is_owed ? blocked_by : NULL);
 }
 
 /* A damaged entry is gone once a compaction has passed it. */
 bool group_log_has_damaged(const struct group *group)
 {
-    return upkeep_of(group)->damaged > group->base.index;
+    return upkeep_of(group)->damaged_index > group->base.index;
 }
 
 void group_log_damaged(struct group *group, raft_index index)
 {
     assert(index <= group->applied);
-    if (index <= upkeep_of(group)->damaged)
+    if (index <= upkeep_of(group)->damaged_index)
         return;
 
-    upkeep_of(group)->damaged = index;
+    upkeep_of(group)->damaged_index = index;
     log_error("node", "an applied log entry is damaged, replicas that need it get a copy instead",
               "slot=%u index=%" PRIu64, group->slot, index);
     alarm_raise(group->node, NODE_ALARM_CORRUPT, "slot %u: entry %" PRIu64 " of the Raft log is damaged", group->slot,
@@ -376,7 +376,7 @@ void group_log_damaged(struct group *group, raft_index index)
 
 bool group_log_is_compacting(const struct group *group)
 {
-    return upkeep_of(group)->compacting != 0;
+    return upkeep_of(group)->compacting_index != 0;
 }
 
 /* Drops the samples that a compaction through `to` has made useless. The last one at or before `to` stays. */
@@ -427,10 +427,10 @@ static void reduce_size(struct group *group, raft_index to)
 void group_log_compacted(struct group *group, raft_index to)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
-    assert(upkeep->compacting == to);
+    assert(upkeep->compacting_index == to);
     FAILPOINT("compact.done");
 
-    upkeep->compacting = 0;
+    upkeep->compacting_index = 0;
     upkeep->raft_log.blocked_by = NULL;
 
     reduce_size(group, to);
@@ -485,7 +485,7 @@ static void compact_replica(struct group *group, struct node_call *call)
     call->admin->items[0] =
         (struct node_admin_item){.node = group->node->options.id, .first_before = group->base.index + 1};
 
-    list_append(&upkeep_of(group)->compacts, &call->priv.link);
+    list_append(&upkeep_of(group)->compact_calls, &call->priv.link);
 
     /* Replace the files of the log, so that no removed entry stays on the disk, even if none is left to remove now. */
     disk_renew_log(group->node);
@@ -536,8 +536,8 @@ void group_log_continue(struct group *group)
 
     /* A compaction removes a limited number of entries, so a call stays first in the list until its index
      * (call->priv.index) is reached. The loop ends as soon as a compaction has begun. */
-    while (!list_is_empty(&upkeep->compacts) && upkeep->compacting == 0) {
-        struct node_call *call = WAITER_OF(list_first(&upkeep->compacts));
+    while (!list_is_empty(&upkeep->compact_calls) && upkeep->compacting_index == 0) {
+        struct node_call *call = WAITER_OF(list_first(&upkeep->compact_calls));
         if (is_being_reset(group)) {
             end_compact_call(group, call, "installing");
             continue;

@@ -32,8 +32,8 @@ struct rule_copies {
     struct blob *command; /* owned; NULL: there never was a rule */
     uint64_t revision;    /* of the rules in `command` */
     struct copy *slots;   /* owned */
-    slot_id next;         /* the slot that is considered next */
-    uint32_t open;        /* number of calls that have not ended */
+    slot_id next_slot;    /* the slot that is considered next */
+    uint32_t open_count;  /* number of calls that have not ended */
 };
 
 struct copy_call {
@@ -65,7 +65,7 @@ static void end_call(struct copy_call *sent, bool is_applied)
     }
 
     copy->is_open = false;
-    sent->copies->open--;
+    sent->copies->open_count--;
     free(sent);
 }
 
@@ -91,7 +91,7 @@ static void send_copy(struct node *node, struct rule_copies *copies, slot_id slo
                                     .arg = sent};
 
     copies->slots[slot].is_open = true;
-    copies->open++;
+    copies->open_count++;
     if (node_submit(node, &sent->call, NULL) != OK)
         end_call(sent, /* is_applied */ false);
 }
@@ -114,15 +114,15 @@ void rule_copies_second(struct node *node)
     /* Continue where the last second has stopped. Both the open calls and those begun in one second are limited. */
     uint32_t begun = 0;
     for (uint32_t i = 0; i < node->groups_count; i++) {
-        if (begun >= CALLS_MAX || copies->open >= CALLS_MAX)
+        if (begun >= CALLS_MAX || copies->open_count >= CALLS_MAX)
             return;
 
-        const struct copy *copy = &copies->slots[copies->next];
+        const struct copy *copy = &copies->slots[copies->next_slot];
         if (copy->revision < copies->revision && !copy->is_open) {
-            send_copy(node, copies, copies->next);
+            send_copy(node, copies, copies->next_slot);
             begun++;
         }
-        copies->next = (copies->next + 1) % node->groups_count;
+        copies->next_slot = (copies->next_slot + 1) % node->groups_count;
     }
 }
 
@@ -142,7 +142,7 @@ struct rule_copies *rule_copies_new(uint32_t slots)
 
 void rule_copies_free(struct rule_copies *copies)
 {
-    assert(copies->open == 0);
+    assert(copies->open_count == 0);
     blob_unref(copies->command);
     free(copies->slots);
     free(copies);

@@ -47,8 +47,8 @@ struct sender_sweep {
     struct msg_sweep *search; /* owned; NULL: no sweep is running */
     raft_term term;           /* in which it began */
     struct swept_slot result; /* replaces the slot's entry when the sweep is complete */
-    raft_index awaited;       /* the next step waits until this entry is applied */
-    uint32_t unawaited;       /* the commands that were proposed since that entry */
+    raft_index awaited_index; /* the next step waits until this entry is applied */
+    uint32_t unawaited_count; /* the commands that were proposed since that entry */
     uint64_t retry_ms;        /* after a refused proposal, the next step waits for this time */
 
     /* While is_busy, the background thread owns `search` and the fields below. */
@@ -100,8 +100,8 @@ static void begin_sweep(struct sender_sweep *sweep, struct group *group)
     sweep->term = raft_current_term(group->raft);
     sweep->result = (struct swept_slot){
         .shift = slot->shift, .period = current_period(group->node, slot), .applied = group->applied};
-    sweep->awaited = 0;
-    sweep->unawaited = 0;
+    sweep->awaited_index = 0;
+    sweep->unawaited_count = 0;
 
     /* last_name_removal is the log index of the last DELETE_JOB or FORGET, but it is set only when this node proposes
      * one. An earlier leader may have left others in the log, so assume that the log's last entry is one. */
@@ -124,6 +124,17 @@ static void begin_next(struct node *node, struct sender_sweep *sweep)
     }
 }
 
+/* Gives each slot its random shift, and notes its current period, so that its first sweep is due in the next one. The cluster time must be known. */
+static void init_periods(const struct node *node, struct sender_sweep *sweep)
+{
+    for (uint32_t i = 0; i < node->groups_count; i++) {
+        struct swept_slot *slot = &sweep->slots[i];
+        slot->shift = hash64_of(bytes_of(&i, sizeof(i)), node_time_ms(node)); /* serves as a random number */
+        slot->period = current_period(node, slot);
+    }
+    sweep->has_periods = true;
+}
+
 /* Begins a sweep if none is running and a slot is due. */
 void sender_sweep_second(struct node *node)
 {
@@ -131,13 +142,8 @@ void sender_sweep_second(struct node *node)
     if (!time_is_known(node))
         return;
 
-    /* The periods need the cluster time, so they are set when it is first known. The hash serves as a random number. */
-    for (uint32_t i = 0; !sweep->has_periods && i < node->groups_count; i++) {
-        struct swept_slot *slot = &sweep->slots[i];
-        slot->shift = hash64_of(bytes_of(&i, sizeof(i)), node_time_ms(node));
-        slot->period = current_period(node, slot);
-    }
-    sweep->has_periods = true;
+    if (!sweep->has_periods)
+        init_periods(node, sweep);
 
     if (sweep->search == NULL)
         begin_next(node, sweep);
@@ -168,7 +174,7 @@ static void propose(struct sender_sweep *sweep, struct group *group)
 {
     /* The rows were read before an entry that may have erased these names. Read them again after it is applied. */
     if (sweep->found.applied_index < group->last_name_removal) {
-        sweep->awaited = group->last_name_removal;
+        sweep->awaited_index = group->last_name_removal;
         return;
     }
 
@@ -182,10 +188,10 @@ static void propose(struct sender_sweep *sweep, struct group *group)
     /* Let the sweep move on. After UNAWAITED_MAX commands, it waits until they are applied, so that clients'
      * commands queue behind only a few. */
     msg_sweep_confirm(sweep->search);
-    sweep->unawaited++;
-    if (sweep->unawaited == UNAWAITED_MAX) {
-        sweep->awaited = pos.index;
-        sweep->unawaited = 0;
+    sweep->unawaited_count++;
+    if (sweep->unawaited_count == UNAWAITED_MAX) {
+        sweep->awaited_index = pos.index;
+        sweep->unawaited_count = 0;
     }
 }
 
@@ -235,7 +241,7 @@ void sender_sweep_turn(struct node *node)
     const struct group *group = &node->groups[sweep->slot];
     if (!can_continue(sweep, group)) {
         end_sweep(sweep);
-    } else if (group->applied >= sweep->awaited && node->now_ms >= sweep->retry_ms) {
+    } else if (group->applied >= sweep->awaited_index && node->now_ms >= sweep->retry_ms) {
         sweep->is_busy = true;
         background_submit(node, &sweep->job);
     }

@@ -33,14 +33,14 @@ struct slot_upkeep {
     /* log_retention.c */
     struct group_log_sample *samples; /* owned, by ascending index; NULL until the first sample */
     uint32_t samples_count;
-    uint64_t log_bytes;    /* size of all entries, counted from the same point as the samples */
-    raft_index compacting; /* the entries through this index are being removed; 0: none */
-    raft_index damaged;    /* an applied entry that cannot be read; 0: none */
-    struct list compacts;  /* COMPACT calls that wait for the disk */
+    uint64_t log_bytes;          /* size of all entries, counted from the same point as the samples */
+    raft_index compacting_index; /* the entries through this index are being removed; 0: none */
+    raft_index damaged_index;    /* an applied entry that cannot be read; 0: none */
+    struct list compact_calls;   /* COMPACT calls that wait for the disk */
 
-    raft_index commit;        /* log_retention.c: the last commit index that was written */
-    uint64_t current_ms;      /* when current.c last recorded that the replica is up to date; 0: not since the start */
-    uint64_t generation_ms;   /* when dedup_generation.c last checked the slot */
+    raft_index saved_commit; /* log_retention.c: the last commit index that was written */
+    uint64_t current_ms;     /* when current.c last recorded that the replica is up to date; 0: not since the start */
+    uint64_t generation_checked_ms; /* when dedup_generation.c last checked the slot */
     uint64_t future_since_ms; /* since when the newest dedup generation has been dated in the future; 0: it is not */
     uint64_t collected_ms;    /* when delete_log_collection.c last checked the slot */
     struct reads_gate generation_gate, collection_gate; /* prefetch the rows that these two checks read */
@@ -57,7 +57,7 @@ struct upkeep {
     struct rule_copies *rule_copies;   /* owned, rule_copies.c */
     struct consumer_lag *consumer_lag; /* owned, consumer_lag.c */
     struct sender_sweep *sender_sweep; /* owned, sender_sweep.c */
-    uint32_t next;                     /* the slot that upkeep_second handles next */
+    uint32_t next_slot;                /* the slot that upkeep_second handles next */
     uint64_t entries_bytes;            /* total size of the entries in the logs of all slots */
 };
 
@@ -94,9 +94,9 @@ void sender_sweep_second(struct node *node);
 
 /* Periodic work for one slot. Each function is called at most once per second for a slot. time_ms is the cluster
  * time. */
-void group_log_second(struct group *group, uint64_t now_ms);
+void group_log_second(struct group *group, uint64_t time_ms);
 void current_second(struct group *group, uint64_t time_ms);
-void dedup_generation_second(struct group *group, uint64_t now_ms);
+void dedup_generation_second(struct group *group, uint64_t time_ms);
 void delete_log_second(struct group *group);
 
 #endif

@@ -17,7 +17,7 @@ struct upkeep *upkeep_new(uint32_t slots)
     upkeep->slots = alloc_array(slots, sizeof(struct slot_upkeep));
     upkeep->slots_count = slots;
     for (uint32_t i = 0; i < slots; i++)
-        list_init(&upkeep->slots[i].compacts);
+        list_init(&upkeep->slots[i].compact_calls);
 
     upkeep->flush = flush_new();
     upkeep->expiry = expiry_new(slots);
@@ -69,7 +69,7 @@ enum err upkeep_check_delete(const struct group *group, struct channel channel, 
 void upkeep_second(struct node *node)
 {
     struct upkeep *upkeep = node->upkeep;
-    uint64_t now_ms = node_time_ms(node);
+    uint64_t time_ms = node_time_ms(node);
     uint32_t count = MIN(node->groups_count, NODE_COMPACT_GROUPS);
 
     /* The logs of all slots share their files, so log_retention.c needs their total size. */
@@ -79,12 +79,12 @@ void upkeep_second(struct node *node)
 
     /* With many slots, each second handles only the next NODE_COMPACT_GROUPS of them. */
     for (uint32_t i = 0; i < count && !node->is_failed; i++) {
-        struct group *group = &node->groups[upkeep->next];
-        upkeep->next = (upkeep->next + 1) % node->groups_count;
-        group_log_second(group, now_ms);
-        dedup_generation_second(group, now_ms);
+        struct group *group = &node->groups[upkeep->next_slot];
+        upkeep->next_slot = (upkeep->next_slot + 1) % node->groups_count;
+        group_log_second(group, time_ms);
+        dedup_generation_second(group, time_ms);
         delete_log_second(group);
-        current_second(group, now_ms);
+        current_second(group, time_ms);
     }
 
     expiry_second(node);
