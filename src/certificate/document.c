@@ -40,8 +40,8 @@ static const char consumers_claim[] =
     "statement that it has applied the deletes, which no node can check. 'pending' means that the consumer may still "
     "have the messages.";
 
-/* Writes a count as a JSON number. A count that is too large for one, such as that of a huge range of seqs, becomes
- * a string of digits. */
+/* Writes a count as a JSON number. A count above 2^53 - 1, which a JSON parser may round, becomes a string of
+ * digits. */
 static void put_count(struct buf *out, const char *name, uint64_t count)
 {
     if (count <= CANONICAL_NUMBER_MAX)
@@ -355,13 +355,15 @@ static void put_remains_in_words(struct buf *out, const struct certificate_state
     buf_put_u8(out, ']');
 }
 
-/* Writes the field "remains": what an erasure does not remove, for programs and in words. The names of all channels
- * can remain, unless the job has also removed ("forgotten") the channels that it emptied. */
+/* Writes the field "remains": what an erasure does not remove, for programs and in words. */
 static void put_remains(struct buf *out, const struct certificate_statement *statement)
 {
     bool forgets = statement->job != NULL && statement->job->selection.forget_channels;
     jwrite_key(out, "remains");
     buf_put_u8(out, '{');
+
+    /* Which names of channels can remain: normally all. If the job has also removed ("forgotten") the channels that it
+     * emptied, then only those of the others. */
     jwrite_member_text(out, "channel_names", forgets ? "not_forgotten" : "all");
     put_removed_nodes(out, statement);
     put_remains_in_words(out, statement);
@@ -390,8 +392,8 @@ static void put_shared(struct buf *out, const struct certificate_statement *stat
 
 void document_append_member_text(const struct jvalue *document, const struct jvalue *member, struct buf *out)
 {
-    /* The member signs as "shared" whatever is not in this list. So the issuer alone cannot add a field to a
-     * document. */
+    /* The issuer adds these fields after the members have signed. The member's signature covers all others, so it
+     * becomes invalid if the issuer adds any further field. */
     static const char *const added_by_issuer[] = {"total",      "members",   "consumers", "issued_by",
                                                   "public_key", "signature", NULL};
     buf_append_string(out, "{\"member\":");
@@ -490,7 +492,7 @@ enum err certificate_write(const struct certificate *certificate, const struct c
         document_append_issuer_text(document, &text);
         key_sign(key, buf_bytes(&text), signature);
 
-        json.len--; /* the signature goes before the closing brace */
+        json.len--; /* removes the closing brace, to add one more field */
         put_signature(&json, signature);
         buf_put_u8(&json, '}');
         jvalue_append_pretty(out, buf_bytes(&json));

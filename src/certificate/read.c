@@ -59,7 +59,8 @@ static bool get_bool(const struct jvalue *object, const char *name)
     return has_kind(find_field(object, name), JVALUE_TRUE);
 }
 
-/* Sets each of the struct members that `fields` describes to the string of the same name in the JSON object. */
+/* Reads several strings of a JSON object into a C struct. `fields` has the name of each string, and where in the struct
+ * it belongs. */
 static void get_texts(const struct jvalue *object, struct fields fields)
 {
     for (uint32_t i = 0; i < fields.count; i++)
@@ -73,8 +74,8 @@ static uint64_t get_time(const struct jvalue *object, const char *name)
     return times_parse(get_text(object, name), /* now_ms */ 0, &wall_ms) ? wall_ms : 0;
 }
 
-/* Returns the number that a field has as a string of lower-case hex digits. The digits are not checked: any other
- * character gives some number. */
+/* Parses a field that is a string of lower-case hex digits. The digits are not checked: any other character gives a
+ * meaningless number. */
 static uint64_t get_hex(const struct jvalue *object, const char *name)
 {
     struct bytes text = get_text(object, name);
@@ -141,8 +142,8 @@ static const struct msg_delete_record *read_record(const struct jvalue *object, 
     return record;
 }
 
-/* Returns the bit `condition` if the job's field "withheld" has `name` set to true, and otherwise 0. That field says
- * which conditions the job had, but the document leaves out, because they are names. */
+/* Returns the bit `condition` if job.withheld.<name> is true, and otherwise 0. For example, "withheld": {"from_uid":
+ * true} says that the job has selected messages by user, but that the document leaves the name out. */
 static uint8_t get_withheld(const struct jvalue *job, const char *name, uint8_t condition)
 {
     return get_bool(find_field(job, "withheld"), name) ? condition : 0;

@@ -89,12 +89,13 @@ static void add_line(struct saved_keys *keys, const struct saved_key *line, stru
     keys->replicas = MAX(keys->replicas, line->replicas);
 }
 
-/* Reads the lines of one cluster from the saved text. A damaged line is an error, because it may be the only one
- * that shows that the cluster has had more replicas. */
+/* Reads the lines of one cluster from the saved text. The highest REPLICAS in any of them decides how many nodes must
+ * sign. So a damaged line is an error: skipping it could lower that number. */
 static enum err read_keys(struct bytes text, const char *cluster, struct arena *arena, struct saved_keys *keys,
                           struct why *why)
 {
-    /* Windows PowerShell 5 appends in UTF-16. Such lines would be skipped, although they may have more replicas. */
+    /* Windows PowerShell 5 appends in UTF-16, which has zero bytes. Such lines would match no cluster, and be
+     * skipped. */
     if (words_have_zero(text))
         return why_set(why, ERR_BAD_FORMAT, "the file of keys has a zero byte: some of it may be in UTF-16");
 
@@ -132,9 +133,11 @@ static enum err check_key_is_saved(const struct saved_keys *keys, uint64_t node,
                    node);
 }
 
-/* Returns whether one person may have the keys of both parts, because they were saved with the same name. A node
- * that replaces itself keeps its name and gets a new id and key, so whoever runs it can collect keys. A key can have
- * several names, because a single node gets its name when the cluster grows. */
+/* Returns whether the keys of both parts were saved under the same node name. They then count as one signer: a node
+ * that replaces itself keeps its name but gets a new id and key, so whoever runs it could collect a majority of keys.
+ *
+ * All lines of both keys are compared, because a key can be saved under several names: a single node gets its name only
+ * when the cluster grows. */
 static bool is_same_signer(const struct saved_keys *keys, const struct certificate_part *a,
                            const struct certificate_part *b)
 {
@@ -184,8 +187,8 @@ static enum err check_majority(uint32_t signers, const struct saved_keys *keys, 
     if (signers > keys->replicas / 2)
         return OK;
 
-    /* For the error, find the largest saved number of replicas of which these signers are a majority; 0: there is
-     * none. */
+    /* The certificate may be from a time when the cluster was smaller. To give that hint, find the largest saved number
+     * of replicas of which these signers are a majority; 0: there is none. */
     uint64_t most = keys->replicas, sufficient_for = 0;
     for (uint32_t i = 0; i < keys->count; i++)
         if (signers > keys->items[i].replicas / 2)
