@@ -479,7 +479,7 @@ enum err certificate_write(const struct certificate *certificate, const struct c
                            struct why *why)
 {
     assert(certificate->parts_count > 0);
-    struct buf json = BUF_INIT, text = BUF_INIT;
+    struct buf json = BUF_INIT, signed_text = BUF_INIT;
     append_unsigned(certificate, key, &json);
 
     /* The issuer signs the canonical form, for which the document must be parsed. */
@@ -489,8 +489,8 @@ enum err certificate_write(const struct certificate *certificate, const struct c
     enum err err = canonical_parse(buf_bytes(&json), &arena, &document, why);
     if (err == OK) {
         uint8_t signature[CERTIFICATE_SIGNATURE_BYTES];
-        document_append_issuer_text(document, &text);
-        key_sign(key, buf_bytes(&text), signature);
+        document_append_issuer_text(document, &signed_text);
+        key_sign(key, buf_bytes(&signed_text), signature);
 
         json.len--; /* removes the closing brace, to add one more field */
         put_signature(&json, signature);
@@ -500,6 +500,6 @@ enum err certificate_write(const struct certificate *certificate, const struct c
 
     arena_done(&arena);
     buf_done(&json);
-    buf_done(&text);
+    buf_done(&signed_text);
     return err;
 }

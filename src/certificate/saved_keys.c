@@ -151,6 +151,17 @@ static bool is_same_signer(const struct saved_keys *keys, const struct certifica
     return false;
 }
 
+/* Returns the set of the parts before parts[at] that have the same signer as it. Bit k stands for parts[k]. */
+static uint64_t earlier_parts_of_signer(const struct certificate *certificate, const struct saved_keys *keys,
+                                        uint32_t at)
+{
+    uint64_t parts = 0;
+    for (uint32_t k = 0; k < at; k++)
+        if (is_same_signer(keys, &certificate->parts[at], &certificate->parts[k]))
+            parts |= 1ull << k;
+    return parts;
+}
+
 /* Counts the different signers of each slot that the certificate has a statement about, and returns the lowest
  * count. */
 static uint32_t count_fewest_signers(const struct certificate *certificate, const struct saved_keys *keys)
@@ -161,11 +172,7 @@ static uint32_t count_fewest_signers(const struct certificate *certificate, cons
 
     /* A part counts for a slot unless an earlier part of that slot has the same signer. */
     for (uint32_t i = 0; i < certificate->parts_count; i++) {
-        uint64_t same_signer = 0; /* the set of earlier parts with the signer of part i; bit k stands for part k */
-        for (uint32_t k = 0; k < i; k++)
-            if (is_same_signer(keys, &certificate->parts[i], &certificate->parts[k]))
-                same_signer |= 1ull << k;
-
+        uint64_t same_signer = earlier_parts_of_signer(certificate, keys, i);
         const struct certificate_statement *statement = &certificate->parts[i].statement;
         for (uint32_t k = 0; k < statement->slots_count; k++) {
             uint32_t slot = statement->slots[k].slot;

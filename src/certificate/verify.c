@@ -91,9 +91,9 @@ static enum err check_majorities(const struct certificate *certificate, struct w
 
     /* A delete concerns one slot, and a job all of them. */
     const struct certificate_statement *first = &certificate->parts[0].statement;
-    uint32_t begin = first->job == NULL ? first->slots[0].slot : 0;
-    uint32_t end = first->job == NULL ? begin + 1 : first->job->slots_count;
-    for (uint32_t i = begin; err == OK && i < end; i++) {
+    uint32_t first_slot = first->job == NULL ? first->slots[0].slot : 0;
+    uint32_t end_slot = first->job == NULL ? first_slot + 1 : first->job->slots_count;
+    for (uint32_t i = first_slot; err == OK && i < end_slot; i++) {
         uint32_t majority = tallies[i].voters / 2 + 1;
         if (tallies[i].statements < majority)
             err = why_set(why, ERR_BAD_FORMAT, "slot %u needs the statements of %u replicas, but has %u", i, majority,
