@@ -809,8 +809,9 @@ void receiver_tick(struct node *node)
         struct receiver *receiver = &catchup_of(group)->receiver;
         if (!is_receiving(group))
             continue;
-        if (receiver->is_finishing ||
-            receiver->pending_ops > 0) /* the install waits for the disk, not for the sender */
+
+        /* There is nothing to ask for while the install waits for the disk, and not for the sender. */
+        if (receiver->is_finishing || receiver->pending_ops > 0)
             continue;
 
         if (raft_current_term(group->raft) != receiver->term) {

@@ -877,7 +877,7 @@ static bool ends_job(enum delete_job_step step)
 
 void delete_job_changed(struct group *group, raft_index index, const struct blob *encoded)
 {
-    /* Otherwise a listing that starts now would take an older job for one that began after it (list_jobs_done). */
+    /* A listing replaces the jobs up to the applied index (list_jobs_done), so the next one must cover this job. */
     assert(index <= group->applied);
     struct delete_jobs_work *work = group->node->delete_jobs;
     struct led_slot *slot = led_slot_of(group);

@@ -74,8 +74,7 @@ struct schedule {
 
     /* earliest due time of the channels left out of the schedule; the next scan begins SCAN_EARLY_MS before it */
     uint64_t unscheduled_due_ms;
-    uint64_t
-        running_scan_due_ms; /* the value that unscheduled_due_ms had when the running scan began; MSG_NEVER: no scan is running */
+    uint64_t running_scan_due_ms;
     uint64_t scanned_ms;  /* time of the latest step of a scan; if no scan is running, the end of the last one */
     struct channel after; /* the running scan continues after this channel; its id is owned */
 
@@ -482,6 +481,8 @@ static bool begin_step(struct group *group)
         schedule->running_scan_due_ms = schedule->unscheduled_due_ms;
         schedule->unscheduled_due_ms = MSG_NEVER;
     }
+
+    /* After a restore from a backup, reads wait until the messages that have expired meanwhile are deleted. */
     bool is_scanning = schedule->running_scan_due_ms != MSG_NEVER;
     if (!is_scanning && is_backlog_deleted(group))
         end_restore_wait(group);
