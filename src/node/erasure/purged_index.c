@@ -185,7 +185,7 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
     /* The install can bring deletes of any number and age, so forget what was known about the unpurged ones. */
     slot->counts = (struct purge_counts){0};
     slot->due.not_before_ms = 0;
-    purge_reread(group);
+    purge_reread(group); /* the periodic scan could miss a short install */
 }
 
 /* ---- queries ---------------------------------------------------------------------------------- */

@@ -352,8 +352,8 @@ static void notify_subscriber(struct node *node, struct subscriber *subscriber)
 {
     struct wire_slot_notification slots[FRAME_SLOTS];
     struct wire_notification notification = {.slots = slots};
-    for (struct subscribed_slot *subscribed = subscriber->slots;
-         subscribed < subscriber->slots + subscriber->slots_count; subscribed++) {
+    for (uint32_t i = 0; i < subscriber->slots_count; i++) {
+        struct subscribed_slot *subscribed = &subscriber->slots[i];
         struct group *group = node_group(node, subscribed->slot);
         if (group->applied > subscribed->index && replica_may(group, REPLICA_READ)) {
             slots[notification.slots_count++] = notification_after(group, subscribed->index);

@@ -74,6 +74,7 @@ struct schedule {
 
     /* earliest due time of the channels left out of the schedule; the next scan begins SCAN_EARLY_MS before it */
     uint64_t unscheduled_due_ms;
+    /* the value that unscheduled_due_ms had when the running scan began; MSG_NEVER: no scan is running */
     uint64_t running_scan_due_ms;
     uint64_t scanned_ms;  /* time of the latest step of a scan; if no scan is running, the end of the last one */
     struct channel after; /* the running scan continues after this channel; its id is owned */
