@@ -78,7 +78,8 @@ static void wait_for_rows(struct group *group, struct node_call *call)
 
 bool checked_has_rows(struct group *group, struct node_call *call, reads_function *read, uint64_t arg)
 {
-    /* A restarted call comes here again, and its rows may have left the cache meanwhile. They may never be there together, if they are too many or one is damaged. So at some point, let the loop read them itself. */
+    /* A restarted call comes here again, and its rows may have left the cache meanwhile. They may never be there
+     * together, if they are too many or one is damaged. So at some point, let the loop read them itself. */
     if (call->priv.fetches >= NODE_PREFETCH_ROUNDS)
         return true;
 

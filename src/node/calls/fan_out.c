@@ -55,7 +55,8 @@ static void add_item(struct fan *fan, const struct node_admin_item *item)
     fan->admin->items[fan->admin->items_count++] = *item;
 }
 
-/* Adds the item of a former replica to the result, if its files may still have the deleted messages, and the result has room. */
+/* Adds the item of a former replica to the result, if its files may still have the deleted messages, and the result has
+ * room. */
 static void add_former_item(struct fan *fan, struct node_admin_item item)
 {
     raft_index delete_index = fan->call->replicas.delete_index;
@@ -64,7 +65,8 @@ static void add_former_item(struct fan *fan, struct node_admin_item item)
     if (has_purged || has_no_rows || fan->free_items == 0)
         return;
 
-    /* A node that has left the slot will never apply the delete, but it serves no reads of the slot either. So report the delete as applied there, and only the purge as pending. Do the same if the node has not answered. */
+    /* A node that has left the slot will never apply the delete, but it serves no reads of the slot either. So report
+     * the delete as applied there, and only the purge as pending. Do the same if the node has not answered. */
     if (item.unheard || strcmp(item.skipped_reason, NODE_FORMER_REPLICA) == 0)
         item.applied = delete_index;
 

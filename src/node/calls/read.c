@@ -173,7 +173,8 @@ void read_start(struct group *group, struct node_call *call)
     }
 }
 
-/* Handles a read for which the Raft core has refused a read index with err. The read leaves its list, and waits for a leader, goes to another member, or fails. */
+/* Handles a read for which the Raft core has refused a read index with err. The read leaves its list, and waits for a
+ * leader, goes to another member, or fails. */
 static void read_index_refused(struct group *group, struct node_call *call, enum err err)
 {
     if (err == ERR_NO_LEADER || err == ERR_NOT_LEADER) {

@@ -572,8 +572,8 @@ enum err sender_order(struct group *group, node_id peer, enum node_catchup_reaso
 
 /* ---- chunks ---------------------------------------------------------------------------------- */
 
-/* Reads and encodes the chunk with the number session->next_chunk into session->frame. After the last chunk, also prepares
- * session->end. Leaves the result in session->err. Thread: background */
+/* Reads and encodes the chunk with the number session->next_chunk into session->frame. After the last chunk, also
+ * prepares session->end. Leaves the result in session->err. Thread: background */
 static void chunk_run(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);

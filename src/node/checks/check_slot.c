@@ -313,7 +313,8 @@ void check_slot_each_second(struct group *group)
         if (has_snapshot)
             continue;
 
-        /* The snapshot is taken when the CHECK command is applied. If that has happened, the snapshot is gone: it was dropped because another check is running, or else presumably lost in a restart. */
+        /* The snapshot is taken when the CHECK command is applied. If that has happened, the snapshot is gone: it was
+         * dropped because another check is running, or else presumably lost in a restart. */
         bool has_missed_snapshot = group->applied >= call->check.index;
         const char *reason = why_unchecked(group);
         if (reason != NULL)

@@ -107,7 +107,8 @@ static void check_if_damaged(struct group *group)
     if (can_check_help(group) && !was_checked_recently(group)) {
         char job_id[NODE_JOB_ID_BYTES];
 
-        /* With a damaged row, this replica cannot repair others, so it first gives up leading. After either return, is_damaged stays set, and this function tries again in a second. */
+        /* With a damaged row, this replica cannot repair others, so it first gives up leading. After either return,
+         * is_damaged stays set, and this function tries again in a second. */
         bool is_transferring = transfer_leadership(group);
         if (is_transferring)
             return;

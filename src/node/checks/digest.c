@@ -595,7 +595,8 @@ static void receive_question(struct group *group, node_id from, const struct wir
 {
     struct comparison *comparison = comparison_of(group);
 
-    /* The answer of a quarantined replica makes the leader send a full copy. But no copy repairs a damaged SST file of RocksDB. To avoid endless copies, such a replica answers "unknown" until copy_due_ms. */
+    /* The answer of a quarantined replica makes the leader send a full copy. But no copy repairs a damaged SST file of
+     * RocksDB. To avoid endless copies, such a replica answers "unknown" until copy_due_ms. */
     bool defers_copy =
         group->is_diverged && group->node->has_damaged_table && group->node->now_ms < checks_of(group)->copy_due_ms;
     if (group->leader != from || group->state == REPLICA_INSTALLING || defers_copy) {

@@ -691,7 +691,8 @@ void disk_watch(struct node *node)
         return;
     }
 
-    /* The disk hangs if the running job or a single read takes too long. The total wait of an entry does not count: one that needs many reads is slow on all replicas at once, and then no node would lead. */
+    /* The disk hangs if the running job or a single read takes too long. The total wait of an entry does not count: one
+     * that needs many reads is slow on all replicas at once, and then no node would lead. */
     struct background_reads reads = background_tick_reads(node);
 
     bool write_hangs = job_age_ms > NODE_DISK_SLOW_MS;

@@ -164,7 +164,9 @@ static bool is_exhausted(const struct node *node, const struct raft_status *stat
     if (peer->disk_free_mb == 0)
         return true;
 
-    /* A full follower refuses an append, and then all entries behind it too, because a log can have no gap. So it refuses deletes without ever using up its reserve. The leader sees only that it lacks committed entries. status->commit is up to date once read_ready is set. */
+    /* A full follower refuses an append, and then all entries behind it too, because a log can have no gap. So it
+     * refuses deletes without ever using up its reserve. The leader sees only that it lacks committed entries.
+     * status->commit is up to date once read_ready is set. */
     bool is_full = peer->disk_free_mb <= hard_mb(node);
     bool lacks_committed = status->read_ready && peer->match < status->commit;
     return is_full && lacks_committed;

@@ -432,7 +432,8 @@ static void rewrite_done(struct node_background_job *job)
  * the logs of all slots, although only those in the pass need it. */
 static void shorten_logs(struct node *node, struct pass *pass)
 {
-    /* At first, wait for every slot, and keep the entries that a member that is up has not received. Later, wait only for the slots in the pass, and for no member. */
+    /* At first, wait for every slot, and keep the entries that a member that is up has not received. Later, wait only
+     * for the slots in the pass, and for no member. */
     bool is_patient = ms_in_state(node, pass) < NODE_PURGE_WAIT_MS;
 
     pass->blocked_by = NULL;

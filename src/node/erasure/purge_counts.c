@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Counts the deletes that are not purged yet, for the metrics only. The *old* deletes, which were applied before the
- * counting began (up to the log index last_old_index), are read from the delete log, a few at a time. The *later* ones are
- * counted when they are applied. A delete counts until the slot's purged index passes it, even if an erasure has
+ * counting began (up to the log index last_old_index), are read from the delete log, a few at a time. The *later* ones
+ * are counted when they are applied. A delete counts until the slot's purged index passes it, even if an erasure has
  * removed its bytes before.
  *
  * Terms:

@@ -146,7 +146,8 @@ static void prefetch_deletes_and_marker(struct node *node, slot_id slot, uint64_
  * purge_offer_overdue can report a long wait. Clears slot->due, which is read anew after the install. */
 static void wait_for_install(struct group *group, struct purge_slot *slot)
 {
-    /* The wait counts from the oldest unpurged delete, if there is one. Convert its cluster time to monotonic time, because cluster time can stand still without a majority. */
+    /* The wait counts from the oldest unpurged delete, if there is one. Convert its cluster time to monotonic time,
+     * because cluster time can stand still without a majority. */
     uint64_t cluster_now_ms = node_time_ms(group->node), oldest_delete_ms = slot->due.since_ms;
     uint64_t age_ms = 0;
     if (oldest_delete_ms != 0 && oldest_delete_ms < cluster_now_ms)

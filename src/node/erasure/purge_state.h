@@ -55,9 +55,9 @@ struct purge_count {
 /* The deletes of a slot that are not purged, for the metrics (purge_counts.c). */
 struct purge_counts {
     bool is_counting; /* false: all other fields are zero */
-    /* "Old" deletes are those up to log index last_old_index, which were applied before the counting began. They are counted
-     * by reading their records, which is done up to log index counted_index so far. The size of their messages is
-     * unknown. */
+    /* "Old" deletes are those up to log index last_old_index, which were applied before the counting began. They are
+     * counted by reading their records, which is done up to log index counted_index so far. The size of their messages
+     * is unknown. */
     struct purge_count old, later;
     raft_index counted_index, last_old_index;
 };

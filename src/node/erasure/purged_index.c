@@ -147,12 +147,14 @@ static raft_index highest_purged_index(struct group *group)
  * `index`. Even a replica that has applied nothing needs them: it can have the rows of an unfinished install. */
 static void put_install_markers(struct group *group, raft_index index, bool is_full)
 {
-    /* A marker asks for a purge only if it is above the purged index, which can be as high as the applied index. The install discards the Raft log. So if that has unapplied entries, the marker must be above the applied index. */
+    /* A marker asks for a purge only if it is above the purged index, which can be as high as the applied index. The
+     * install discards the Raft log. So if that has unapplied entries, the marker must be above the applied index. */
     bool has_unapplied = group->last.index > group->applied;
     raft_index min_index = has_unapplied ? group->applied + 1 : group->applied;
     raft_index marker_index = MAX(index, min_index);
 
-    /* A full install removes all rows. A delta can remove expired rows that recognize retries, and rows with the names of users. */
+    /* A full install removes all rows. A delta can remove expired rows that recognize retries, and rows with the names
+     * of users. */
     if (is_full) {
         purge_put_marker(group, STORE_SLOT_REPLACED, marker_index);
     } else {
@@ -160,7 +162,8 @@ static void put_install_markers(struct group *group, raft_index index, bool is_f
         purge_put_marker(group, STORE_SLOT_NAMES_REMOVED, marker_index);
     }
 
-    /* Every install also stores its progress, which contains the key of a row. That needs a new purge even if the slot is already purged up to `index`. So this marker is above the purged index in any case. */
+    /* Every install also stores its progress, which contains the key of a row. That needs a new purge even if the slot
+     * is already purged up to `index`. So this marker is above the purged index in any case. */
     raft_index purged_index = MIN(highest_purged_index(group), index);
     purge_put_marker(group, STORE_SLOT_VALUES_REPLACED, MAX(marker_index, purged_index + 1));
 }

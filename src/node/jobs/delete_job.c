@@ -321,7 +321,8 @@ static enum err read_job(const struct group *group, struct task *task, bool want
 
     task->query.selection = task->stored.selection;
 
-    /* Each command of the job carries this origin, which says who has asked for the delete. The job's id serves as the id of the request. */
+    /* Each command of the job carries this origin, which says who has asked for the delete. The job's id serves as the
+     * id of the request. */
     task->stored.origin.request_id = task->stored.job;
     task->stored.origin.erases = task->stored.erases;
     return OK;
@@ -393,7 +394,9 @@ static void propose_deletes(struct group *group, const struct task *task)
     const struct running_job *job = task->job;
     const struct msg_selected *found = &task->found;
 
-    /* If the job *erases*, the deleted bytes must also be purged from the files soon. Normally its END starts that purge. But the END is far off if channels must be forgotten first, or rows repaired. The last DELETE of each sweep then starts a purge too (COMMAND_ERASE). */
+    /* If the job *erases*, the deleted bytes must also be purged from the files soon. Normally its END starts that
+     * purge. But the END is far off if channels must be forgotten first, or rows repaired. The last DELETE of each
+     * sweep then starts a purge too (COMMAND_ERASE). */
     bool purges_now = task->stored.erases && (job->wants_forget || job->sweep.has_damage);
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
@@ -425,7 +428,8 @@ static void find_messages_done(struct group *group, struct task *task)
     propose_deletes(group, task);
     job->sweep.has_found |= found->channels_count > 0;
 
-    /* The END reports how many held messages the last sweep has skipped. Copy the count, because end_step resets the sweep. */
+    /* The END reports how many held messages the last sweep has skipped. Copy the count, because end_step resets the
+     * sweep. */
     job->sweep.held.messages += task->held_messages;
     job->held.messages = job->sweep.held.messages;
 
@@ -472,7 +476,8 @@ static enum err find_channels_run(const struct group *group, struct task *task)
     return err;
 }
 
-/* Proposes the FORGET commands of this step, and stops at the first one that is refused. If the job erases, the last command of the sweep also starts the purge, which removes the deleted bytes from the files. */
+/* Proposes the FORGET commands of this step, and stops at the first one that is refused. If the job erases, the last
+ * command of the sweep also starts the purge, which removes the deleted bytes from the files. */
 static void propose_forgets(struct group *group, const struct task *task)
 {
     const struct msg_forgets *forgets = &task->plan->forgets;
@@ -499,7 +504,8 @@ static void propose_forgets(struct group *group, const struct task *task)
     }
 }
 
-/* Proposes the FORGET commands that find_channels_run has chosen from its plan. If the plan has more commands, the job keeps it for its next step. Otherwise the sweep moves on. */
+/* Proposes the FORGET commands that find_channels_run has chosen from its plan. If the plan has more commands, the job
+ * keeps it for its next step. Otherwise the sweep moves on. */
 static void find_channels_done(struct group *group, struct task *task)
 {
     struct running_job *job = task->job;
@@ -511,7 +517,8 @@ static void find_channels_done(struct group *group, struct task *task)
     propose_forgets(group, task);
     job->sweep.has_found |= forgets->count > 0;
 
-    /* The END reports whether the last sweep has skipped a held channel. Copy the flag, because end_step resets the sweep. */
+    /* The END reports whether the last sweep has skipped a held channel. Copy the flag, because end_step resets the
+     * sweep. */
     job->sweep.held.has_empty_channel |= forgets->has_held;
     job->held.has_empty_channel = job->sweep.held.has_empty_channel;
     job->damage_retry_ms = 0; /* the step has met no damaged row */

@@ -133,7 +133,8 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
     bool is_answer = clock->answered_ms != 0;
     bool is_timely = clock->answered_ms <= boot_ms && trip_ms <= TIME_TRIP_MAX_MS;
 
-    /* Ignore a late answer, and also a request in it. Otherwise two nodes with a slow link would ask each other forever. */
+    /* Ignore a late answer, and also a request in it. Otherwise two nodes with a slow link would ask each other
+     * forever. */
     if (is_answer && !is_timely)
         return;
 

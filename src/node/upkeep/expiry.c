@@ -137,8 +137,8 @@ static void remove_from_heap(struct schedule *schedule, struct scheduled_channel
 }
 
 /* Schedules the channel for due->due_ms, but not before earliest_ms. If it is already scheduled earlier, it keeps that
- * time. A time more than AHEAD_MS ahead is not scheduled: it only lowers unscheduled_due_ms, so that a later scan finds the
- * channel. */
+ * time. A time more than AHEAD_MS ahead is not scheduled: it only lowers unscheduled_due_ms, so that a later scan finds
+ * the channel. */
 static void schedule_add(struct schedule *schedule, const struct msg_due *due, uint64_t earliest_ms, uint64_t now_ms)
 {
     uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
@@ -187,8 +187,8 @@ static uint64_t heap_first_ms(const struct heap *heap)
     return heap_peek(heap) == NULL ? MSG_NEVER : heap_peek(heap)->key;
 }
 
-/* Returns the earliest time at which a channel is due. That includes the channels that only the next scan (unscheduled_due_ms)
- * or the running one (running_scan_due_ms) will find. */
+/* Returns the earliest time at which a channel is due. That includes the channels that only the next scan
+ * (unscheduled_due_ms) or the running one (running_scan_due_ms) will find. */
 static uint64_t first_due_ms(const struct schedule *schedule)
 {
     return MIN(heap_first_ms(&schedule->due), MIN(schedule->unscheduled_due_ms, schedule->running_scan_due_ms));
@@ -429,7 +429,9 @@ static void end_restore_wait(struct group *group)
     read_applied(group);
 }
 
-/* Whether the messages that had expired before a restore are deleted: the log that existed at the start is applied, and all channels that were due at the end of the last scan are done. Channels that became due later do not count, because with new messages arriving, some may always be due. No scan may be running. */
+/* Whether the messages that had expired before a restore are deleted: the log that existed at the start is applied, and
+ * all channels that were due at the end of the last scan are done. Channels that became due later do not count, because
+ * with new messages arriving, some may always be due. No scan may be running. */
 static bool is_backlog_deleted(const struct group *group)
 {
     const struct schedule *schedule = schedule_of(group);
@@ -599,14 +601,16 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     if (!time_is_trusted(node)) /* an alarm already reports this */
         return;
 
-    /* A new leader has no schedule until its first step. The node runs only one step at a time, so report the age of the running one as the slot's delay. */
+    /* A new leader has no schedule until its first step. The node runs only one step at a time, so report the age of
+     * the running one as the slot's delay. */
     if (schedule->term != group->term) {
         if (expiry->is_busy && may_work(group))
             overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)now_ms - (int64_t)expiry->query.now_ms, NULL);
         return;
     }
 
-    /* Report the channel that has been due the longest. Those of a running step are not in the heap, but in its query, with the earliest first. */
+    /* Report the channel that has been due the longest. Those of a running step are not in the heap, but in its query,
+     * with the earliest first. */
     uint64_t due_ms = first_due_ms(schedule);
     if (expiry->is_busy && expiry->query.slot == group->slot && expiry->query.count > 0)
         due_ms = MIN(due_ms, expiry->query.channels[0].due_ms);

@@ -124,7 +124,8 @@ static void begin_next(struct node *node, struct sender_sweep *sweep)
     }
 }
 
-/* Gives each slot its random shift, and notes its current period, so that its first sweep is due in the next one. The cluster time must be known. */
+/* Gives each slot its random shift, and notes its current period, so that its first sweep is due in the next one. The
+ * cluster time must be known. */
 static void init_periods(const struct node *node, struct sender_sweep *sweep)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
