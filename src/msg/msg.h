@@ -83,6 +83,7 @@ MUST_USE enum err msg_read_missing(struct msg *msg, uint32_t slot, struct bytes 
                                    const struct msg_missing *missing, uint32_t share, uint32_t shares, struct why *why);
 
 /* ---- queries: any thread. Slices and arrays of answers are in arena ------------------------------ */
+/* Reads a page: consecutive messages of one channel, and the deleted ranges between them. */
 MUST_USE enum err msg_get_page(struct msg *msg, const struct msg_page_query *query, struct arena *arena,
                                struct msg_page *ret, struct why *why);
 /* See msg/changes.h. Errors: ERR_BAD_PARAMETER  a channel is in another slot; ERR_UNREADY  the history is 0 */

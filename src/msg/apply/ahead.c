@@ -37,7 +37,8 @@ void absent_add(struct msg *msg, struct hash128 id)
 {
     if (!msg->is_ahead)
         return;
-    assert(msg->touched_count == 0); /* the lookup has not seen the rows of an open batch */
+    /* The open batch must be empty. Otherwise it could have the row, which a lookup in the store does not see. */
+    assert(msg->touched_count == 0);
 
     if (msg->absent == NULL)
         msg->absent = alloc_array(ABSENT_CELLS, sizeof(*msg->absent));
@@ -86,8 +87,8 @@ static enum err look_up_append(struct msg *msg, struct slot *slot, const struct 
 
             /* Continue after a lookup that would wait, so that the list gets all of them. */
             if (err == ERR_WOULD_WAIT) {
-                /* The lookups of an import need the real head. For other messages, msg_read_missing need not read a
-                 * head that is cached. */
+                /* has_head lets msg_read_missing use a dummy in place of a head that is cached already. That does not
+                 * work for an import, whose lookups depend on the values in the head. */
                 bool has_head = head_err == OK && part->originals == NULL;
                 add_missing(missing, (struct msg_missing_message){.part = p, .message = m, .has_head = has_head});
             } else if (err != OK) {
@@ -140,11 +141,12 @@ enum err msg_look_ahead(struct msg *msg, uint32_t slot, struct bytes encoded, st
     bool would_wait = store_would_have_waited();
     store_forbid_waiting(was_forbidden);
 
-    /* If a read would have waited, any other error may only be a result of the missing rows
-     * (store_would_have_waited). */
+    /* A read that would have waited gives no row, which can cause other errors. So ERR_WOULD_WAIT replaces all errors
+     * but a failed disk. */
     if (!would_wait || err == ERR_DISK_FAILED)
         return err;
     if (err != OK)
-        ret->count = 0; /* the list is not complete */
+        /* After an error, the list is incomplete. An empty list makes msg_read_missing read all rows. */
+        ret->count = 0;
     return ERR_WOULD_WAIT;
 }

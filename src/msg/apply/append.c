@@ -199,15 +199,18 @@ static bool is_forgotten(const struct slot *slot, const struct plan_part *part)
     return part->head->last_seq == 0 && part->seq_base != slot->state.seq_base;
 }
 
-/* Writes the row of a new channel. If the channel's first seq is not 1 (see part->seq_base), also stores the skipped
- * seqs before it as a deleted range, and sets *tail to that range. */
+/* Creates the channel's row if there is none yet. If the channel has used no seq and must begin after part->seq_base,
+ * this stores the seqs up to there as a hole, and sets *tail to its deleted range. Does nothing for a channel that has
+ * used a seq. */
 static void begin_channel(struct msg *msg, struct slot *slot, const struct plan_part *part, const struct entry *entry,
                           struct row_deleted *tail)
 {
     struct head *head = part->head;
     bool skips_seqs = head->last_seq == 0 && part->seq_base != 0;
 
-    if (is_forgotten(slot, part)) /* the old import position is lost: all earlier times count as imported */
+    /* A forgotten channel has lost its import position, so a repeated import could bring its deleted messages back. To
+     * prevent that, count all times up to now as imported. */
+    if (is_forgotten(slot, part))
         head->row.import_position = (struct import_position){.time_ms = entry->command->time_ms, .count = 1};
     if (skips_seqs)
         delete_add_hole(msg, slot, head, part->seq_base, /* is_skipped */ true, tail);
@@ -218,11 +221,11 @@ static void begin_channel(struct msg *msg, struct slot *slot, const struct plan_
         head_put_row(msg, slot, head, entry->index);
 }
 
-/* Protects a channel from the retention limit max_idle while old messages are being imported. That limit deletes the
- * messages of a channel whose last message is too old. A channel does not count as idle within MSG_IMPORT_MS after
- * its created_ms, or within max_idle if that is shorter. So if the message's original timestamp is too old to keep
- * the channel alive, this sets created_ms to time_ms, the time of the command. Returns whether it has changed
- * head->row. */
+/* Keeps retention from emptying a channel in the middle of an import. Returns whether it has changed head->row.
+ *
+ * The limit max_idle deletes the messages of a channel whose last message is too old, as an imported one often is. But
+ * it spares a channel for a short time after its created_ms. So for an old message, this moves created_ms to time_ms,
+ * the time of the command. */
 static bool protect_import(const struct slot *slot, struct head *head, const struct command_original *original,
                            uint64_t time_ms)
 {
@@ -251,8 +254,9 @@ static void store_hole(struct msg *msg, struct slot *slot, const struct plan_par
     struct row_deleted *tail = &plan->originals[position].tail;
     assert(part->mismatch == OK);
 
-    /* `tail` is the deleted range at the channel's end, as look_up_all has read it. An earlier hole of this entry may
-     * have changed that range since. plan->tails then has the newer one, which the put returns. */
+    /* The hole must be merged with the deleted range at the channel's end. look_up_all has read that range into *tail,
+     * but an earlier hole of this entry may have changed it since. So each hole leaves its range in plan->tails for the
+     * next one. The put returns the range that was left there before. */
     const struct row_deleted *newer = map_put_u64(plan->tails, (uintptr_t)head, tail);
     if (newer != NULL)
         *tail = *newer;
@@ -301,8 +305,8 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     if (message->edits > 0)
         row.body.edited_ms = MAX(message->edited_ms, row.timestamp_ms);
 
-    /* If the timestamp was raised, shorten the ttl to keep the original expiry time. At least 1 s stays, because 0
-     * means no ttl. */
+    /* The time to live (expire_s) counts from the timestamp. If timestamp_for has raised an original timestamp, shorten
+     * it, so that the message expires at its original time. At least 1 s stays, because 0 means never. */
     if (message->expire_s > 0 && original->timestamp_ms != 0) {
         uint64_t raised_s = (row.timestamp_ms - original->timestamp_ms) / 1000;
         row.body.expire_s -= (uint32_t)MIN(raised_s, message->expire_s - 1);
@@ -335,8 +339,9 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     result->log_index = entry->index;
 }
 
-/* Returns whether the original seq, if there is one, is the channel's next seq. If the channel ends in a deleted range
- * (found->tail), an imported hole may also begin inside that range, provided that the hole extends it. */
+/* Returns whether the original seq, if there is one, continues the channel. Normally it must be the next seq. But a
+ * hole may begin inside a deleted range at the channel's end (found->tail): if the channel ends with the deleted seqs 5
+ * to 8, the hole 7 to 12 continues it. */
 static bool has_next_seq(const struct plan_part *part, const struct command_original *original,
                          const struct original_found *found)
 {
@@ -427,8 +432,9 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
         return;
     }
 
-    /* The payload is missing, and is needed after all: an earlier message of this command has begun a forgotten channel
-     * again. The client must send the message again. */
+    /* The leader has taken the payload out of the command, because it expected the message not to be stored.
+     * lacks_payload has checked that before the first message. But since then, a message of this command may have
+     * created a forgotten channel again, which then accepts imports. The client must send the message again. */
     if (original->is_withheld) {
         result->err = ERR_BUSY;
         return;
@@ -500,9 +506,8 @@ static bool is_reused_in_command(struct map *seen, struct hash128 id, const stru
     return first != NULL && !bytes_is_equal(first->payload, message->payload);
 }
 
-/*
- * Checks the messages of an atomic append, except for blocked users, and sets their errors. Returns false on any error.
- */
+/* Predicts, without storing anything, whether all messages of an atomic append would succeed. Sets the error of each
+ * one that would not. Blocked users are left to check_blocked_users. */
 static bool check_atomic(const struct entry *entry, const struct append_plan *plan)
 {
     const struct command_append *append = &entry->command->append;
@@ -611,9 +616,11 @@ static void set_channel_states(const struct command_append *append, const struct
         }
 }
 
-/* Writes a purge marker if the entry has a payload that was not stored. Such a payload stays in the Raft log, and no
- * delete would ever cause its purge. A duplicate needs no marker while the first message still has this payload:
- * deleting that message will purge both copies. It does need a marker if that message is already deleted or edited. */
+/* Requests a purge of the Raft log if the entry has a payload that was not stored. A payload normally leaves the log
+ * with the purge after its delete, but no one will delete a refused message.
+ *
+ * The payload of a duplicate is purged together with the first message. So a duplicate needs a request only if that
+ * message is already deleted or edited. */
 static void request_purge_of_unstored(struct msg *msg, uint32_t slot, const struct entry *entry,
                                       const struct append_plan *plan)
 {

@@ -166,9 +166,9 @@ enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *
     if (entry->result != NULL)
         entry->result->consumer_outcome = outcome;
 
-    /* Record the latest unbroken sequence of CONSUMER entries, (run_after, run_last]. A confirmation is itself an
-     * entry, and so moves the cursor of every consumer. A cursor that moves only over such entries need not be stored;
-     * otherwise each confirmation would cause another. */
+    /* Keep confirmations from causing each other without end. A confirmation is itself a log entry, so it moves the
+     * feed's cursor, and a consumer would confirm that cursor in turn. Therefore record the log indexes of the latest
+     * unbroken run of CONSUMER entries, (run_after, run_last]. A cursor that has moved only within it is not stored. */
     if (consumers.run_last + 1 != entry->index)
         consumers.run_after = entry->index - 1;
     consumers.run_last = entry->index;
@@ -182,8 +182,8 @@ enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *
     store_put_slot_value(msg->batch, slot->id, STORE_SLOT_CONSUMERS, buf_bytes(&buf));
     buf_done(&buf);
 
-    /* The filter of the removed consumer can have the name of a channel that is forgotten by now, or will be. So the
-     * old value must be purged. */
+    /* A consumer's filter can contain a channel name, and the old value stays in the files. Request its purge, so that
+     * the files do not keep the name of a channel that is forgotten, now or later. */
     if (entry->command->consumer.action == CONSUMER_REMOVE)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_VALUES_REPLACED,
                                (struct row_purge_marker){entry->index, entry->command->time_ms});

@@ -34,8 +34,9 @@ struct fresh_dedup {
     struct hash128 payload;
 };
 
-/* Returns the hash by which the payload of a retry is compared. msg->fresh has only this hash, so stored payloads are
- * compared by it too: the result must not depend on whether the batch was written. */
+/* Returns the hash by which the payload of a retry is compared with the first one. For a message in the open batch,
+ * msg->fresh has only this hash. Stored payloads are compared in the same way, because replicas write their batches at
+ * different times, and must still get the same result. */
 static struct hash128 payload_hash(struct bytes payload)
 {
     return hash128_of(payload, MSG_KEY_REQUEST);
@@ -115,11 +116,12 @@ static enum err find_stored(struct msg *msg, struct slot *slot, struct channel c
     return OK;
 }
 
-/* Searches the dedup rows of forgotten channels, which are all stored under CHANNEL_FORGOTTEN. Only generations that
- * began before the last FORGET can have such rows. */
+/* As find_stored, for the dedup rows of forgotten channels. FORGET moves these to the placeholder CHANNEL_FORGOTTEN, so
+ * that their keys have no name. */
 static enum err find_forgotten(struct msg *msg, struct slot *slot, struct dedup_hit *ret, struct why *why)
 {
-    /* Both values are log indexes: that of the last FORGET, and that at which the oldest generation began. */
+    /* The id of a generation is the log index at which it began. If even the oldest one began after the last FORGET,
+     * all moved rows have expired. */
     if (slot->state.forgotten <= slot->state.generations[0].id)
         return OK;
 

@@ -151,9 +151,9 @@ static bool has_memory(const struct msg *msg, uint64_t bytes)
     return msg->ids_bytes + bytes <= msg->heads_max_bytes / 4;
 }
 
-/* Returns whether more_bytes are available, which the slot's newest set needs to grow to cells_count. If memory is
- * short, it first halves the slot's largest set, so that old generations cannot keep all memory. It does not shrink a
- * set below cells_count. */
+/* Tries to make room for the slot's newest set, which needs more_bytes to grow to cells_count. Returns whether there is
+ * room. If memory is short, it turns the slot's largest set into a filter of half the size, so that old generations
+ * cannot keep all memory. It does not if that set would then be smaller than the newest one. */
 static bool reclaim_memory(struct msg *msg, struct slot *slot, uint64_t cells_count, uint64_t more_bytes)
 {
     if (has_memory(msg, more_bytes))

@@ -201,7 +201,8 @@ static enum err read_edges(struct msg *msg, const struct head *head, struct merg
 {
     struct row_deleted *range = &merge->row;
     struct row_message row;
-    /* The row of a single message gives the totals at both edges. If it is damaged, its neighbours give them. */
+    /* The totals normally come from two rows: that before the range, and its last one. For a single message in the
+     * middle of the channel, its own row gives both. If that row is damaged, continue in the normal way. */
     if (range->start == range->end && range->start > 1 && range->end < head->last_seq) {
         enum err err =
             store_get_message(msg->store, msg->snapshot, head->slot, head->channel, range->end, &msg->value, &row);
@@ -261,7 +262,8 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
 
     struct merge merge = {.row = {.start = range->start, .end = range->end}};
 
-    /* The ranges ascend, so of the earlier results only the last can touch this range. */
+    /* If the deleted range that was computed last touches this one, take it off the list, and absorb it. The ranges
+     * ascend, so no earlier one can touch. */
     uint64_t merged_to = removal->merged_count > 0 ? removal->merged[removal->merged_count - 1].end : 0;
     uint64_t already_deleted = 0;
     if (removal->merged_count > 0 && merged_to + 1 >= range->start)
@@ -338,9 +340,8 @@ static enum err compute_changes(struct msg *msg, const struct head *head, struct
     return err;
 }
 
-/* Whether the retention scheduler planned this delete for a state that no longer holds: a channel that had been silent
- * for too long has a new message, the limits have changed, or other deletes have shrunk the channel, so that this
- * delete would remove more than the limits require. */
+/* Whether an automatic delete must be ignored. The leader plans such a delete from the channel's retention limits, and
+ * the channel or its limits can change before the command is applied. */
 static bool is_outdated(const struct slot *slot, const struct head *head, const struct command *command)
 {
     if ((command->flags & COMMAND_PLANNED) == 0)
@@ -348,9 +349,11 @@ static bool is_outdated(const struct slot *slot, const struct head *head, const 
 
     const struct command_limits *planned = &command->delete_.planned_for;
     struct retention now = limits_in_force(slot, head);
+    /* last_seq is set if the reason for the delete is that the channel was silent. A new message ends that. */
     if (planned->last_seq != 0 && head->last_seq > planned->last_seq)
         return true;
 
+    /* If other deletes have shrunk the channel, this one would remove more than the limits require. */
     bool has_fewer_messages = head->last_seq - head->row.deleted_count < planned->messages;
     bool has_fewer_bytes = head->totals.bytes - head->row.deleted_bytes < planned->bytes;
     if (has_fewer_messages || has_fewer_bytes)
@@ -395,8 +398,8 @@ static enum err is_noted_already(struct msg *msg, const struct head *head, const
     if (err != OK)
         return err;
 
-    /* A demand covers the messages that were deleted before it. So an equal note counts only if the channel has not
-     * changed since. */
+    /* For a note with only ranges, any equal note will do. But a note with a demand covers only what was deleted before
+     * it, so an equal one must not be older than the channel row, which each delete writes. */
     uint64_t from_index = note->origin.demand.last_seq != 0 ? head->row.log_index : 0;
     err = store_has_same_request(msg->store, msg->snapshot, head->slot, note, from_index, ret);
     return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", head->slot);
@@ -467,8 +470,8 @@ static void put_merged(struct msg *msg, struct slot *slot, struct head *head, st
     head->row.deleted_bytes += removal->deleted_bytes;
     head->row.deleted_count += removal->deleted_count;
 
-    /* A FORGET that is under way (forget.c) must start again: the messages deleted now may have dedup rows that its
-     * scan has already passed. */
+    /* Forgetting a channel (forget.c) can take several commands, which keep their progress in the channel row. Reset
+     * it: the messages deleted now may have rows in the part that these commands have already passed. */
     head->row.forgotten = (struct forget_progress){0};
     head->deleted_batch_no = msg->batch_no;
 }
@@ -545,15 +548,15 @@ static void set_result(const struct entry *entry, const struct head *head, const
 
 /* ---- entry points ------------------------------------------------------------------------------ */
 
-/* Whether a client's request may be meant for a forgotten channel, because the channel that it names has used no
- * seq. */
+/* Whether a client's request may be meant for a forgotten channel. Such a channel has no row any more, so it looks like
+ * one that has never used a seq. */
 static bool may_mean_forgotten(const struct head *head, const struct command *command)
 {
     return head->last_seq == 0 && delete_is_requested(&command->delete_.origin);
 }
 
-/* Returns all that a command asks for as one demand. A demand begins at seq 1, so for a command with only ranges it may
- * cover more than these. */
+/* Returns the command's demand. If it has only ranges, this makes a demand that covers them. A demand always begins at
+ * seq 1, so the ranges 3-4 and 8-9 give "all up to seq 9". */
 static struct delete_demand demand_of(const struct command_delete *delete_)
 {
     if (delete_->origin.demand.last_seq != 0)
@@ -627,7 +630,8 @@ enum err delete_check(struct msg *reader, struct slot *slot, const struct comman
     if (err == OK && !is_beyond_last(head, command) && asks_for_seqs(head, command, &removal))
         err = plan_delete(reader, head, command, &removal, &(enum outcome){DELETE_NOTHING}, why);
 
-    reader->has_passed_damage = false; /* delete_apply reports the damage */
+    /* read_totals sets this flag when it works around a damaged row. Only delete_apply is to report that. */
+    reader->has_passed_damage = false;
     return err;
 }
 

@@ -244,9 +244,12 @@ enum err edit_check(struct msg *reader, struct slot *slot, const struct command 
 
 /* ---- deletes of edited messages ---------------------------------------------------------------- */
 
-/* Adds the edited messages in ranges[*at] and later ranges to *edits. If it meets an edited message between two ranges,
- * it returns with *at set to the next range, so that the caller can seek there. If *edits reaches count_max, it cuts
- * the ranges off after that message, by lowering *count and the end of the last range. */
+/* Adds the edited messages in ranges[*at] and later ranges to *edits, with one iterator. It stops in three cases:
+ * - No edited message is left. *at is then *ranges_count.
+ * - It meets an edited message between two ranges. *at is then the next range. The caller seeks there, instead of
+ *   stepping over all edits in between.
+ * - *edits has count_max items. The delete must then end with that message, so this shortens its range, and drops the
+ *   later ranges from *ranges_count. */
 static enum err add_edits(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *count, uint32_t *at,
                           uint32_t count_max, struct edits *edits)
 {

@@ -66,6 +66,7 @@ void expiry_publish(struct msg *msg)
 
 void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg)
 {
+    /* Until the first call, expiry_publish drops all notifications, because no one would take them. */
     if (!atomic_load(&msg->keeps_notes))
         atomic_store(&msg->keeps_notes, true);
 
@@ -131,8 +132,8 @@ void expiry_add_message(struct msg *msg, const struct slot *slot, const struct h
     if (row->body.expire_s != 0)
         due.ttl_from_ms = message_expires_ms(&row->body, row->timestamp_ms);
 
-    /* Only the first message of an empty channel brings an age limit forward. Otherwise an older message is due
-     * first. */
+    /* Age limits matter only for the first message of an empty channel. In any other channel, an older message has
+     * already made the channel due earlier. */
     if (count == 1) {
         due.due_ms = MIN(due.due_ms, due_ms_for(row->timestamp_ms, limits.max_age_ms));
         due.due_ms = MIN(due.due_ms, due_ms_for(row->timestamp_ms, limits.max_idle_ms));
@@ -233,8 +234,8 @@ void rules_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
     if (is_accepted)
         rules_put(msg, slot, &command->rules);
 
-    /* A former rule or hold can have the name of a channel that is forgotten by now, or will be. So it must be
-     * purged. */
+    /* Rules and holds can contain channel names, and the replaced ones stay in the files. Request their purge, so that
+     * the files do not keep the name of a channel that is forgotten, now or later. */
     store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_VALUES_REPLACED,
                            (struct row_purge_marker){entry->index, entry->command->time_ms});
     if (entry->result != NULL)

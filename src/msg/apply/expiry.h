@@ -13,8 +13,10 @@ MUST_USE enum err rules_read(struct store *store, const struct store_snapshot *s
                              struct arena *arena, struct retention_rules *ret, struct why *why);
 MUST_USE enum err rules_load(struct msg *msg, struct slot *slot, struct why *why); /* sets slot->rules */
 void rules_apply(struct msg *msg, struct slot *slot, const struct entry *entry);
+/* Applies DROP_TTLS, which removes the listed rows from the ttl index. */
 MUST_USE enum err drop_ttls_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
-/* Loads the heads of the command's channels, which tell whether one of them was forgotten meanwhile. */
+/* Brings the heads of the command's channels into the cache. After the command, msg_apply asks the cache whether these
+ * channels still exist, because the name of one that is gone must be purged from the files. */
 MUST_USE enum err drop_ttls_load(struct msg *msg, struct slot *slot, const struct command_drop_ttls *drop,
                                  struct why *why);
 
@@ -24,8 +26,8 @@ struct retention own_limits(const struct row_channel *row);
 /* Returns the limits that apply to a channel, from its own and from the rules of the slot. */
 struct retention limits_in_force(const struct slot *slot, const struct head *head);
 
-/* Adds a new message to the ttl index, and notifies the leader if the message brings the channel's next retention check
- * forward. `head` must already include the message. */
+/* Call it for each new message. Adds the message to the ttl index if it has a ttl. Notifies the leader if the channel
+ * may now be due earlier. `head` must already include the message. */
 void expiry_add_message(struct msg *msg, const struct slot *slot, const struct head *head, uint64_t seq,
                         const struct row_message *row);
 /* Notifies the leader that the channel is due for a check now. An empty id stands for all channels of the slot. */

@@ -81,8 +81,8 @@ static void put_forgotten(struct msg *msg, struct slot *slot, struct channel pse
     store_put_deleted(msg->batch, slot->id, pseudonym, &row);
 }
 
-/* Stores the channel's last seq under its pseudonym. The name may have been forgotten before. Its row then stays as
- * it is if the channel has used no seq since. */
+/* Stores the channel's last seq under its pseudonym, so that a new channel with this name begins after it. An erasure
+ * also seals all seqs up to it. If the name was forgotten before and has used no seq since, its row stays as it is. */
 static enum err keep_last_seq(const struct forget *forget, uint64_t seq)
 {
     struct pseudonym space;
@@ -112,8 +112,8 @@ enum err forget_seal(struct msg *msg, struct slot *slot, const struct entry *ent
         return err;
 
     put_forgotten(msg, slot, pseudonym, old, forgotten_sealed(old, demand));
-    /* A delta has no rows of pseudonyms. So a replica that misses this entry needs a full install, as after a
-     * FORGET. */
+    /* A delta does not carry the rows of pseudonyms. So count this entry as a FORGET: a replica that has missed one
+     * gets a full install. */
     slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.forgotten, entry->index);
     return OK;
 }
@@ -141,9 +141,9 @@ enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel,
 
     uint64_t seq = forgotten.last_seq;
 
-    /* slot_base is the number of seqs that restores have skipped. Add it to `seq`, because after the backup was taken,
-     * the name may have been reused with seqs above `seq`. If the sum could get too large, use the higher of the
-     * two. */
+    /* A restore loses the messages that were sent after its backup. So that their seqs are not used again, new channels
+     * skip slot_base seqs. A lost channel with this name would have begun after `seq`, so skip them from there. If the
+     * sum could get too large, use the higher of the two. */
     *ret = seq > SEQ_BASE_MAX / 2 ? MAX(seq, slot_base) : seq + slot_base;
     return err;
 }
@@ -389,7 +389,7 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
     head->row.forgotten = forget.at;
     if (is_gone)
         put_last_record(&forget, head, entry);
-    else /* keep the row's log index, so that commands with the same planned_at still apply */
+    else
         head_put_row(msg, slot, head, head->row.log_index);
 
     /* Update the slot's values. Its first FORGET fixes the key of all pseudonyms. */

@@ -284,9 +284,9 @@ void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_
         slot_digest_sub(slot, head->row_hash);
     } else {
         head->exists = true;
-        /* The number identifies the channel in its slot without its name. It has the layout of a message id: the log
-         * index, and a position in the entry. It is unique, because an entry creates at most ENTRY_MESSAGES_MAX
-         * channels, and state.channels differs for each of them. */
+        /* Give the new channel a number that identifies it in its slot without its name. Like a message id, it consists
+         * of the log index and a counter below ENTRY_MESSAGES_MAX. The slot's count of channels serves as that counter:
+         * it rises with each new channel, and one entry creates at most ENTRY_MESSAGES_MAX of them. */
         head->row.number = message_id_of(/* slot */ 0, index, (uint32_t)(slot->state.channels % ENTRY_MESSAGES_MAX));
         slot->state.channels++;
         slot->state_changed = true;

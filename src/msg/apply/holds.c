@@ -48,8 +48,8 @@ const struct hold *hold_against(const struct slot *slot, const struct command *c
 enum err hold_refuse(struct msg *msg, struct slot *slot, const struct entry *entry, const struct hold *hold,
                      struct why *why)
 {
-    /* Load the head, because msg_apply afterwards asks the cache whether the entry names a channel that does not
-     * exist. */
+    /* After each command, msg_apply requests a purge if the command names a channel that does not exist. It asks only
+     * the cache of heads, so the head must be loaded even for a refused command. */
     struct head *head;
     enum err err = head_get(msg, slot, *channel_at_risk(entry->command), &head, why);
     if (err != OK)

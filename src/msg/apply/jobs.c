@@ -271,7 +271,8 @@ bool msg_lacks_memory_for(struct msg *msg, struct bytes encoded)
     return ret;
 }
 
-/* Applies BEGIN. `known` has the job if the command is a repetition, which changes nothing. */
+/* Applies BEGIN. `known` has the stored job with the command's id, if there is one. The command is then a repetition,
+ * and changes nothing. */
 static struct msg_job_result begin_job(struct msg *msg, struct slot *slot, const struct entry *entry,
                                        const struct job_rows *known)
 {
@@ -368,8 +369,8 @@ static enum err list_channels(struct job_source source, struct row_delete_job *r
 
     bool has_id = selection->channel_id.len > 0;
     uint32_t slot_count = store_identity(source.store)->slot_count;
-    /* The channel id belongs to another slot, so the job selects nothing here. It then concerns no consumer (a named
-     * reader of changes), and need not keep the list of the consumers that it does not concern. */
+    /* If the channel id belongs to another slot, the job selects nothing here. foreign_consumers lists the readers of
+     * the change feed that the job does not concern. Here it concerns none at all, so that list can go. */
     if (has_id && channel_slot((struct channel){.id = selection->channel_id}, slot_count) != source.slot) {
         row->channels = JOB_CHANNELS_NONE;
         row->selection.foreign_consumers = BYTES_NONE;
@@ -390,7 +391,8 @@ static enum err list_channels(struct job_source source, struct row_delete_job *r
     return err == OK ? OK : why_set(why, err, "cannot read the channels of a job in slot %u", source.slot);
 }
 
-/* For an ending job: lists in row->left_rows the ids of the user rows that it has selected but does not remove. Sets
+/* An ending job loses its user names, but an undo must still be able to tell whose messages it had asked for. So this
+ * lists in row->left_rows the ids of the user rows that the job has selected and does not remove. Sets
  * row->lists_left_rows unless they are too many, or the job has no users. row->state must already be the final one. */
 static enum err list_left_rows(struct job_source source, struct row_delete_job *row, struct why *why)
 {
@@ -440,9 +442,9 @@ static enum err add_channels_of_user(struct job_source source, const struct sele
     return err == OK ? close_err : err;
 }
 
-/* For an ending job whose users matter to a purge of erasures: lists in row->user_channels the selected channels in
- * which they have written. Sets row->lists_user_channels unless these are too many. row->state must already be the
- * final one. */
+/* Lists in row->user_channels the selected channels in which the users of an ending job have written. A purge of
+ * erasures can then be limited to these channels; a job that does not matter to such a purge gets no list. Sets
+ * row->lists_user_channels unless the channels are too many. row->state must already be the final one. */
 static enum err list_user_channels(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     if (!job_has_users(row) || !job_concerns_erasures(row))
@@ -614,8 +616,8 @@ enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry
     store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
                            (struct row_purge_marker){entry->index, entry->command->time_ms});
 
-    /* A job that has ended may have removed user rows. Drop the cached ones, and make the next lookup write the open
-     * batch. */
+    /* A job that has ended may have removed user rows. Drop the cached ones. The store still has them, so also tell
+     * user_look_up to write the open batch before it reads one. */
     users_clear_caches(msg);
     msg->users_removed_batch_no = msg->batch_no;
     return OK;
@@ -658,8 +660,8 @@ struct hash128 jobs_remove(struct store_batch *batch, uint32_t slot, const struc
 
 void jobs_renew(struct msg *msg, struct slot *slot, const struct job_rows *jobs, const struct entry *entry)
 {
-    /* The job waits while the slot has any legal hold, because it no longer knows its channels, and one hold can
-     * replace another. */
+    /* An ended job has lost its channel names, so it cannot tell which holds concern it. It therefore waits until the
+     * slot has no hold at all. */
     for (uint32_t i = 0; i < jobs->count; i++) {
         struct row_delete_job row = jobs->rows[i];
         row.awaits_lift = slot->rules.holds.count > 0;
@@ -694,8 +696,7 @@ void jobs_count_record(struct msg *msg, const struct job_rows *running, const st
     if (old == NULL || record->log_index <= job_counted_index(old->log_index, old->last_index))
         return;
 
-    /* Change a copy, because jobs_put_counts needs the old row too. `counted` maps the log index of a job to that
-     * copy. */
+    /* Change a copy, because jobs_put_counts needs the old row too. */
     struct row_delete_job *row = map_find_u64(counted, old->log_index);
     if (row == NULL) {
         row = arena_alloc(&msg->arena, sizeof(*row));

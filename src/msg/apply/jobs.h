@@ -44,9 +44,9 @@ MUST_USE enum err jobs_find_id(struct job_source source, struct bytes id, struct
  * block no user, and last changed in between. */
 MUST_USE enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_t floor,
                                     struct expired_jobs *ret, struct why *why);
-/* Writes the rows of jobs that a legal hold has stopped again, so that they stay until the floor passes them once
- * more. If the slot has no legal hold left, that is the last time. Deltas and backups see an ordinary change of
- * these rows. */
+/* Keeps jobs from expiring that a legal hold has stopped, because someone must repeat them after the hold. An ended job
+ * expires when the floor passes its last change, so this writes their rows again. If the slot has no legal hold left,
+ * it also clears awaits_lift, and the jobs expire the next time. */
 void jobs_renew(struct msg *msg, struct slot *slot, const struct job_rows *jobs, const struct entry *entry);
 /* Removes the rows of these jobs, and returns the sum of their hashes. */
 struct hash128 jobs_remove(struct store_batch *batch, uint32_t slot, const struct job_rows *jobs);
@@ -56,7 +56,8 @@ void job_withhold(struct row_delete_job *row);
 
 /* Loads what a slot keeps of its jobs in memory: the running ones, and the blocked users. */
 MUST_USE enum err jobs_load(struct msg *msg, struct slot *slot, struct why *why);
-MUST_USE enum err jobs_check_load(struct msg *reader, uint32_t slot, struct why *why); /* makes the same reads */
+/* Only reads the rows that jobs_load needs, to bring them into the store's cache and to find damage. */
+MUST_USE enum err jobs_check_load(struct msg *reader, uint32_t slot, struct why *why);
 /* Applies DELETE_JOB. */
 MUST_USE enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Reads the rows that job_apply would read. */
@@ -69,10 +70,12 @@ static inline uint64_t job_counted_index(uint64_t log_index, uint64_t last_index
 {
     return last_index != 0 ? last_index : log_index;
 }
-/* Adds a delete record that is about to be removed to the counts of its job, if that is one of `running`. `counted`
- * collects the changed rows, and jobs_put_counts writes them. */
+/* The progress of a running job is counted from its delete records, so the job's row must take over the counts of a
+ * record that is about to be removed. If `record` belongs to one of the `running` jobs, this adds it to a copy of that
+ * job's row. changed_jobs maps the log index of each job to its copy. */
 void jobs_count_record(struct msg *msg, const struct job_rows *running, const struct row_delete_record *record,
                        struct map *counted);
+/* Writes the job rows that jobs_count_record has collected in changed_jobs. */
 void jobs_put_counts(struct msg *msg, struct slot *slot, const struct job_rows *running, const struct map *counted,
                      const struct entry *entry);
 

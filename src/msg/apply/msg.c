@@ -112,7 +112,8 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
     }
     arena_done(&arena);
 
-    /* A new batch number marks all heads as unchanged, without visiting them. */
+    /* A head counts as changed while its batch_no is that of the open batch. So a new number marks all heads as
+     * unchanged, without visiting them. */
     msg->touched_count = 0;
     msg->batch_no++;
     dedup_clear_fresh(msg);
@@ -193,9 +194,11 @@ static enum err run_command(struct msg *msg, struct slot *slot, const struct ent
     return why_set(why, ERR_WRONG_FORMAT, "unknown command kind %u", entry->command->kind);
 }
 
-/* Whether a command that was just applied names a channel that does not exist. It is enough to ask the cache, because
- * the command has loaded the heads of its channels. A FORGET that has changed rows has removed its head again, so the
- * result is then true. */
+/* Whether a command that was just applied needs a purge because it names a channel that does not exist. Returns false
+ * for the kinds that request their purges themselves, or name no channel.
+ *
+ * It is enough to ask the cache, because the command has loaded the heads of its channels. A FORGET that has changed
+ * rows has removed its head from the cache, so its channel counts as absent. */
 static bool names_absent_channel(const struct msg *msg, const struct slot *slot, const struct command *command)
 {
     switch ((enum command_kind)command->kind) {

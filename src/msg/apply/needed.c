@@ -29,7 +29,7 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
     if (err != OK)
         return err;
 
-    /* The command has no log index yet that could limit the floor. */
+    /* A floor never rises above the log index of its command. That index is not known here, so assume no limit. */
     struct floor floor = floor_raised(state.floor, command, /* index */ UINT64_MAX);
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
         struct range range = floor_part(state.floor, floor, part);
@@ -132,8 +132,9 @@ static enum err read_message(struct msg *reader, struct slot *slot, const struct
 {
     const struct command_part *part = &append->parts[missing.part];
 
-    /* A substitute for the head in the apply thread's cache, which this thread must not use. It claims that the channel
-     * has deletes and has used all seqs, so that the lookups below skip no read. */
+    /* With has_head, the apply thread has the head in its cache, so its rows need not be read. But this thread must not
+     * use that cache. It uses a dummy instead, which claims that the channel has deletes and has used all seqs, so that
+     * the lookups below skip no read. */
     struct head cached = {.slot = slot->id,
                           .channel = part->channel,
                           .exists = true,

@@ -85,7 +85,8 @@ bool original_position_refuses(const struct head *head, bool is_forgotten, const
         /* A forgotten channel has lost its import position, so the message could be a deleted one. */
         *ret = (struct msg_append_result){.err = ERR_SEQ_SKIPPED, .seq = 1};
     else if (original->seq == 0 && !import_position_is_after(original->import_position, head->row.import_position))
-        /* Set `edited`, so that request_purge_of_unstored (append.c) has the payload removed from the Raft log. */
+        /* The message was imported before, and may have been deleted or edited since. `edited` makes append.c request a
+         * purge of this copy from the Raft log. */
         *ret = (struct msg_append_result){.duplicate = true, .edited = true};
     return ret->err != OK || ret->duplicate;
 }
@@ -120,16 +121,16 @@ static enum err read_deleted_range(struct msg *msg, const struct head *head, uin
 static enum err look_up_hole(struct msg *msg, const struct head *head, const struct command_original *hole,
                              struct original_found *ret, struct why *why)
 {
-    /* The hole is new: find the deleted range at the channel's end. There is none if a message was stored after the
-     * channel row, because each delete writes that row. */
+    /* The hole is new: find the deleted range at the channel's end. Each delete writes the channel row. So if the last
+     * message is newer than that row, it is not deleted, and there is no such range. */
     if (hole->seq > head->last_seq) {
         if (head->row.last_seq < head->last_seq)
             return OK;
         return read_deleted_range(msg, head, head->last_seq, &ret->tail, why);
     }
 
-    /* The hole begins at a seq that the channel has used. One deleted range must cover all its seqs up to the last
-     * one. */
+    /* The hole begins at a seq that the channel has used. All its used seqs must be deleted, so one deleted range must
+     * cover them. Otherwise the error names the first seq that has a message. */
     enum err err = read_deleted_range(msg, head, hole->seq, &ret->tail, why);
     if (ret->tail.end < MIN(hole->end_seq, head->last_seq))
         ret->result = (struct msg_append_result){.err = ERR_SEQ_TAKEN, .seq = MAX(hole->seq, ret->tail.end + 1)};
@@ -193,17 +194,17 @@ static enum err compare_with_stored(struct msg *msg, const struct head *head, co
     return OK;
 }
 
-/* Refuses an imported message that has neither a seq nor an import position, if it is older than the channel's last
- * message, and may be a message that was deleted or edited. The refusal in *ret has `deleted` set, so that the payload
- * is removed from the Raft log. */
+/* Checks an imported message that has only an original time. append.c refuses such a message in any case if it is older
+ * than the channel's last one. This function refuses it earlier, with ret->deleted set, if it may also be a copy of a
+ * message that was deleted or edited here. Otherwise *ret stays zero. */
 static void refuse_early_time(const struct head *head, const struct command_original *original,
                               struct msg_append_result *ret)
 {
     const struct row_channel *row = &head->row;
-    /* The message cannot be a deleted or edited one if the channel has none. Nor if it is later than the timestamp in
-     * the channel row, which each delete and edit writes. But with skipped seqs, any timestamp is possible. */
     if (row->deleted_count == 0 && row->edited_count == 0)
         return;
+    /* Each delete and edit stores the channel's last timestamp in the channel row, so none has hit a later message.
+     * That says nothing about skipped seqs, whose history is unknown. */
     if (original->timestamp_ms > row->last_timestamp_ms && row->skipped.len == 0)
         return;
 

@@ -9,9 +9,13 @@
  * Errors: ERR_NOT_FOUND, and those of store_visit_proofs */
 MUST_USE enum err proofs_find(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                               enum purge_scope scope, uint64_t log_index, struct row_proof *ret);
-/* Adds to the batch the removal of the proofs that were recorded up to the log index `floor`, except the last of
- * each scope. That one still covers the jobs that stay below the floor because they block a user. With batch NULL,
- * only reads the rows. Sets *ret_gone to the sum of their hashes. Errors: those of store_visit_proofs */
+/* Removes old proofs when the floor rises: those that were recorded up to the log index `floor`. The last of them in
+ * each scope stays, because it may still be asked for: a delete job that bans a user from sending is kept however old
+ * it is, and takes the time of its purge from a proof.
+ *
+ * Adds the removals to `batch`, and sets *ret_removed_hash to the sum of the hashes of the removed rows. Pass batch
+ * NULL to only read the rows, which finds damage before a command is logged.
+ * Errors: those of store_visit_proofs */
 MUST_USE enum err proofs_remove_old(struct store *store, struct store_batch *batch, uint32_t slot, uint64_t floor,
                                     struct hash128 *ret_gone, struct why *why);
 

@@ -62,8 +62,8 @@ bool sender_is_in_id(struct channel channel, struct bytes from_uid)
 
 enum err senders_find_removable(struct channel_rows rows, const struct slot_state *state, uint64_t *ret)
 {
-    /* An unfinished FORGET (forget.c) has removed the channel's name from its delete records up to record_index. If
-     * some of these may still be in the delete log, the search below would miss them. So no row may be removed. */
+    /* The search below finds delete records by the channel's name. An unfinished FORGET (forget.c) has removed that
+     * name from the records up to record_index. While the delete log may still have those, no row may be removed. */
     *ret = 0;
     if (rows.row->forgotten.record_index > state->floor.requested)
         return OK;
@@ -74,8 +74,8 @@ enum err senders_find_removable(struct channel_rows rows, const struct slot_stat
     uint64_t removable = store_iter_next(iter) ? store_iter_delete_record(iter)->log_index - 1 : UINT64_MAX;
     enum err err = store_iter_done(iter);
 
-    /* The deletes before such a mark are all at or below the floor. Unless the slot is purged up to the floor, it must
-     * be purged up to the mark. */
+    /* The deletes before such a mark have left the delete log, so they are at or below the floor. They must be purged
+     * too. That is certain if the purges have reached the floor, and otherwise only if they have reached the mark. */
     if (state->proven.purged < state->floor.index)
         removable = MIN(removable, state->proven.purged);
 
@@ -217,13 +217,14 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
         }
     }
 
-    /* A name leaves the Raft log with the purge that follows the removal of its row. A name without a row needs a
-     * purge of its own. */
+    /* This command has put user names into the Raft log. Normally the purge after the removal of a user's row takes the
+     * name out again. For a user without a row, request a purge now. */
     const struct row_purge_marker marker = {entry->index, entry->command->time_ms};
     if (lacks_row)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS, marker);
 
-    /* Removed names are still in the tables, and a delta from an older base must replace all user rows. */
+    /* The keys of removed rows stay in the tables until a purge. Also store the log index of this removal: a delta
+     * cannot say which rows are gone, so a replica that has missed it must get all user rows anew. */
     if (has_removed) {
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_NAMES_REMOVED, marker);
         slot_put_index(msg, slot, STORE_SLOT_SENDERS_DROPPED, &slot->state.senders_dropped, entry->index);

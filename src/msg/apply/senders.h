@@ -12,8 +12,9 @@ enum { SENDERS_TAIL_MAX = 10000, SENDERS_TAIL_MAX_BYTES = 16 << 20 };
 
 /* Whether the row of this user stays as long as the channel, because the channel's id contains the name. */
 bool sender_is_in_id(struct channel channel, struct bytes from_uid);
-/* Sets *ret to the highest idle_index with which an idle row of the channel may be removed. `state` must belong to the
- * same snapshot as `rows`. */
+/* Finds which idle user rows of a channel may be removed: those that were marked as idle at the log index *ret or
+ * earlier (0: none). A row may go when all deletes of the channel from before its mark have left the delete log, and
+ * are purged on all nodes. `state` must belong to the same snapshot as `rows`. */
 MUST_USE enum err senders_find_removable(struct channel_rows rows, const struct slot_state *state, uint64_t *ret);
 
 MUST_USE enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);

@@ -118,8 +118,8 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
     if (err != OK)
         return err;
 
-    /* Remove the records. Those of a running job are added to the counts in the job's row, because they can afterwards
-     * not be counted from the delete log. */
+    /* Remove the records. The progress of a running job is counted from its records, so its row takes over the counts
+     * of those that go. */
     struct hash128 removed_hash = {0};
     struct map *counted = map_new();
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {

@@ -260,8 +260,8 @@ bool head_is_changed_in_batch(const struct msg *msg, const struct head *head);
 void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_t index);
 /* Evicts heads until the cache is within its limit. May write the open batch. Call it only between entries. */
 MUST_USE enum err heads_trim(struct msg *msg, struct why *why);
-/* Orders all changes of heads so far before each later head_copy. Call it before the open batch is written, so that
- * this order does not depend on the synchronization inside RocksDB. */
+/* Makes all changes of heads so far visible to the threads that call head_copy later. Call it before the open batch is
+ * written, so that a thread that sees the new rows also sees the new heads, whatever locks RocksDB takes. */
 void heads_publish(struct msg *msg);
 void head_uncache(struct msg *msg, struct head *head);   /* removes the head from the cache, and frees it */
 void heads_uncache_slot(struct msg *msg, uint32_t slot); /* removes the heads of one slot */
@@ -287,9 +287,11 @@ struct dedup_hit {
     bool reused;  /* its message has another payload. Never set with `deleted`: no payload is left to compare */
     bool edited;  /* its message was edited. Never set with `reused`: the first payload is gone */
 };
-/* Returns whether an imported message is new, although its client_msg_no has a dedup row. In original.c. */
+/* A message whose client_msg_no has a dedup row (`hit`) is normally a retry. But the source of an import may have used
+ * one client_msg_no for two messages. Returns whether this is such a second message. In original.c. */
 bool original_is_new(const struct command_original *original, const struct dedup_hit *hit);
-/* Finds the dedup row of a message in the open batch, then in the store. May write the open batch. */
+/* Finds out whether a message is a retry: looks for its dedup row in the open batch, then in the store. If there is
+ * one, *ret also says what has become of the first message. May write the open batch. */
 MUST_USE enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const struct message_body *message,
                              struct dedup_hit *ret, struct why *why);
 /* Searches only the open batch. dedup_find must have set hit->id. */
@@ -316,25 +318,25 @@ struct original_found {
 };
 /* Returns the original of a message. Never returns NULL: for an ordinary message, all its fields are zero. */
 const struct command_original *original_of(const struct command_part *part, uint32_t message);
-/*
- * Checks the original seq or time of a message against the stored channel. seq_base: from append_look_up_channel. May
- * write the open batch.
- */
+/* Checks the original seq or time of an imported message against the stored channel. If the message is a duplicate or
+ * is refused, ret->result says so; otherwise ret->result is zero. `message` may be NULL for a hole. seq_base is from
+ * append_look_up_channel. May write the open batch. */
 MUST_USE enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq_base,
                                    const struct message_body *message, const struct command_original *original,
                                    struct original_found *ret, struct why *why);
-/* Returns true and sets *ret if an imported message that brings its own seq must not be stored. Either the seq is
- * already used, or an earlier message of the same command_part was refused for its seq. (The channel then has different
- * contents from the source, and the two must not be mixed.) *refusal remembers the first refusal in that command_part,
- * and must be zero at first. */
+/* Returns true, and sets the result *ret, if an imported message that brings its own seq must not be stored:
+ * - The channel has already used or skipped that seq, as original_look_up has noted in `found`.
+ * - Or an earlier message of the same command_part was refused for its seq. The channel then differs from the source of
+ *   the import, and the two must not be mixed.
+ * The function keeps the first refusal in *refusal. Zero it before the first message of each command_part. */
 bool original_seq_refuses(const struct command_original *original, const struct original_found *found,
                           struct msg_append_result *refusal, struct msg_append_result *ret);
 /* Returns true and sets *ret, which must be zero, if the message must not be stored because of its import position
  * (original->import_position). is_forgotten: the channel has used no seq, and a forgotten channel had the same name. */
 bool original_position_refuses(const struct head *head, bool is_forgotten, const struct command_original *original,
                                uint64_t now_ms, struct msg_append_result *ret);
-/* Returns whether an import skips this message whatever its payload, and the payload may have been deleted or replaced.
- * `found` is from original_look_up. */
+/* Returns whether the payload of an imported message must stay out of the Raft log: the import will skip the message in
+ * any case, and its text may be one that was deleted or replaced here. `found` is from original_look_up. */
 bool original_is_skipped(const struct slot *slot, const struct head *head, uint64_t seq_base,
                          const struct command_original *original, const struct original_found *found);
 /* Returns a hole that covers only the channel's next seq. */
@@ -356,8 +358,8 @@ MUST_USE enum err append_look_up_message(struct msg *msg, struct slot *slot, str
 /* Reads the rows that append_apply would read. */
 MUST_USE enum err append_check(struct msg *reader, struct slot *slot, const struct command_append *append,
                                struct why *why);
-/* withhold.c: replaces the payloads that must not enter the log, with copies in arena. Returns whether there was one.
- * reader may be NULL if the append imports nothing. */
+/* withhold.c: replaces the payloads that must not enter the log with stand-ins, and returns whether there was one.
+ * append->parts may afterwards point to a copy in arena. reader may be NULL if the append imports nothing. */
 bool withhold_payloads(struct msg *reader, struct blocks *blocks, uint32_t slot, struct command_append *append,
                        struct arena *arena);
 MUST_USE enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
@@ -372,10 +374,9 @@ void delete_add_hole(struct msg *msg, struct slot *slot, struct head *head, uint
 void delete_put_record(struct msg *msg, struct slot *slot, const struct row_delete_record *record);
 /* edit.c */
 MUST_USE enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
-/*
- * Reads the rows that edit_apply would read. *ret_sender is the sender of the message, or empty if the edit would
- * change nothing. It is valid until the reader's next read.
- */
+/* Reads the rows that edit_apply would read. It does not check whether the sender of the message is blocked, but sets
+ * *ret_sender so that the caller can. *ret_sender is empty if the edit would change nothing anyway. It is valid until
+ * the reader's next read. */
 MUST_USE enum err edit_check(struct msg *reader, struct slot *slot, const struct command *command,
                              struct bytes *ret_sender, struct why *why);
 /* The edited messages that a delete removes. `excess` is as in struct row_edit: how much the edits have changed the
@@ -392,8 +393,9 @@ struct edits {
  * range. */
 MUST_USE enum err edits_find(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *count,
                              uint32_t steps_max, struct edits *ret, struct why *why);
-/* Removes the edits with a seq up to last_seq from the index of edited messages, and updates the digest and the counts
- * in head. Returns the number of bytes by which these edits had enlarged their messages (modulo 2^64). */
+/* Completes a delete for its edited messages up to last_seq. The delete has subtracted only their first versions from
+ * the digest and the channel's size. This subtracts their excess too, and removes them from the index of edited
+ * messages. Returns the excess in bytes, which wraps around if the edits had shortened the messages. */
 uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, const struct edits *edits,
                       uint64_t last_seq);
 /* forget.c. After forget_apply, the open batch must be written before the next entry is applied. */
@@ -401,18 +403,21 @@ uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, con
  * and on the last seq of a forgotten channel with the same name. name_key: as in struct slot_state. */
 MUST_USE enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel, uint64_t name_key,
                                   uint64_t slot_base, uint64_t *ret, struct why *why);
-/* Seals the forgotten channel with this name, if there is one: stores what a delete request asks for (its demand),
- * so that no undo brings these messages back. It may write the open batch. */
+/* Records a delete request for a forgotten channel with this name, if there is one. Its messages are gone, but a
+ * restore that undoes their delete could bring them back. To prevent that, this stores what the request asks for
+ * (`demand`) as the *seal* of the name. It may write the open batch. */
 MUST_USE enum err forget_seal(struct msg *msg, struct slot *slot, const struct entry *entry, struct channel channel,
                               struct delete_demand demand, struct why *why);
 /* Reads what the slot keeps of the forgotten channel with this name; last_seq 0: there is none. Thread: any */
 struct forgotten;
 MUST_USE enum err forget_find(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                               struct channel channel, struct forgotten *ret, struct why *why);
+/* Applies FORGET. It changes nothing unless the channel exists, is empty, and is as the leader has seen it. */
 MUST_USE enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Reads the rows that forget_apply would read. */
 MUST_USE enum err forget_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);
 /* settings.c */
+/* Applies MEMBERS, which replaces the table of the cluster's nodes if the command expects its current revision. */
 MUST_USE enum err members_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Decodes the value of STORE_SLOT_FLOOR. An empty value gives the floor of a new slot. Returns false if the value is
  * malformed. */
@@ -425,9 +430,10 @@ bool floor_removes(struct floor floor, const struct row_delete_record *record);
 /* Returns the log index after which a scan for the delete records above `index` should begin. It is higher than `index`
  * if the floor shows that the records in between are gone. A scan would step over a tombstone for each of them. */
 uint64_t floor_skip_removed(struct floor floor, uint64_t index);
-/* Raising the floor removes delete records from two ranges of log indexes. floor_part returns one of them, which can be
- * empty. FLOOR_PART_KEPT (0) is up to old.index, where only records of requested deletes are left. The other part is
- * above old.index. */
+/* Raising the floor from `old` to `raised` removes delete records from two ranges of log indexes. floor_part returns
+ * one of them, which can be empty. For example, if `requested` rises from 10 to 20, and `index` from 50 to 60:
+ * - Part 0 (FLOOR_PART_KEPT) is 11 to 20. Only records of requested deletes are left there.
+ * - Part 1 is 51 to 60. It still has records of all kinds. */
 enum { FLOOR_PART_KEPT = 0, FLOOR_PARTS = 2 };
 struct range floor_part(struct floor old, struct floor raised, int part);
 /* Reads the jobs that raising the floor concerns: those that expire, and the running ones, whose counts it may
@@ -436,11 +442,11 @@ struct job_rows;
 struct expired_jobs;
 MUST_USE enum err floor_read_jobs(struct msg *msg, uint32_t slot, struct floor old, struct floor raised,
                                   struct expired_jobs *ret_expired, struct job_rows *ret_running, struct why *why);
-/* Applies RAISE_FLOOR. */
+/* Applies RAISE_FLOOR, which removes old delete records and ended jobs. */
 MUST_USE enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Decodes row_channel.retention into the retention_* fields of *ret. Does nothing if the channel has no limits. */
 void retention_decode(struct bytes stored, struct msg_channel *ret);
-/* Applies SET_RETENTION. */
+/* Applies SET_RETENTION, which replaces the retention limits of one channel. */
 MUST_USE enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 
 /* holds.c */
@@ -451,6 +457,7 @@ MUST_USE enum err hold_refuse(struct msg *msg, struct slot *slot, const struct e
                               struct why *why);
 
 /* proof.c */
+/* Applies PROOF, which records up to which log indexes all nodes have applied the log and purged its deletes. */
 void proof_apply(struct msg *msg, struct slot *slot, const struct entry *entry);
 
 /* consumers.c */

@@ -162,7 +162,8 @@ void users_begin_entry(struct msg *msg)
 
 void users_uncache_pair(struct msg *msg, uint32_t slot, struct channel channel, struct bytes from_uid)
 {
-    /* Empty known_users first, because its rows would enter the filter later. */
+    /* known_users may have the pair too, and would later put it back into the filter. So empty it first:
+     * users_begin_entry moves its pairs to the filter. */
     users_begin_entry(msg);
     assert(msg->known_users == NULL);
 
@@ -237,11 +238,12 @@ static void set_just_handled(struct msg *msg, const struct head *head, struct by
 enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid,
                       struct why *why)
 {
+    /* There is no row to read for a message without a sender, or in a new channel. */
     if (from_uid.len == 0 || !head->exists || was_just_handled(msg, head, from_uid))
         return OK;
 
-    /* The filter only knows that the row exists. While a job of the user runs, user_update_row also needs the row's log
-     * index. */
+    /* Usually it is enough to know from the filter that the row exists. But while a job of the user runs,
+     * user_update_row must compare the row's log index with that of the job, so the row itself is needed. */
     struct hash128 hash = pair_hash(msg, slot->id, head->channel, from_uid);
     if (last_job_index(msg, slot, from_uid) == 0 && filter_has(msg, hash)) {
         set_just_handled(msg, head, from_uid);
@@ -307,7 +309,8 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
     assert_in_tests(!absent_has(msg, hash));
     known->exists = true;
 
-    /* Clearing the idle mark does not change log_index, because an undo tells rows apart by it (user_row_id). */
+    /* If the row is written only to clear its idle mark, it keeps its log_index. Ended jobs refer to user rows by an id
+     * that depends on it (user_row_id). */
     if (!is_current)
         known->row.log_index = index;
     if (known->row.is_idle) {
@@ -412,7 +415,8 @@ enum err user_channels_remove(struct store *store, struct store_batch *batch, ui
 {
     *ret_gone = (struct hash128){0};
     if (!job_covers_whole_users(row))
-        return OK; /* the users may have later messages in these channels */
+        /* A job with a time limit leaves the later messages of its users, and these still need their rows. */
+        return OK;
 
     for (struct bytes users = row->selection.from_uid, name; selection_next_user(&users, &name);) {
         struct store_iter *iter = store_iter_user_channels(store, NULL, slot, name, (struct channel){0});

@@ -8,7 +8,8 @@
 
 /* Creates the cache of the (channel, user) pairs that have a user row. Each pair takes 8 of the `bytes`. */
 struct user_filter *user_filter_new(const struct store *store, uint64_t bytes);
-/* Call it before each append. Drops the cached user rows if all of them have been written to the store. */
+/* Call it before each append. Once the store has all rows of msg->known_users, this empties that cache. Only their
+ * hashes stay, in msg->user_filter. */
 void users_begin_entry(struct msg *msg);
 void users_clear_caches(struct msg *msg); /* call it after user rows were removed or installed */
 /* Removes one pair from the caches, and keeps the others. Call it when an entry that is not an append changes the
@@ -17,7 +18,8 @@ void users_uncache_pair(struct msg *msg, uint32_t slot, struct channel channel, 
 /* Reads the user row that user_update_row will need. May write the open batch. */
 MUST_USE enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid,
                                struct why *why);
-/* Writes the user row, if necessary, after a message of the user was added to the open batch. */
+/* Writes the user row, if necessary, after the entry at log index `index` has stored the user's message `seq`. It reads
+ * no row, so call user_look_up first. */
 void user_update_row(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid, uint64_t seq,
                      uint64_t index);
 bool user_is_blocked(const struct slot *slot, struct bytes from_uid);
@@ -31,14 +33,12 @@ static inline bool job_covers_whole_users(const struct row_delete_job *row)
 {
     return row->selection.before_ms == 0;
 }
-/* Appends the le64 of user_row_id for each row of the job's users in a selected channel, if it is older than the job.
- * Stops after count_max of them. */
+/* Lists the user rows that a job selects: those of its users in its channels that were last written before the job
+ * began. Appends the user_row_id of each to `ids`, as le64. Stops after count_max of them. */
 MUST_USE enum err user_channels_list(struct store *store, uint32_t slot, const struct row_delete_job *row,
                                      uint32_t count_max, struct buf *ids, struct why *why);
-/*
- * Removes the user rows of the job's users, for the selected channels in which they have written nothing since the job
- * began. *ret_gone: the sum of the hashes of the removed rows.
- */
+/* Removes the user rows of a finished job's users, for the selected channels in which they have written nothing since
+ * the job began. Sets *ret_removed_hash to the sum of the hashes of the removed rows. */
 MUST_USE enum err user_channels_remove(struct store *store, struct store_batch *batch, uint32_t slot,
                                        const struct row_delete_job *row, struct hash128 *ret_gone, struct why *why);
 

@@ -32,8 +32,9 @@ struct withholding {
     uint32_t stand_ins_count;
 };
 
-/* Returns a number that takes the place of the payload. Equal payloads of a command get the same number. So a batch
- * that reuses a client_msg_no fails in the same way for every sender, and does not reveal who is blocked. */
+/* Returns a number that takes the place of the payload. Equal payloads of a command get the same number, and different
+ * ones get different numbers. That matters because an append refuses two messages that have the same client_msg_no (the
+ * sender's own id) and different payloads. Another result for a blocked sender would reveal the block. */
 static struct bytes stand_in_for(struct withholding *state, struct bytes payload)
 {
     if (state->stand_ins == NULL)
