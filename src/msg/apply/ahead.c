@@ -100,12 +100,12 @@ static enum err look_up_append(struct msg *msg, struct slot *slot, const struct 
 }
 
 /* Opens the slot, and makes the lookups of a command. The caller has forbidden reads to wait for the disk. */
-static enum err look_up_command(struct msg *msg, uint32_t id, struct bytes encoded, struct msg_missing *missing,
+static enum err look_up_command(struct msg *msg, uint32_t slot_id, struct bytes encoded, struct msg_missing *missing,
                                 struct why *why)
 {
     struct slot *slot;
     struct command command;
-    enum err err = slot_open(msg, id, &slot, why);
+    enum err err = slot_open(msg, slot_id, &slot, why);
     missing->is_slot_open = err == OK;
     if (err != OK || encoded.len == 0)
         return err;
@@ -113,7 +113,7 @@ static enum err look_up_command(struct msg *msg, uint32_t id, struct bytes encod
     enum command_kind kind = command_kind_of(encoded);
     /* Other commands are rare. For them, only try to read the rows that they need, without filling these caches. */
     if (kind != COMMAND_APPEND && kind != COMMAND_DELETE)
-        return msg_check_needed(msg, id, encoded, why);
+        return msg_check_needed(msg, slot_id, encoded, why);
 
     arena_clear(&msg->arena);
     err = command_decode(encoded, &msg->arena, &command, why);

@@ -74,7 +74,7 @@ struct append_plan {
      * Owned; the map may be NULL. */
     struct map *tails;
     uint32_t messages_count;
-    uint32_t named_count;              /* messages with a client_msg_no */
+    uint32_t client_msg_no_count;      /* messages with a client_msg_no */
     struct msg_append_result *results; /* in the entry's result, or in msg->arena */
 };
 
@@ -91,7 +91,7 @@ static void plan_count(const struct command_append *append, struct arena *arena,
         plan->messages_count += append->parts[p].messages_count;
         has_originals |= append->parts[p].originals != NULL;
         for (uint32_t m = 0; m < append->parts[p].messages_count; m++)
-            plan->named_count += has_client_msg_no(&append->parts[p].messages[m]);
+            plan->client_msg_no_count += has_client_msg_no(&append->parts[p].messages[m]);
     }
 
     if (has_originals)
@@ -105,7 +105,7 @@ enum err append_look_up_channel(struct msg *msg, struct slot *slot, struct chann
     *ret_seq_base = slot->state.seq_base;
 
     /* A channel that has used no seq may have the name of a forgotten one, and must then begin above its seqs. */
-    if (err == OK && (*ret_head)->last_seq == 0 && slot->state.forgotten != 0)
+    if (err == OK && (*ret_head)->last_seq == 0 && slot->state.last_forget_index != 0)
         err = forget_seq_base(msg, slot->id, channel, slot->state.name_key, slot->state.seq_base, ret_seq_base, why);
     return err;
 }
@@ -348,8 +348,8 @@ static bool has_next_seq(const struct plan_part *part, const struct command_orig
     uint64_t last_seq = part->head->last_seq == 0 ? part->seq_base : part->head->last_seq;
     bool begins_in_tail =
         found->tail.end == last_seq && found->tail.start <= original->seq && original->seq <= last_seq;
-    bool overlaps = begins_in_tail && last_seq < original->end_seq;
-    return original->seq == 0 || original->seq == last_seq + 1 || overlaps;
+    bool extends_tail = begins_in_tail && last_seq < original->end_seq;
+    return original->seq == 0 || original->seq == last_seq + 1 || extends_tail;
 }
 
 /* Checks the original seq and time of a message, and sets its result on an error. last_ms is the timestamp of the
@@ -390,7 +390,7 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
     /* Case 1: the client_msg_no is known. */
     struct dedup_hit *hit = has_client_msg_no(message) ? &plan->hits[position] : NULL;
     if (hit != NULL) {
-        if (!hit->found && plan->named_count > 1) /* the same client_msg_no may be earlier in this command */
+        if (!hit->found && plan->client_msg_no_count > 1) /* the same client_msg_no may be earlier in this command */
             dedup_find_fresh(msg, message, hit);
         if (hit->found && original_is_new(original, hit)) {
             hit = NULL; /* keep the dedup row of the first message */
@@ -513,7 +513,7 @@ static bool check_atomic(const struct entry *entry, const struct append_plan *pl
     const struct command_append *append = &entry->command->append;
     bool is_valid = true;
     uint32_t position = 0;
-    struct map *seen = plan->named_count > 1 ? map_new() : NULL;
+    struct map *seen = plan->client_msg_no_count > 1 ? map_new() : NULL;
 
     for (uint32_t p = 0; p < append->parts_count; p++) {
         const struct command_part *part = &append->parts[p];
@@ -646,7 +646,7 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
     struct arena *arena = entry->result != NULL ? &entry->result->arena : &msg->arena;
     plan.results = arena_zero(arena, plan.messages_count * sizeof(*plan.results));
     plan.parts = arena_zero(&msg->arena, append->parts_count * sizeof(*plan.parts));
-    if (plan.named_count > 0)
+    if (plan.client_msg_no_count > 0)
         plan.hits = arena_zero(&msg->arena, plan.messages_count * sizeof(*plan.hits));
 
     users_begin_entry(msg);
@@ -681,7 +681,7 @@ enum err append_check(struct msg *reader, struct slot *slot, const struct comman
     struct append_plan plan = {0};
     plan_count(append, &reader->arena, &plan);
     plan.parts = arena_zero(&reader->arena, append->parts_count * sizeof(*plan.parts));
-    if (plan.named_count > 0)
+    if (plan.client_msg_no_count > 0)
         plan.hits = arena_zero(&reader->arena, plan.messages_count * sizeof(*plan.hits));
 
     enum err err = slot_read_state(reader->store, reader->snapshot, slot->id, &slot->state, why);

@@ -122,7 +122,7 @@ static enum err find_forgotten(struct msg *msg, struct slot *slot, struct dedup_
 {
     /* The id of a generation is the log index at which it began. If even the oldest one began after the last FORGET,
      * all moved rows have expired. */
-    if (slot->state.forgotten <= slot->state.generations[0].id)
+    if (slot->state.last_forget_index <= slot->state.generations[0].id)
         return OK;
 
     /* Only an empty channel can be forgotten, so the message of such a row is deleted. */
@@ -214,7 +214,7 @@ static void put_generations(struct msg *msg, struct slot *slot, struct hash128 o
 /* Drops each generation whose successor started at before_ms or earlier. Returns the number of rows removed. */
 static uint64_t drop_generations(struct msg *msg, struct slot *slot, uint64_t before_ms)
 {
-    uint64_t removed = 0;
+    uint64_t removed_rows = 0;
     uint32_t drop_count = 0;
 
     /* Each generation knows the sum of the hashes of its rows, so the rows need not be read. */
@@ -224,7 +224,7 @@ static uint64_t drop_generations(struct msg *msg, struct slot *slot, uint64_t be
         if (old->rows != 0) {
             store_remove_dedup_generation(msg->batch, slot->id, old->id);
             slot_digest_sub(slot, old->digest);
-            removed += old->rows;
+            removed_rows += old->rows;
         }
     }
 
@@ -232,7 +232,7 @@ static uint64_t drop_generations(struct msg *msg, struct slot *slot, uint64_t be
     slot->state.generations_count -= drop_count;
     memmove(slot->state.generations, slot->state.generations + drop_count,
             slot->state.generations_count * sizeof(slot->state.generations[0]));
-    return removed;
+    return removed_rows;
 }
 
 enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
@@ -249,12 +249,12 @@ enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct
 
     uint64_t time_ms = entry->command->time_ms;
     uint64_t window_ms = entry->command->dedup_generation.window_ms;
-    uint64_t removed = 0;
+    uint64_t removed_rows = 0;
     if (time_ms >= window_ms)
-        removed = drop_generations(msg, slot, time_ms - window_ms);
+        removed_rows = drop_generations(msg, slot, time_ms - window_ms);
 
     /* The keys of removed rows name their channels, so the tables need a purge. */
-    if (removed > 0)
+    if (removed_rows > 0)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_EXPIRED,
                                (struct row_purge_marker){entry->index, time_ms});
 
@@ -271,6 +271,6 @@ enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct
 
     put_generations(msg, slot, old_hash);
     if (entry->result != NULL)
-        entry->result->removed = removed;
+        entry->result->removed = removed_rows;
     return OK;
 }

@@ -264,16 +264,16 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
 
     /* If the deleted range that was computed last touches this one, take it off the list, and absorb it. The ranges
      * ascend, so no earlier one can touch. */
-    uint64_t merged_to = removal->merged_count > 0 ? removal->merged[removal->merged_count - 1].end : 0;
+    uint64_t merged_end_seq = removal->merged_count > 0 ? removal->merged[removal->merged_count - 1].end : 0;
     uint64_t already_deleted = 0;
-    if (removal->merged_count > 0 && merged_to + 1 >= range->start)
+    if (removal->merged_count > 0 && merged_end_seq + 1 >= range->start)
         absorb(&merge, &removal->merged[--removal->merged_count]);
 
     /* Absorb each stored deleted range that overlaps or touches *range. */
     bool has_old = deleted_ranges_reach(stored, range->start - 1);
     while (has_old && stored->at.start <= range->end + 1) {
         const struct row_deleted *old = &stored->at;
-        if (old->start > merged_to) { /* otherwise `old` was already merged with an earlier range of the command */
+        if (old->start > merged_end_seq) { /* otherwise `old` was already merged with an earlier range of the command */
             /* If the steps have run out, end the delete with `old`. The caller sends another command for the rest. */
             bool ends_inside = old->end >= range->start && old->end < range->end;
             removal->steps++;
@@ -429,12 +429,12 @@ static enum err choose_outcome(struct msg *msg, const struct head *head, const s
 /* Whether each range whose messages are removed is inside a new deleted range. Only an assertion uses it. */
 static bool are_live_ranges_covered(const struct removal *removal)
 {
-    uint32_t covered = 0;
+    uint32_t covered_count = 0;
     for (const struct row_deleted *row = removal->merged; row < removal->merged + removal->merged_count; row++)
-        while (covered < removal->live_count && removal->live[covered].start >= row->start &&
-               removal->live[covered].end <= row->end)
-            covered++;
-    return covered == removal->live_count;
+        while (covered_count < removal->live_count && removal->live[covered_count].start >= row->start &&
+               removal->live[covered_count].end <= row->end)
+            covered_count++;
+    return covered_count == removal->live_count;
 }
 
 /* Replaces the old deleted ranges with the merged ranges. Updates the digest, head->row and removal->deleted_bytes. */
@@ -442,31 +442,32 @@ static void put_merged(struct msg *msg, struct slot *slot, struct head *head, st
 {
     /* Remove the old ranges before writing the new ones, which may have the same keys. Each round removes those that
      * one merged range replaces. */
-    struct totals totals = {0};
-    uint32_t old = 0;
+    struct totals merged_totals = {0};
+    uint32_t next_old = 0;
     for (uint32_t i = 0; i < removal->merged_count; i++) {
         assert_in_tests(i == 0 || removal->merged[i - 1].end < removal->merged[i].start);
         assert_in_tests(removal->merged[i].end <= head->last_seq);
-        uint32_t first = old;
-        while (old < removal->old_count && removal->old_starts[old] <= removal->merged[i].end)
-            old++;
-        if (old > first)
-            store_remove_deleted(msg->batch, slot->id, head->channel, &removal->old_starts[first], old - first);
+        uint32_t first_old = next_old;
+        while (next_old < removal->old_count && removal->old_starts[next_old] <= removal->merged[i].end)
+            next_old++;
+        if (next_old > first_old)
+            store_remove_deleted(msg->batch, slot->id, head->channel, &removal->old_starts[first_old],
+                                 next_old - first_old);
     }
-    assert_in_tests(old == removal->old_count); /* each range that leaves the digest also leaves the store */
+    assert_in_tests(next_old == removal->old_count); /* each range that leaves the digest also leaves the store */
 
     for (const struct row_deleted *row = removal->merged; row < removal->merged + removal->merged_count; row++) {
         store_put_deleted(msg->batch, slot->id, head->channel, row);
         slot_digest_add(slot, row_deleted_hash(slot->id, head->channel, row));
-        add_totals(&totals, row);
+        add_totals(&merged_totals, row);
         row_channel_note_deleted_range(&head->row, row);
     }
 
     /* The old deleted ranges leave the digest. So do the messages that are deleted now: all that the new ranges cover,
      * minus what the old ones covered. */
     slot_digest_sub(slot, removal->old_rows_hash);
-    slot_digest_sub(slot, hash128_sub(totals.digest, removal->old_totals.digest));
-    removal->deleted_bytes = totals.bytes - removal->old_totals.bytes;
+    slot_digest_sub(slot, hash128_sub(merged_totals.digest, removal->old_totals.digest));
+    removal->deleted_bytes = merged_totals.bytes - removal->old_totals.bytes;
     head->row.deleted_bytes += removal->deleted_bytes;
     head->row.deleted_count += removal->deleted_count;
 
@@ -517,7 +518,7 @@ static void write_record(struct msg *msg, struct slot *slot, const struct head *
     const struct row_delete_record record = record_of(head, entry->command, removal, entry->index);
     delete_put_record(msg, slot, &record);
     if ((entry->command->flags & COMMAND_ERASE) != 0)
-        slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
+        slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase_index, entry->index);
 }
 
 /* Fills the result of the entry, if the caller of msg_apply wants one. */

@@ -99,7 +99,7 @@ static enum err look_up_target(struct msg *msg, struct slot *slot, const struct 
 
     /* Each seq up to the last one is in a deleted range or has a message. */
     err = rows_find_deleted_range(head_rows(msg, head), edit->seq, &(struct row_deleted){0});
-    ret->result.err = ERR_SEQ_DELETED;
+    ret->result.err = ERR_SEQ_DELETED; /* replaced below if there is a message */
     if (err == OK)
         return OK;
     if (err == ERR_NOT_FOUND)
@@ -196,7 +196,7 @@ static void put_record(struct msg *msg, struct slot *slot, const struct entry *e
 
     /* Ask for an immediate purge. */
     if (record.origin.erases)
-        slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
+        slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase_index, entry->index);
 
     if (entry->result != NULL)
         entry->result->deleted = (struct msg_delete_result){
@@ -237,8 +237,8 @@ enum err edit_check(struct msg *reader, struct slot *slot, const struct command 
     enum err err = look_up_target(reader, slot, command, &target, why);
 
     check_conditions(&target.result, &command->edit, /* is_blocked */ false);
-    bool changes = err == OK && target.result.err == OK && !target.result.duplicate;
-    *ret_sender = changes ? target.row.body.from_uid : BYTES_NONE;
+    bool would_change = err == OK && target.result.err == OK && !target.result.duplicate;
+    *ret_sender = would_change ? target.row.body.from_uid : BYTES_NONE;
     return err;
 }
 
@@ -250,11 +250,11 @@ enum err edit_check(struct msg *reader, struct slot *slot, const struct command 
  *   stepping over all edits in between.
  * - *edits has count_max items. The delete must then end with that message, so this shortens its range, and drops the
  *   later ranges from *ranges_count. */
-static enum err add_edits(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *count, uint32_t *at,
-                          uint32_t count_max, struct edits *edits)
+static enum err add_edits(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *ranges_count,
+                          uint32_t *at, uint32_t count_max, struct edits *edits)
 {
     struct store_iter *iter = store_iter_edits(msg->store, msg->snapshot, head->slot, head->channel, ranges[*at].start,
-                                               ranges[*count - 1].end);
+                                               ranges[*ranges_count - 1].end);
     bool is_found;
     while ((is_found = store_iter_next(iter))) {
         /* Find the range that may contain seq. The iterator ends with the last range, so there is one. */
@@ -270,45 +270,45 @@ static enum err add_edits(struct msg *msg, const struct head *head, struct range
         if (edits->count == count_max) {
             ranges[*at].end = seq;
             ++*at;
-            *count = *at;
+            *ranges_count = *at;
             break;
         }
     }
 
     if (!is_found) /* no range has another edited message */
-        *at = *count;
+        *at = *ranges_count;
     return store_iter_done(iter);
 }
 
-enum err edits_find(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *count, uint32_t steps_max,
-                    struct edits *ret, struct why *why)
+enum err edits_find(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *ranges_count,
+                    uint32_t steps_max, struct edits *ret, struct why *why)
 {
     enum { STEPS_OF_SEEK = 5 };
     enum err err = OK;
 
     /* Each round costs one seek. When the seeks have used up the steps, cut the ranges off. */
-    for (uint32_t at = 0, seeks = 0; err == OK && at < *count && head->row.edited_count > 0; seeks++)
+    for (uint32_t at = 0, seeks = 0; err == OK && at < *ranges_count && head->row.edited_count > 0; seeks++)
         if (seeks == steps_max / STEPS_OF_SEEK && at > 0)
-            *count = at;
+            *ranges_count = at;
         else
-            err = add_edits(msg, head, ranges, count, &at, steps_max, ret);
+            err = add_edits(msg, head, ranges, ranges_count, &at, steps_max, ret);
 
-    assert(*count > 0); /* a delete always makes progress */
+    assert(*ranges_count > 0); /* a delete always makes progress */
     return err == OK ? OK : why_set(why, err, "cannot read the index of edited messages of slot %u", head->slot);
 }
 
 uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, const struct edits *edits,
                       uint64_t last_seq)
 {
-    uint64_t bytes = 0;
+    uint64_t excess_bytes = 0;
     for (uint32_t i = 0; i < edits->count && edits->items[i].seq <= last_seq; i++) {
         assert_in_tests(head->row.edited_count > 0);
         store_remove_edit(msg->batch, slot->id, head->channel, edits->items[i].seq);
         slot_digest_sub(slot, edits->items[i].excess.digest);
-        bytes += edits->items[i].excess.bytes;
+        excess_bytes += edits->items[i].excess.bytes;
         head->row.edited_count--;
     }
 
-    head->row.deleted_bytes += bytes;
-    return bytes;
+    head->row.deleted_bytes += excess_bytes;
+    return excess_bytes;
 }

@@ -127,19 +127,19 @@ void expiry_add_message(struct msg *msg, const struct slot *slot, const struct h
                           .due_ms = due_ms_for(row->timestamp_ms, row->body.expire_s * UINT64_C(1000)),
                           .ttl_from_ms = MSG_NEVER};
     struct retention limits = limits_in_force(slot, head);
-    uint64_t count = head->last_seq - head->row.deleted_count;
+    uint64_t message_count = head->last_seq - head->row.deleted_count;
     store_put_ttl(msg->batch, slot->id, head->channel, seq, row);
     if (row->body.expire_s != 0)
         due.ttl_from_ms = message_expires_ms(&row->body, row->timestamp_ms);
 
     /* Age limits matter only for the first message of an empty channel. In any other channel, an older message has
      * already made the channel due earlier. */
-    if (count == 1) {
+    if (message_count == 1) {
         due.due_ms = MIN(due.due_ms, due_ms_for(row->timestamp_ms, limits.max_age_ms));
         due.due_ms = MIN(due.due_ms, due_ms_for(row->timestamp_ms, limits.max_idle_ms));
     }
 
-    if (retention_is_exceeded(count, limits.max_messages) ||
+    if (retention_is_exceeded(message_count, limits.max_messages) ||
         retention_is_exceeded(head->totals.bytes - head->row.deleted_bytes, limits.max_bytes))
         due.due_ms = DUE_NOW;
 

@@ -54,7 +54,7 @@ struct forget {
     struct channel_trace trace;
     uint64_t name_key;
     bool erases;
-    struct forget_progress at;
+    struct forget_progress progress;
     uint64_t steps;
 };
 
@@ -99,7 +99,7 @@ static enum err keep_last_seq(const struct forget *forget, uint64_t seq)
 enum err forget_seal(struct msg *msg, struct slot *slot, const struct entry *entry, struct channel channel,
                      struct delete_demand demand, struct why *why)
 {
-    if (slot->state.forgotten == 0) /* the slot has never forgotten a channel */
+    if (slot->state.last_forget_index == 0) /* the slot has never forgotten a channel */
         return OK;
 
     struct pseudonym space;
@@ -114,7 +114,7 @@ enum err forget_seal(struct msg *msg, struct slot *slot, const struct entry *ent
     put_forgotten(msg, slot, pseudonym, old, forgotten_sealed(old, demand));
     /* A delta does not carry the rows of pseudonyms. So count this entry as a FORGET: a replica that has missed one
      * gets a full install. */
-    slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.forgotten, entry->index);
+    slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.last_forget_index, entry->index);
     return OK;
 }
 
@@ -124,7 +124,7 @@ enum err forget_find(struct store *store, const struct store_snapshot *snapshot,
     struct slot_state state;
     *ret = (struct forgotten){0};
     enum err err = slot_read_state(store, snapshot, slot, &state, why);
-    if (err != OK || state.forgotten == 0)
+    if (err != OK || state.last_forget_index == 0)
         return err;
 
     struct pseudonym space;
@@ -166,10 +166,10 @@ static enum err anonymize_records(struct forget *forget)
     struct msg *msg = forget->msg;
     struct slot *slot = forget->slot;
     struct store_iter *iter = store_iter_delete_log(msg->store, msg->snapshot, slot->id, &forget->channel,
-                                                    forget->at.record_index + 1, UINT64_MAX);
+                                                    forget->progress.record_index + 1, UINT64_MAX);
     while (forget->steps < FORGET_STEPS_MAX && store_iter_next(iter)) {
         struct row_delete_record record = *store_iter_delete_record(iter);
-        uint64_t blocks = store_count_delete_blocks(&record);
+        uint64_t index_rows = store_count_delete_blocks(&record);
 
         /* Remove the record together with its index rows, whose keys have the name. Then write it again without the
          * name. */
@@ -181,13 +181,13 @@ static enum err anonymize_records(struct forget *forget)
         record.trace = forget->trace;
         put_record(msg, slot, &record);
 
-        forget->at.record_index = record.log_index;
-        forget->steps += 1 + blocks / BLOCKS_PER_STEP;
+        forget->progress.record_index = record.log_index;
+        forget->steps += 1 + index_rows / BLOCKS_PER_STEP;
     }
     return store_iter_done(iter);
 }
 
-/* Moves a dedup row to CHANNEL_FORGOTTEN, which has no real name, and records the progress in forget->at. */
+/* Moves a dedup row to CHANNEL_FORGOTTEN, which has no real name, and records the progress in forget->progress. */
 static void anonymize_dedup_row(struct forget *forget, struct generation *generation, const struct store_row *old)
 {
     struct slot *slot = forget->slot;
@@ -200,8 +200,8 @@ static void anonymize_dedup_row(struct forget *forget, struct generation *genera
     generation->digest = hash128_add(generation->digest, change);
     slot_digest_add(slot, change);
 
-    forget->at.generation = generation->id;
-    forget->at.id = id;
+    forget->progress.generation = generation->id;
+    forget->progress.id = id;
 }
 
 /* Moves the channel's dedup rows of one generation to CHANNEL_FORGOTTEN, until the command has used its
@@ -212,10 +212,10 @@ static enum err anonymize_dedup_rows(struct forget *forget, struct generation *g
         .family = STORE_DEDUP, .slot = forget->slot->id, .channel = &forget->channel, .generation = generation->id};
 
     /* Continue where the previous command has stopped. */
-    if (generation->id < forget->at.generation)
+    if (generation->id < forget->progress.generation)
         return OK;
-    if (generation->id == forget->at.generation)
-        range.from_id = forget->at.id;
+    if (generation->id == forget->progress.generation)
+        range.from_id = forget->progress.id;
 
     struct store_raw *raw = store_raw_open(forget->msg->store, forget->msg->snapshot, &range);
     enum err err = OK;
@@ -368,11 +368,11 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
                             .slot = slot,
                             .channel = head->channel,
                             .erases = command->origin.erases,
-                            .at = head->row.forgotten,
+                            .progress = head->row.forgotten,
                             .trace = {.number = head->row.number,
                                       .token_prefix = command->token_prefix,
                                       .foreign_consumers = command->foreign_consumers},
-                            .name_key = slot->state.forgotten == 0 ? command->name_key : slot->state.name_key};
+                            .name_key = slot->state.last_forget_index == 0 ? command->name_key : slot->state.name_key};
     err = remove_name_from_rows(&forget, head, command, &is_gone);
     if (err != OK) {
         entry_discard(msg);
@@ -386,18 +386,18 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
                                (struct row_purge_marker){entry->index, entry->command->time_ms});
 
     /* Store the progress for the next command, unless the channel is gone. */
-    head->row.forgotten = forget.at;
+    head->row.forgotten = forget.progress;
     if (is_gone)
         put_last_record(&forget, head, entry);
-    else
+    else /* a new log index in the row would make the other commands of the same plan outdated */
         head_put_row(msg, slot, head, head->row.log_index);
 
     /* Update the slot's values. Its first FORGET fixes the key of all pseudonyms. */
-    if (slot->state.forgotten == 0)
+    if (slot->state.last_forget_index == 0)
         slot_put_index(msg, slot, STORE_SLOT_NAME_KEY, &slot->state.name_key, forget.name_key);
-    slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.forgotten, entry->index);
+    slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.last_forget_index, entry->index);
     if ((entry->command->flags & COMMAND_ERASE) != 0)
-        slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
+        slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase_index, entry->index);
     slot->state_changed = true;
 
     /* Remove the name from memory too. forget_check runs this function without msg->recent. */

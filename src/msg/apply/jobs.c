@@ -265,10 +265,10 @@ bool msg_lacks_memory_for(struct msg *msg, struct bytes encoded)
     struct arena arena;
     struct command command;
     arena_init(&arena);
-    bool ret = command_decode(encoded, &arena, &command, NULL) == OK &&
-               selection_count_users(&command.delete_job.selection) > 1;
+    bool has_several_users = command_decode(encoded, &arena, &command, NULL) == OK &&
+                             selection_count_users(&command.delete_job.selection) > 1;
     arena_done(&arena);
-    return ret;
+    return has_several_users;
 }
 
 /* Applies BEGIN. `known` has the stored job with the command's id, if there is one. The command is then a repetition,
@@ -499,7 +499,10 @@ static enum err end_job(struct msg *msg, struct slot *slot, const struct entry *
             return err;
         }
         slot_digest_sub(slot, removed_hash);
-        if (!hash128_is_equal(removed_hash, (struct hash128){0}))
+
+        /* The keys of removed rows have user names, and stay in the files until a purge. */
+        bool has_removed_rows = !hash128_is_equal(removed_hash, (struct hash128){0});
+        if (has_removed_rows)
             store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_NAMES_REMOVED,
                                    (struct row_purge_marker){entry->index, entry->command->time_ms});
     }
@@ -548,7 +551,7 @@ static enum err change_job(struct msg *msg, struct slot *slot, const struct entr
      * users had deleted themselves may still be in the files. It asks again after each later change of its row, because
      * the row can expire only when its last change is purged (msg_find_unpurged_job). */
     if (row.state != DELETE_JOB_RUNNING && row.erases)
-        slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase, entry->index);
+        slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase_index, entry->index);
 
     bool may_keep_name = row.state == DELETE_JOB_RUNNING || row.blocks;
     assert(may_keep_name || row.selection.from_uid.len == 0);
@@ -683,7 +686,7 @@ static const struct row_delete_job *find_by_id(const struct job_rows *jobs, stru
 }
 
 void jobs_count_record(struct msg *msg, const struct job_rows *running, const struct row_delete_record *record,
-                       struct map *counted)
+                       struct map *changed_jobs)
 {
     /* The jobs are in the order in which they began, and most records are older than all of them. */
     if (running->count == 0 || record->log_index < running->rows[0].log_index)
@@ -697,11 +700,11 @@ void jobs_count_record(struct msg *msg, const struct job_rows *running, const st
         return;
 
     /* Change a copy, because jobs_put_counts needs the old row too. */
-    struct row_delete_job *row = map_find_u64(counted, old->log_index);
+    struct row_delete_job *row = map_find_u64(changed_jobs, old->log_index);
     if (row == NULL) {
         row = arena_alloc(&msg->arena, sizeof(*row));
         *row = *old;
-        map_put_u64(counted, old->log_index, row);
+        map_put_u64(changed_jobs, old->log_index, row);
     }
 
     row->deletes++;
@@ -709,11 +712,11 @@ void jobs_count_record(struct msg *msg, const struct job_rows *running, const st
     row->last_index = record->log_index;
 }
 
-void jobs_put_counts(struct msg *msg, struct slot *slot, const struct job_rows *running, const struct map *counted,
+void jobs_put_counts(struct msg *msg, struct slot *slot, const struct job_rows *running, const struct map *changed_jobs,
                      const struct entry *entry)
 {
     for (uint32_t i = 0; i < running->count; i++) {
-        struct row_delete_job *row = map_find_u64(counted, running->rows[i].log_index);
+        struct row_delete_job *row = map_find_u64(changed_jobs, running->rows[i].log_index);
         if (row != NULL)
             put_job(msg, slot, entry, &running->rows[i], row);
     }

@@ -74,9 +74,9 @@ static inline uint64_t job_counted_index(uint64_t log_index, uint64_t last_index
  * record that is about to be removed. If `record` belongs to one of the `running` jobs, this adds it to a copy of that
  * job's row. changed_jobs maps the log index of each job to its copy. */
 void jobs_count_record(struct msg *msg, const struct job_rows *running, const struct row_delete_record *record,
-                       struct map *counted);
+                       struct map *changed_jobs);
 /* Writes the job rows that jobs_count_record has collected in changed_jobs. */
-void jobs_put_counts(struct msg *msg, struct slot *slot, const struct job_rows *running, const struct map *counted,
+void jobs_put_counts(struct msg *msg, struct slot *slot, const struct job_rows *running, const struct map *changed_jobs,
                      const struct entry *entry);
 
 #endif

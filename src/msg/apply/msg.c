@@ -252,14 +252,14 @@ static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *
         entry->result->term = entry->term;
     }
 
-    const struct hash128 digest = slot->applied.digest;
+    const struct hash128 digest_before = slot->applied.digest;
     enum err err = run_command(msg, slot, entry, why);
     if (err == OK) {
         request_purge_of_absent_names(msg, slot, entry);
         err = finish_entry(msg, slot, entry->index, entry->term, why);
     } else { /* the entry may be applied again, so it must have changed nothing */
         assert_in_tests(store_batch_count(msg->batch) == msg->finished_changes);
-        assert_in_tests(hash128_is_equal(slot->applied.digest, digest));
+        assert_in_tests(hash128_is_equal(slot->applied.digest, digest_before));
     }
     if (err == OK && entry->command->kind == COMMAND_FORGET)
         err = msg_apply_flush(msg, why); /* later entries can see a FORGET only in the store */

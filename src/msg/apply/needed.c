@@ -51,9 +51,9 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
 }
 
 /* Makes the reads of a command, without changing anything. */
-static enum err check_command(struct msg *reader, uint32_t id, const struct command *command, struct why *why)
+static enum err check_command(struct msg *reader, uint32_t slot_id, const struct command *command, struct why *why)
 {
-    struct slot slot = slot_for_reading(id);
+    struct slot slot = slot_for_reading(slot_id);
     struct consumers consumers;
     struct head *head;
 
@@ -65,7 +65,7 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
     case COMMAND_SET_RETENTION:
         return head_get(reader, &slot, command->set_retention.channel, &head, why);
     case COMMAND_DELETE_JOB:
-        return job_check(reader, id, &command->delete_job, why);
+        return job_check(reader, slot_id, &command->delete_job, why);
     case COMMAND_FORGET:
         return forget_check(reader, &slot, command, why);
     case COMMAND_CONSUMER:
@@ -73,7 +73,7 @@ static enum err check_command(struct msg *reader, uint32_t id, const struct comm
     case COMMAND_EDIT:
         return edit_check(reader, &slot, command, &(struct bytes){0}, why);
     case COMMAND_RAISE_FLOOR:
-        return check_floor(reader, id, &command->raise_floor, why);
+        return check_floor(reader, slot_id, &command->raise_floor, why);
     case COMMAND_DROP_TTLS:
         return drop_ttls_load(reader, &slot, &command->drop_ttls, why);
     case COMMAND_DROP_SENDERS:
@@ -135,11 +135,11 @@ static enum err read_message(struct msg *reader, struct slot *slot, const struct
     /* With has_head, the apply thread has the head in its cache, so its rows need not be read. But this thread must not
      * use that cache. It uses a dummy instead, which claims that the channel has deletes and has used all seqs, so that
      * the lookups below skip no read. */
-    struct head cached = {.slot = slot->id,
-                          .channel = part->channel,
-                          .exists = true,
-                          .row = {.deleted_count = 1, .last_seq = MSG_SEQ_MAX}};
-    struct head *head = &cached;
+    struct head dummy = {.slot = slot->id,
+                         .channel = part->channel,
+                         .exists = true,
+                         .row = {.deleted_count = 1, .last_seq = MSG_SEQ_MAX}};
+    struct head *head = &dummy;
 
     struct dedup_hit hit;
     struct original_found found = {0};
@@ -166,23 +166,23 @@ static enum err read_slot(struct msg *reader, uint32_t slot, struct why *why)
     return err == OK ? jobs_check_load(reader, slot, why) : err;
 }
 
-enum err msg_read_missing(struct msg *msg, uint32_t id, struct bytes encoded, const struct msg_missing *missing,
+enum err msg_read_missing(struct msg *msg, uint32_t slot_id, struct bytes encoded, const struct msg_missing *missing,
                           uint32_t share, uint32_t shares, struct why *why)
 {
     struct msg reader;
     struct command command;
-    struct slot slot = slot_for_reading(id);
+    struct slot slot = slot_for_reading(slot_id);
     reader_open(&reader, msg);
 
-    enum err err = slot_read_state(reader.store, reader.snapshot, id, &slot.state, why);
+    enum err err = slot_read_state(reader.store, reader.snapshot, slot_id, &slot.state, why);
     if (err == OK && !missing->is_slot_open)
-        err = read_slot(&reader, id, why);
+        err = read_slot(&reader, slot_id, why);
     if (err == OK && encoded.len > 0)
         err = command_decode(encoded, &reader.arena, &command, why);
 
     /* Without a list of missing messages, read all that the command needs. */
     if (err == OK && encoded.len > 0 && missing->count == 0)
-        err = check_command(&reader, id, &command, why);
+        err = check_command(&reader, slot_id, &command, why);
 
     /* Otherwise read this thread's share of the list. */
     uint64_t first = (uint64_t)missing->count * share / shares;

@@ -28,13 +28,13 @@ static void raise_to(struct msg *msg, struct slot *slot, enum store_slot_key key
         slot_put_index(msg, slot, key, recorded, index);
 }
 
-/* Writes a proof: all nodes have purged the deletes of `scope` up to the log index `purged`. */
+/* Writes a proof: all nodes have purged the deletes of `scope` up to the log index purged_index. */
 static void put_row(struct msg *msg, struct slot *slot, const struct entry *entry, enum purge_scope scope,
-                    uint64_t purged)
+                    uint64_t purged_index)
 {
-    assert(purged < entry->index);
+    assert(purged_index < entry->index);
     const struct row_proof row = {.scope = (uint8_t)scope,
-                                  .purged = purged,
+                                  .purged = purged_index,
                                   .log_index = entry->index,
                                   .time_ms = entry->command->time_ms,
                                   .replicas = entry->command->proof.replicas};
@@ -86,8 +86,8 @@ struct proof_removal {
     struct store_batch *batch;
     uint32_t slot;
     uint64_t floor;
-    struct row_proof previous; /* log_index 0: none */
-    struct hash128 gone;       /* the sum of the hashes of the removed proofs */
+    struct row_proof previous;   /* log_index 0: none */
+    struct hash128 removed_hash; /* the sum of the hashes of the removed proofs */
 };
 
 /* The visitor of proofs_remove_old. It gets the proofs up to the floor in order, and removes the one before each. So
@@ -99,7 +99,7 @@ static bool remove_previous(void *arg, const struct row_proof *row)
         return false;
 
     if (removal->previous.log_index != 0 && removal->batch != NULL) {
-        removal->gone = hash128_add(removal->gone, row_proof_hash(removal->slot, &removal->previous));
+        removal->removed_hash = hash128_add(removal->removed_hash, row_proof_hash(removal->slot, &removal->previous));
         store_remove_proof(removal->batch, removal->slot, &removal->previous);
     }
     removal->previous = *row;
@@ -107,7 +107,7 @@ static bool remove_previous(void *arg, const struct row_proof *row)
 }
 
 enum err proofs_remove_old(struct store *store, struct store_batch *batch, uint32_t slot, uint64_t floor,
-                           struct hash128 *ret_gone, struct why *why)
+                           struct hash128 *ret_removed_hash, struct why *why)
 {
     struct proof_removal removal = {.batch = batch, .slot = slot, .floor = floor};
     enum err err = OK;
@@ -116,7 +116,7 @@ enum err proofs_remove_old(struct store *store, struct store_batch *batch, uint3
         err = store_visit_proofs(store, NULL, slot, scope, /* from the first */ 0, remove_previous, &removal);
     }
 
-    *ret_gone = removal.gone;
+    *ret_removed_hash = removal.removed_hash;
     return err == OK ? OK : why_set(why, err, "cannot read the proofs of slot %u", slot);
 }
 

@@ -17,6 +17,6 @@ MUST_USE enum err proofs_find(struct store *store, const struct store_snapshot *
  * NULL to only read the rows, which finds damage before a command is logged.
  * Errors: those of store_visit_proofs */
 MUST_USE enum err proofs_remove_old(struct store *store, struct store_batch *batch, uint32_t slot, uint64_t floor,
-                                    struct hash128 *ret_gone, struct why *why);
+                                    struct hash128 *ret_removed_hash, struct why *why);
 
 #endif

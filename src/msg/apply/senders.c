@@ -50,7 +50,7 @@ struct sender_row {
 struct drop_plan {
     struct sender_row *senders; /* in msg->arena; each name once */
     uint32_t count;
-    uint64_t removable; /* see senders_find_removable */
+    uint64_t removable_index; /* rows that were marked as idle up to this log index may be removed */
 };
 
 /* Removing such a row would hide nothing, because the channel's id still has the name. And a job that forgets the
@@ -71,16 +71,16 @@ enum err senders_find_removable(struct channel_rows rows, const struct slot_stat
     /* An idle mark must be older than all delete records that the channel still has. */
     struct store_iter *iter = store_iter_delete_log(rows.store, rows.snapshot, rows.slot, &rows.channel,
                                                     floor_skip_removed(state->floor, 0) + 1, UINT64_MAX);
-    uint64_t removable = store_iter_next(iter) ? store_iter_delete_record(iter)->log_index - 1 : UINT64_MAX;
+    uint64_t removable_index = store_iter_next(iter) ? store_iter_delete_record(iter)->log_index - 1 : UINT64_MAX;
     enum err err = store_iter_done(iter);
 
     /* The deletes before such a mark have left the delete log, so they are at or below the floor. They must be purged
      * too. That is certain if the purges have reached the floor, and otherwise only if they have reached the mark. */
     if (state->proven.purged < state->floor.index)
-        removable = MIN(removable, state->proven.purged);
+        removable_index = MIN(removable_index, state->proven.purged);
 
     if (err == OK)
-        *ret = removable;
+        *ret = removable_index;
     return err;
 }
 
@@ -153,7 +153,7 @@ static enum err read_plan(struct msg *msg, struct slot *slot, const struct comma
     if (err == OK)
         err = find_recent_senders(msg, head, command->through_seq, ret, by_name);
     if (err == OK)
-        err = senders_find_removable(head_rows(msg, head), &slot->state, &ret->removable);
+        err = senders_find_removable(head_rows(msg, head), &slot->state, &ret->removable_index);
     map_free(by_name, NULL);
 
     return err == OK ? OK : why_set(why, err, "cannot read the senders of a channel in slot %u", slot->id);
@@ -211,7 +211,7 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
         /* The first command that names a row marks it. A later one removes it, once the mark is old enough. */
         if (!sender->row.is_idle) {
             mark_row_idle(msg, slot, entry, sender);
-        } else if (sender->row.idle_index <= plan.removable) {
+        } else if (sender->row.idle_index <= plan.removable_index) {
             remove_row(msg, slot, command->channel, sender);
             has_removed = true;
         }
@@ -227,7 +227,7 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
      * cannot say which rows are gone, so a replica that has missed it must get all user rows anew. */
     if (has_removed) {
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_NAMES_REMOVED, marker);
-        slot_put_index(msg, slot, STORE_SLOT_SENDERS_DROPPED, &slot->state.senders_dropped, entry->index);
+        slot_put_index(msg, slot, STORE_SLOT_SENDERS_DROPPED, &slot->state.senders_dropped_index, entry->index);
     }
     return OK;
 }

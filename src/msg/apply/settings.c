@@ -69,10 +69,10 @@ static void put_floor(struct msg *msg, struct slot *slot, struct floor floor)
 
 struct floor floor_raised(struct floor old, const struct command_raise_floor *command, uint64_t index)
 {
-    uint64_t floor = MIN(command->floor, index); /* later records do not exist yet */
+    uint64_t floor_index = MIN(command->floor, index); /* later records do not exist yet */
     /* The command can keep the records of requested deletes from a log index on. Neither floor ever goes back. */
-    uint64_t requested = command->keeps_from == 0 ? floor : MIN(floor, command->keeps_from - 1);
-    return (struct floor){MAX(old.index, floor), MAX(old.requested, requested), old.kept_count};
+    uint64_t requested_index = command->keeps_from == 0 ? floor_index : MIN(floor_index, command->keeps_from - 1);
+    return (struct floor){MAX(old.index, floor_index), MAX(old.requested, requested_index), old.kept_count};
 }
 
 bool floor_removes(struct floor floor, const struct row_delete_record *record)
@@ -106,9 +106,9 @@ enum err floor_read_jobs(struct msg *msg, uint32_t slot, struct floor old, struc
 }
 
 /* Raises the slot's floor to `floor`, and removes the delete records, proofs and ended jobs that it passes. Adds the
- * number of removed records to *ret_removed. */
+ * number of removed records to *removed_count. */
 static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor floor, const struct entry *entry,
-                            uint64_t *ret_removed, struct why *why)
+                            uint64_t *removed_count, struct why *why)
 {
     struct expired_jobs expired;
     struct job_rows running;
@@ -121,7 +121,7 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
     /* Remove the records. The progress of a running job is counted from its records, so its row takes over the counts
      * of those that go. */
     struct hash128 removed_hash = {0};
-    struct map *counted = map_new();
+    struct map *changed_jobs = map_new();
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
         struct range range = floor_part(slot->state.floor, floor, part);
         struct store_iter *iter = store_iter_delete_log(msg->store, NULL, slot->id, NULL, range.start, range.end);
@@ -136,10 +136,10 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
             removed_hash = hash128_add(removed_hash, row_delete_record_hash(slot->id, record));
             store_remove_delete_record(msg->batch, slot->id, record);
             if (delete_is_requested(&record->origin))
-                jobs_count_record(msg, &running, record, counted);
+                jobs_count_record(msg, &running, record, changed_jobs);
             if (part == FLOOR_PART_KEPT) /* an earlier floor has kept this record */
                 floor.kept_count--;
-            ++*ret_removed;
+            ++*removed_count;
         }
         err = store_iter_done(iter);
     }
@@ -153,9 +153,9 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
         removed_hash = hash128_add(removed_hash, proofs_hash);
         removed_hash = hash128_add(removed_hash, jobs_remove(msg->batch, slot->id, &expired.removed));
         jobs_renew(msg, slot, &expired.renewed, entry);
-        jobs_put_counts(msg, slot, &running, counted, entry);
+        jobs_put_counts(msg, slot, &running, changed_jobs, entry);
     }
-    map_free(counted, NULL);
+    map_free(changed_jobs, NULL);
 
     if (err != OK) {
         entry_discard(msg);
@@ -164,8 +164,8 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
 
     slot_digest_sub(slot, removed_hash);
     put_floor(msg, slot, floor);
-    assert_in_tests(*ret_removed + floor.kept_count <= slot->state.delete_records);
-    slot->state.delete_records -= *ret_removed;
+    assert_in_tests(*removed_count + floor.kept_count <= slot->state.delete_records);
+    slot->state.delete_records -= *removed_count;
     slot->state_changed = true;
     return OK;
 }
@@ -173,14 +173,14 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
 enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     struct floor old = slot->state.floor, floor = floor_raised(old, &entry->command->raise_floor, entry->index);
-    uint64_t removed = 0;
+    uint64_t removed_count = 0;
     enum err err = OK;
     if (floor.index > old.index || floor.requested > old.requested)
-        err = raise_floor(msg, slot, floor, entry, &removed, why);
+        err = raise_floor(msg, slot, floor, entry, &removed_count, why);
 
     if (err == OK && entry->result != NULL) {
         entry->result->floor = floor.index;
-        entry->result->removed = removed;
+        entry->result->removed = removed_count;
     }
     return err;
 }

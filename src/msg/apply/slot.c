@@ -136,14 +136,14 @@ struct hash128 msg_slot_value_hash(uint32_t slot, enum store_slot_key key, struc
     return slot_value_hash(slot, key, value);
 }
 
-void slot_put_index(struct msg *msg, struct slot *slot, enum store_slot_key key, uint64_t *at, uint64_t index)
+void slot_put_index(struct msg *msg, struct slot *slot, enum store_slot_key key, uint64_t *cached, uint64_t index)
 {
     assert(store_is_replicated_key(key)); /* no other value belongs in the digest */
 
     /* A value of 0 is not stored, and so is not in the digest. */
     struct buf buf = BUF_INIT;
-    if (*at != 0) {
-        buf_put_le64(&buf, *at);
+    if (*cached != 0) {
+        buf_put_le64(&buf, *cached);
         slot_digest_sub(slot, slot_value_hash(slot->id, key, buf_bytes(&buf)));
         buf_clear(&buf);
     }
@@ -153,7 +153,7 @@ void slot_put_index(struct msg *msg, struct slot *slot, enum store_slot_key key,
     store_put_slot_value(msg->batch, slot->id, key, buf_bytes(&buf));
     buf_done(&buf);
 
-    *at = index;
+    *cached = index;
 }
 
 /* Describes in `why` that the value `name` cannot be decoded. Returns ERR_CORRUPT. */
@@ -246,18 +246,19 @@ enum err slot_read_state(struct store *store, const struct store_snapshot *snaps
 
     enum err err = slot_read_floor(store, snapshot, slot, &state.floor, why);
     if (err == OK)
-        err = read_number(store, snapshot, slot, STORE_SLOT_ERASE, "erase", &value, &state.erase, why);
+        err = read_number(store, snapshot, slot, STORE_SLOT_ERASE, "erase", &value, &state.erase_index, why);
     if (err == OK)
         err = read_number(store, snapshot, slot, STORE_SLOT_SEQ_BASE, "seq base", &value, &state.seq_base, why);
     if (err == OK && state.seq_base > SEQ_BASE_MAX)
         err = bad_value(slot, "seq base", why);
     if (err == OK)
-        err = read_number(store, snapshot, slot, STORE_SLOT_FORGOTTEN, "forgotten", &value, &state.forgotten, why);
-    if (err == OK && state.forgotten != 0)
+        err = read_number(store, snapshot, slot, STORE_SLOT_FORGOTTEN, "forgotten", &value, &state.last_forget_index,
+                          why);
+    if (err == OK && state.last_forget_index != 0)
         err = read_number(store, snapshot, slot, STORE_SLOT_NAME_KEY, "name key", &value, &state.name_key, why);
     if (err == OK)
         err = read_number(store, snapshot, slot, STORE_SLOT_SENDERS_DROPPED, "senders dropped", &value,
-                          &state.senders_dropped, why);
+                          &state.senders_dropped_index, why);
     if (err == OK)
         err = slot_read_proven(store, snapshot, slot, &state.proven, why);
 

@@ -60,11 +60,11 @@ struct floor {
 /* The stored values of a slot, decoded. slot.c describes them. */
 struct slot_state {
     struct floor floor;
-    uint64_t erase;           /* deletes up to this log index are to be purged now */
-    uint64_t seq_base;        /* the first message of a channel gets the seq after this one */
-    uint64_t forgotten;       /* log index of the last FORGET that changed rows; 0: none */
-    uint64_t name_key;        /* the key of pseudonyms (store/forgotten.h); set by the first FORGET */
-    uint64_t senders_dropped; /* log index of the last DROP_SENDERS that removed user rows; 0: none */
+    uint64_t erase_index;           /* deletes up to this log index are to be purged now */
+    uint64_t seq_base;              /* the first message of a channel gets the seq after this one */
+    uint64_t last_forget_index;     /* log index of the last FORGET that changed rows; 0: none */
+    uint64_t name_key;              /* the key of pseudonyms (store/forgotten.h); set by the first FORGET */
+    uint64_t senders_dropped_index; /* log index of the last DROP_SENDERS that removed user rows; 0: none */
     struct msg_proven proven;
     uint64_t channels, delete_records;
     uint64_t members_revision; /* revision of the member table; 0: there is none */
@@ -206,9 +206,9 @@ void slot_digest_sub(struct slot *slot, struct hash128 hash);
 struct bytes slot_encode_generations(const struct slot_state *state, struct arena *arena);
 /* Returns the value of STORE_SLOT_STATE. */
 struct bytes slot_encode_counts(const struct slot_state *state, struct arena *arena);
-/* Writes the number `index` as the slot value `key`, such as STORE_SLOT_ERASE, and updates the digest. *at is the copy
+/* Writes the number `index` as the slot value `key`, such as STORE_SLOT_ERASE, and updates the digest. *cached is the copy
  * of that value in slot->state: it must have the old number, and gets the new one. */
-void slot_put_index(struct msg *msg, struct slot *slot, enum store_slot_key key, uint64_t *at, uint64_t index);
+void slot_put_index(struct msg *msg, struct slot *slot, enum store_slot_key key, uint64_t *cached, uint64_t index);
 /* Returns the hash that a slot value adds to the digest. The value must be stored, and belong in the digest. */
 struct hash128 slot_value_hash(uint32_t slot, enum store_slot_key key, struct bytes value);
 /* Reads the stored values of a slot. snapshot NULL: the newest ones. */
@@ -389,9 +389,9 @@ struct edits {
     uint32_t count, capacity;
 };
 /* Finds the edited messages in the ranges of a delete, and changes no row. To bound the work, it stops after about
- * steps_max edited messages. It then cuts the ranges off at that point, by lowering *count and the end of the last
+ * steps_max edited messages. It then cuts the ranges off at that point, by lowering *ranges_count and the end of the last
  * range. */
-MUST_USE enum err edits_find(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *count,
+MUST_USE enum err edits_find(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *ranges_count,
                              uint32_t steps_max, struct edits *ret, struct why *why);
 /* Completes a delete for its edited messages up to last_seq. The delete has subtracted only their first versions from
  * the digest and the channel's size. This subtracts their excess too, and removes them from the index of edited

@@ -18,7 +18,6 @@
  * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
  * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
  * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
- * - An *undo* is a restore from a backup that takes back chosen deletes.
  * - A *delta* copies the changed rows of a slot to a replica that is far behind.
  */
 #include "msg/apply/users.h"
@@ -286,18 +285,18 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
 
     /* Find what user_look_up has learned about the row. A row that is in the filter needs no change, unless a job
      * runs. */
-    uint64_t last_job = last_job_index(msg, slot, from_uid);
+    uint64_t job_index = last_job_index(msg, slot, from_uid);
     struct hash128 hash = pair_hash(msg, slot->id, head->channel, from_uid);
     struct known_user *known = find_known(msg, hash);
     if (known == NULL) {
-        if (last_job == 0 && filter_has(msg, hash))
+        if (job_index == 0 && filter_has(msg, hash))
             return;
         known = add_known(msg, hash); /* user_look_up adds no known_user for a new channel */
     }
 
     /* The row must be written if it is new, if it is idle, or if a job of the user has begun since its last write. */
-    bool is_current = known->exists && known->row.log_index >= last_job;
-    if (is_current && !known->row.is_idle)
+    bool is_written_since_job = known->exists && known->row.log_index >= job_index;
+    if (is_written_since_job && !known->row.is_idle)
         return;
 
     assert_in_tests(user_row_changed_index(&known->row) <= index); /* a delta keeps the row that has changed last */
@@ -311,7 +310,7 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
 
     /* If the row is written only to clear its idle mark, it keeps its log_index. Ended jobs refer to user rows by an id
      * that depends on it (user_row_id). */
-    if (!is_current)
+    if (!is_written_since_job)
         known->row.log_index = index;
     if (known->row.is_idle) {
         known->row.is_idle = false;
@@ -388,16 +387,16 @@ static bool is_selected_row(const struct row_delete_job *job, struct channel cha
     return row->log_index < job->log_index && selection_has_channel(&job->selection, channel);
 }
 
-enum err user_channels_list(struct store *store, uint32_t slot, const struct row_delete_job *row, uint32_t count_max,
+enum err user_channels_list(struct store *store, uint32_t slot, const struct row_delete_job *job, uint32_t count_max,
                             struct buf *ids, struct why *why)
 {
     uint32_t count = 0;
-    for (struct bytes users = row->selection.from_uid, name; count < count_max && selection_next_user(&users, &name);) {
+    for (struct bytes users = job->selection.from_uid, name; count < count_max && selection_next_user(&users, &name);) {
         struct store_iter *iter = store_iter_user_channels(store, NULL, slot, name, (struct channel){0});
         while (count < count_max && store_iter_next(iter)) {
             struct bytes from_uid;
             const struct row_user_channel *found = store_iter_user_channel_row(iter, &from_uid);
-            if (is_selected_row(row, store_iter_channel(iter), found)) {
+            if (is_selected_row(job, store_iter_channel(iter), found)) {
                 buf_put_le64(ids, user_row_id(found));
                 count++;
             }
@@ -411,21 +410,22 @@ enum err user_channels_list(struct store *store, uint32_t slot, const struct row
 }
 
 enum err user_channels_remove(struct store *store, struct store_batch *batch, uint32_t slot,
-                              const struct row_delete_job *row, struct hash128 *ret_gone, struct why *why)
+                              const struct row_delete_job *job, struct hash128 *ret_removed_hash, struct why *why)
 {
-    *ret_gone = (struct hash128){0};
-    if (!job_covers_whole_users(row))
+    *ret_removed_hash = (struct hash128){0};
+    if (!job_covers_whole_users(job))
         /* A job with a time limit leaves the later messages of its users, and these still need their rows. */
         return OK;
 
-    for (struct bytes users = row->selection.from_uid, name; selection_next_user(&users, &name);) {
+    for (struct bytes users = job->selection.from_uid, name; selection_next_user(&users, &name);) {
         struct store_iter *iter = store_iter_user_channels(store, NULL, slot, name, (struct channel){0});
         while (store_iter_next(iter)) {
             struct bytes from_uid;
             const struct row_user_channel *found = store_iter_user_channel_row(iter, &from_uid);
             struct channel channel = store_iter_channel(iter);
-            if (is_selected_row(row, channel, found)) {
-                *ret_gone = hash128_add(*ret_gone, row_user_channel_hash(slot, channel, from_uid, found));
+            if (is_selected_row(job, channel, found)) {
+                *ret_removed_hash =
+                    hash128_add(*ret_removed_hash, row_user_channel_hash(slot, channel, from_uid, found));
                 store_remove_user_channel(batch, slot, from_uid, channel);
             }
         }

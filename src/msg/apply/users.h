@@ -35,11 +35,12 @@ static inline bool job_covers_whole_users(const struct row_delete_job *row)
 }
 /* Lists the user rows that a job selects: those of its users in its channels that were last written before the job
  * began. Appends the user_row_id of each to `ids`, as le64. Stops after count_max of them. */
-MUST_USE enum err user_channels_list(struct store *store, uint32_t slot, const struct row_delete_job *row,
+MUST_USE enum err user_channels_list(struct store *store, uint32_t slot, const struct row_delete_job *job,
                                      uint32_t count_max, struct buf *ids, struct why *why);
 /* Removes the user rows of a finished job's users, for the selected channels in which they have written nothing since
  * the job began. Sets *ret_removed_hash to the sum of the hashes of the removed rows. */
 MUST_USE enum err user_channels_remove(struct store *store, struct store_batch *batch, uint32_t slot,
-                                       const struct row_delete_job *row, struct hash128 *ret_gone, struct why *why);
+                                       const struct row_delete_job *job, struct hash128 *ret_removed_hash,
+                                       struct why *why);
 
 #endif

@@ -148,12 +148,12 @@ static enum err find_forgotten(struct msg_backup *backup, struct why *why)
 {
     struct msg_source *source = backup->source;
 
-    /* state.forgotten is the log index of the last command that has removed the name of a channel. */
-    if (source->state.forgotten <= backup->since)
+    /* state.last_forget_index is the log index of the last command that has removed the name of a channel. */
+    if (source->state.last_forget_index <= backup->since)
         return OK;
 
     struct store_iter *iter = store_iter_delete_log(source->store, source->snapshot, source->slot, /* channel */ NULL,
-                                                    backup->since + 1, source->state.forgotten);
+                                                    backup->since + 1, source->state.last_forget_index);
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         if (record->trace.is_last) /* this record has removed the channel itself */

@@ -54,7 +54,7 @@ static enum err find_first_base(struct msg_source *source, struct why *why)
 {
     /* A delta needs the delete records since the base. And it cannot report that a channel was removed together with
      * its name (FORGET), because no row names that channel any more. */
-    source->first_base = MAX(source->state.floor.index, source->state.forgotten);
+    source->first_base = MAX(source->state.floor.index, source->state.last_forget_index);
     const struct job_range ended = jobs_changed_after(source->first_base);
     enum err err = store_visit_jobs(source->store, source->snapshot, source->slot, ended, note_last_job_change,
                                     &source->last_job_change);

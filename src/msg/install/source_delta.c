@@ -55,7 +55,7 @@ static void assert_delta_is_possible(const struct msg_source *source)
 {
     assert(source->kind == MSG_INSTALL_DELTA);
     assert(source->base >= source->state.floor.index);
-    assert(source->base >= source->state.forgotten);
+    assert(source->base >= source->state.last_forget_index);
     assert(source->base <= source->applied.index);
 }
 
@@ -445,7 +445,8 @@ static bool receiver_needs(const struct msg_source *source, const struct store_r
         return row->delete_job.changed_index > source->base;
 
     /* An ended job or a DROP_SENDERS may have removed user rows. The receiver then needs all that are left. */
-    bool may_have_removed_rows = source->last_job_change > source->base || source->state.senders_dropped > source->base;
+    bool may_have_removed_rows =
+        source->last_job_change > source->base || source->state.senders_dropped_index > source->base;
     return may_have_removed_rows || user_row_changed_index(&row->user_channel) > source->base;
 }
 

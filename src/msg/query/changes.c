@@ -220,7 +220,7 @@ static enum err add_forgotten_seqs(struct changes_lookup *lookup, struct why *wh
     struct msg_position *at = &lookup->at;
     struct view *view = &lookup->view;
     enum err err = load_slot_state(lookup, why);
-    if (err != OK || lookup->state.forgotten <= at->index)
+    if (err != OK || lookup->state.last_forget_index <= at->index)
         return err;
 
     struct msg snapshot_reader = {.store = view->store, .snapshot = view->snapshot};
@@ -421,7 +421,7 @@ static enum err add_unrecorded_deletes(struct changes_lookup *lookup, struct why
      * seqs lie before this channel's first visible message, so the reader must drop those. */
     if (lookup->state.floor.index > lookup->at.index)
         lookup->change->more = true; /* the floor has passed scan_index during the scan: scan again */
-    else if (lookup->state.forgotten > lookup->at.index)
+    else if (lookup->state.last_forget_index > lookup->at.index)
         add_deleted_seqs(lookup, 1, view->first_seq == 0 ? view->last_seq : view->first_seq - 1);
     return OK;
 }

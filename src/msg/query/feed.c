@@ -394,7 +394,7 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
 
     /* No channel is left, so this phase is complete. */
     if (batch.count == 0) {
-        bool has_forgotten = scan->repairs && walk->state.forgotten > walk->at.index;
+        bool has_forgotten = scan->repairs && walk->state.last_forget_index > walk->at.index;
         begin_phase(walk, has_forgotten ? FEED_NUMBERS : FEED_NO_SCAN);
         return OK;
     }
@@ -510,7 +510,7 @@ static enum err read_events(struct feed_walk *walk, struct why *why)
     if (scan->forgotten > view->applied.index)
         walk->at = (struct feed_progress){.index = walk->at.index};
     if (scan->phase != FEED_NO_SCAN)
-        walk->at.scan.forgotten = MAX(scan->forgotten, walk->state.forgotten);
+        walk->at.scan.forgotten = MAX(scan->forgotten, walk->state.last_forget_index);
 
     switch ((enum feed_phase)scan->phase) {
     case FEED_NO_SCAN:

@@ -719,7 +719,7 @@ enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *
     *ret = (struct msg_unproven){.proven = state.proven,
                                  .unapplied = unapplied.index,
                                  .unpurged = unpurged.index,
-                                 .unerased = state.erase > state.proven.erased ? state.proven.erased + 1 : 0,
+                                 .unerased = state.erase_index > state.proven.erased ? state.proven.erased + 1 : 0,
                                  .job_ms = unapplied.job_ms};
     return err;
 }
