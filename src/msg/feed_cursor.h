@@ -44,7 +44,8 @@ struct feed_scan {
     uint64_t number;
     /* FEED_CHANNELS: the position within channel `number`; all zero: that channel is complete */
     struct msg_position position;
-    uint64_t forgotten; /* the highest log index of a FORGET that any replica had applied when it served the scan */
+    /* the highest log index of a FORGET that any replica had applied when it served the scan */
+    uint64_t forgotten;
 };
 
 /* Values of feed_cursor.origin. A feed that begins at the stored cursor of a consumer has a hash that identifies the

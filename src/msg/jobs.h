@@ -30,9 +30,10 @@ bool msg_lacks_memory_for(struct msg *msg, struct bytes encoded);
 /* Returns whether a job with `erase` is running in some slot of this node. */
 bool msg_has_running_erasure(struct msg *msg);
 
-/* Finds how far the floor of requested deletes may rise from `floor` to remove old jobs: up to max_index, and no
- * further than the first job that last changed between young_ms and now_ms. Reads a limited number of jobs. Sets *ret
- * to the changed_index of the last job that is older than young_ms, or to 0. Errors: those of the store */
+/* Finds the log index to which the floor should rise to remove old jobs. It looks at a limited number of the ended jobs
+ * whose last change is in (floor, max_index], in the order of these changes. A job is old if that change was before
+ * young_ms. The search stops at the first job that has changed between young_ms and now_ms.
+ * Sets *ret to the changed_index of the last old job; 0: there is none. Errors: those of the store */
 MUST_USE enum err msg_find_old_jobs(struct msg *msg, uint32_t slot, uint64_t floor, uint64_t max_index,
                                     uint64_t young_ms, uint64_t now_ms, uint64_t *ret);
 
@@ -51,9 +52,10 @@ struct msg_awaited {
     uint64_t index; /* 0: there is none */
     bool is_proven;
 };
-/* Finds the first entry for whose certificate of erasure a client may still wait, because its proof is missing or
- * recent. Such an entry is the last change of an ended job, or a delete or an edit with `erase`. Reads the delete
- * records that lack an older proof, so the caller must limit their number with max_index. Errors: those of the store */
+/* Finds the first log entry that the floor should not pass yet, because a client may still fetch its certificate of
+ * erasure (the signed statement that all nodes have purged it). Such an entry is the last change of an ended job, or a
+ * delete or an edit with `erase`, whose purge is not proven yet, or only recently. Only query->max_index limits the
+ * number of delete records that this reads. Errors: those of the store */
 MUST_USE enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query, struct msg_awaited *ret);
 
 /* Reads what the slot has recorded about the delete, or the end of a job, at log_index, which is at least 1.
@@ -71,7 +73,7 @@ struct msg_unproven {
     uint64_t unerased; /* proven.erased + 1 if an erasure waits for its proof; otherwise 0 */
     uint64_t job_ms;   /* since when the first job that has changed above proven.applied waits; 0: none */
 };
-/* Fills *ret for one slot. Errors: those of the store */
+/* Finds the first deletes and ends of jobs in a slot that are not proven yet. Errors: those of the store */
 MUST_USE enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *ret);
 
 #endif

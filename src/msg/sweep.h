@@ -36,7 +36,7 @@ void msg_sweep_free(struct msg_sweep *sweep); /* NULL is allowed */
  * Errors: ERR_CORRUPT  the index of users or a value of the slot cannot be read; ERR_DISK_FAILED.
  *         After an error the sweep can only be freed. */
 MUST_USE enum err msg_sweep_step(struct msg_sweep *sweep, struct msg_swept *ret, struct why *why);
-/* Reports that the command of the last step was proposed. */
+/* Reports that the command of the last step was proposed. The sweep then drops its users, and goes on to the next. */
 void msg_sweep_confirm(struct msg_sweep *sweep);
 
 #endif

@@ -144,7 +144,7 @@ static enum err find_last_stored_by(struct view *view, uint64_t to, uint64_t ind
     uint64_t low = MAX(view->first_seq, 1), high = MIN(to, view->last_seq), step = 0;
     *ret = 0;
     while (low <= high) {
-        /* Look `step` seqs below `high`, but never below the middle of the remaining interval. */
+        /* Look 0, 1, 3, 7, ... seqs below `high`, but never below the middle of the remaining interval. */
         uint64_t middle = high - MIN(step, (high - low) / 2);
         struct found_message message;
         enum err err = rows_find_before(view_rows(view), middle, &view->scratch, &message);
@@ -187,6 +187,7 @@ static enum err check_unchanged(struct changes_lookup *lookup, bool *ret, struct
     if (!view->exists || at->seq == MSG_SEQ_MAX)
         return OK;
 
+    /* Each delete and edit writes the channel row. */
     bool row_is_newer = view->row.log_index > at->index || view->row.last_seq > at->seq;
     if (row_is_newer)
         return OK;
@@ -224,8 +225,8 @@ static enum err add_forgotten_seqs(struct changes_lookup *lookup, struct why *wh
         return err;
 
     struct msg snapshot_reader = {.store = view->store, .snapshot = view->snapshot};
-    /* Find the last seq of the forgotten channel. at->seq is not enough: a client can also hold later messages,
-     * which it has sent itself. */
+    /* Find the last seq of the forgotten channel, which forget_seq_base gives for a slot_base of 0. at->seq is not
+     * enough: a client can also hold later messages, which it has sent itself. */
     uint64_t forgotten_last_seq = 0;
     err = forget_seq_base(&snapshot_reader, view->slot, view->channel, lookup->state.name_key, /* slot_base */ 0,
                           &forgotten_last_seq, why);
@@ -235,19 +236,21 @@ static enum err add_forgotten_seqs(struct changes_lookup *lookup, struct why *wh
     return err;
 }
 
-/* Handles the edit of message `seq` by the entry at `index`. It adds the current version to `edited`, unless the reader
- * will reach a later entry that has edited or deleted the message. A seq after the reader's position is left out,
- * because the reader will get that message in `messages`. With `newest` it is added anyway, because `messages` may skip
- * it. */
+/* Tells the reader of the edit of message `seq` at the log index edit_index. Normally this adds the message's current
+ * version to change->edited. */
 static enum err add_edited_message(struct changes_lookup *lookup, uint64_t seq, uint64_t index)
 {
     struct view *view = &lookup->view;
     struct msg_change *change = lookup->change;
     struct row_message row;
+    /* A message after the reader's position will come in change->messages, in its current version. With `newest` that
+     * is not certain, because older messages may be left out. */
     if (seq > lookup->at.seq && !lookup->query->newest)
         return OK;
 
-    /* The message may be gone. If its delete can be after through_index, no record of this answer reports it. */
+    /* The message may have been deleted since. Normally the record of that delete tells the reader. But the reader gets
+     * no records after through_index, and must not keep the old text. So if the delete can be that late, report it
+     * here. The channel row has the log index of the last delete, or a later one. */
     enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     bool may_miss_delete = view->row.log_index > lookup->through_index;
     if (err == ERR_NOT_FOUND && may_miss_delete)
@@ -255,7 +258,8 @@ static enum err add_edited_message(struct changes_lookup *lookup, uint64_t seq, 
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err;
 
-    /* A later edit up to through_index has its own record, and the message is sent for that one. */
+    /* A later edit up to through_index has its own record, and the message is sent for that one. The read still counts
+     * a little towards max_bytes, to bound the work of a query. */
     bool is_sent_later = row.edit.log_index != index && row.edit.log_index <= lookup->through_index;
     lookup->bytes += is_sent_later ? message_bytes(&row) / UNSENT_EDIT_DIVISOR : message_bytes(&row);
     if (is_sent_later)
@@ -269,15 +273,14 @@ static enum err add_edited_message(struct changes_lookup *lookup, uint64_t seq, 
     return OK;
 }
 
-/* Handles an edited message that scan_deleted_and_edited has found; `index` is the log index of its last edit.
- *
- * An edit that was made after the scan began (scan_index) is normally left out here, because the delete log supplies
- * it after the scan. But if the query has a through_index, the message is sent now. The reader may stop before the
- * record of that edit, and would then also miss any earlier edit of the message, because the scan finds only the
- * last one. */
+/* Sends an edited message that scan_deleted_and_edited has found, if the reader needs it now. edit_index is the log
+ * index of its last edit. */
 static enum err add_scanned_edit(struct changes_lookup *lookup, uint64_t seq, uint64_t index)
 {
     const struct msg_position *at = &lookup->at;
+    /* After the scan, the reader continues in the delete log from scan_index, and so gets the later edits there. But
+     * with a through_index, it may stop before the record of this edit. It would then miss the earlier edits of the
+     * message too, because the scan sees only the last one. */
     bool is_sent_after_scan = index > at->scan_index && lookup->query->through_index == 0;
     bool is_due = index > at->index && !is_sent_after_scan;
     lookup->bytes += sizeof(struct range); /* the row that was read counts even if nothing is sent */
@@ -417,8 +420,7 @@ static enum err add_unrecorded_deletes(struct changes_lookup *lookup, struct why
     if (err != OK || lookup->change->more || !may_have_deletes_or_edits(lookup))
         return err;
 
-    /* Some channel of the slot may have been forgotten since the reader's position. If it had this name, all its
-     * seqs lie before this channel's first visible message, so the reader must drop those. */
+    /* The delete log must supply what has happened during the scan. If it no longer can, the next query scans again. */
     if (lookup->state.floor.index > lookup->at.index)
         lookup->change->more = true; /* the floor has passed scan_index during the scan: scan again */
     else if (lookup->state.last_forget_index > lookup->at.index)
@@ -426,14 +428,15 @@ static enum err add_unrecorded_deletes(struct changes_lookup *lookup, struct why
     return OK;
 }
 
-/* Phase 1: adds the deletes and edits since the reader's position. If `more` is not set afterwards, the reader has
- * all of them up to through_index. */
+/* Phase 1: adds the deletes and edits since the reader's position. If `more` is not set afterwards, the reader has all
+ * of them up to through_index. Also sets change->start, the position before the first delete record. */
 static enum err read_deletes(struct changes_lookup *lookup, struct why *why)
 {
     struct msg_position *at = &lookup->at;
 
-    /* Note the newest entry that this answer can show, so that no replica that lacks the entry continues with this
-     * reader. Each delete and edit writes the channel row, so that row's log index is an upper bound. */
+    /* This answer can show the effect of entries beyond the position at which it ends, such as a later version of a
+     * message. A replica that lacks those entries must not serve the reader next, so record the newest of them in
+     * seen_index. Each delete and edit writes the channel row, so that row's log index is an upper bound. */
     if (may_have_deletes_or_edits(lookup))
         at->seen_index = MAX(at->seen_index, MIN(lookup->view.row.log_index, lookup->through_index));
 
@@ -669,8 +672,9 @@ enum err msg_get_changes(struct msg *msg, const struct msg_changes_query *query,
 
 struct msg_position msg_change_during(const struct msg_change *change, struct msg_position given)
 {
-    /* The reader may already hold edits from the whole answer, so its position needs the answer's seen_index. In
-     * change->start that field is cleared if `index` is at least as high, so take the higher of the two fields. */
+    /* The position stays `given`, so that the reader gets these edits and deletes again. But it may already hold new
+     * versions from this answer, so only a replica that has applied as much may serve it next. seen_index says how
+     * much. In change->start that field is 0 unless it is above `index`, so take the higher of the two. */
     if (given.history != 0)
         given.seen_index = MAX(change->start.seen_index, change->start.index);
     clear_unused_fields(&given);

@@ -150,7 +150,7 @@ enum err msg_get_slot_state(struct msg *msg, uint32_t slot, struct msg_slot_stat
         .channels_count = state.channels,
         .dedup_rows = dedup_rows,
 
-        /* A slot always has at least one generation. Without a stored row, it is one that no command has started. */
+        /* A new slot has one implicit generation. Report 0 until a command has started one. */
         .dedup_generations = state.has_generations_row ? state.generations_count : 0,
         .dedup_started_ms = state.generations[state.generations_count - 1].started_ms,
     };

@@ -144,7 +144,8 @@ enum err view_open(struct msg *msg, struct channel channel, struct view *ret, st
 
 enum err view_open_slot(struct msg *msg, uint32_t slot, struct view *ret, struct why *why)
 {
-    /* head_copy requires that the epoch of the cache is read before the snapshot is taken. */
+    /* The epoch of the cache of heads rises when the rows of a slot are replaced. Read it before the snapshot is taken,
+     * so that view_move_cached notices each replacement after the snapshot. */
     *ret = (struct view){.store = msg->store, .slot = slot, .heads_epoch = atomic_load(&msg->heads_epoch)};
     ret->snapshot = store_snapshot_new(msg->store);
     store_value_init(&ret->value);
@@ -222,7 +223,7 @@ enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64
         if (err == OK)
             err = sum_deleted_seqs(view, (struct range){range.end + 1, view->last_seq}, &deleted, steps, why);
 
-        /* So far, `deleted` counts the seqs outside the range. Subtract that from all deleted seqs above first_seq. */
+        /* The other deleted seqs above first_seq are inside the range. */
         deleted = view->row.deleted_count - view->row.first_deleted_end - deleted;
     }
 
@@ -230,15 +231,17 @@ enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64
     return err;
 }
 
-/* Whether view_count reads at most about MSG_UNREAD_EXACT deleted ranges for the seqs from `start` on. It reads
- * those on the shorter side of `start`. Their number is at most the number of deleted seqs. And n seqs have at most
- * n / 2 + 1 of them, because a message lies between any two deleted ranges. */
+/* Whether view_count reads at most about MSG_UNREAD_EXACT deleted ranges to count the messages from `start` on. It
+ * reads the ranges on the shorter side of `start`. */
 static bool is_cheap_to_count(const struct view *view, uint64_t start)
 {
+    /* One side has no messages, so there is nothing to read. */
     if (view->first_seq == 0 || start <= view->first_seq || start > view->last_seq)
         return true;
     uint64_t deleted = view->row.deleted_count - view->row.first_deleted_end; /* the deleted seqs above first_seq */
     uint64_t shorter_side = MIN(start - view->first_seq, view->last_seq - start);
+    /* There are no more ranges than deleted seqs. And a message lies between any two ranges, so at most every second
+     * seq begins one. */
     return MIN(deleted, shorter_side / 2) <= MSG_UNREAD_EXACT;
 }
 

@@ -243,7 +243,9 @@ static void walk_edit(struct row_check *check, struct channel_check_walk *walk, 
     if (edit->log_index > walk->row.log_index)
         report_inconsistency(check, walk->channel, "the edit of message %" PRIu64 " is above the channel row", seq);
 
-    /* The running totals count a message as it was first stored, so take out what the edits have changed. */
+    /* The running totals count a message as it was first stored, but the caller adds its current version. So take out
+     * the difference. An edit also subtracts that difference from deleted_bytes in the channel row, so that
+     * totals.bytes - deleted_bytes stays the size of the channel. */
     walk->totals.bytes -= edit->excess.bytes;
     walk->totals.digest = hash128_sub(walk->totals.digest, edit->excess.digest);
     walk->deleted_bytes -= edit->excess.bytes;
@@ -522,7 +524,9 @@ static enum err check_index(struct row_check *check, struct store_iter *iter, ui
 /* Adds the delete records to the digest, and checks them against the floor and the applied index. */
 static enum err check_delete_log(struct row_check *check, const struct slot_state *state, struct why *why)
 {
-    uint64_t kept_count = 0; /* records at or below the floor: those of requested deletes are kept longer */
+    /* The floor removes most records, but keeps those of the deletes that clients have requested for longer. It stores
+     * their number, which must match. */
+    uint64_t kept_count = 0;
     enum err err = OK;
     struct store_iter *iter =
         store_iter_delete_log(check->store, check->snapshot, check->slot, /* channel */ NULL, 0, UINT64_MAX);
@@ -629,7 +633,6 @@ static enum err check_jobs(struct row_check *check, struct why *why)
     return OK;
 }
 
-/* The visitor of sum_proofs. */
 static bool add_proof_to_digest(void *arg, const struct row_proof *row)
 {
     struct row_check *check = arg;

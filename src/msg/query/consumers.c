@@ -36,9 +36,10 @@ static enum err find_oldest_unconfirmed(struct msg *msg, const struct store_snap
 
         seen++;
 
-        /* If the record's channel was forgotten, its name is gone. The selection then has all channels that it may
-         * have been. */
+        /* `channel` normally selects just the record's channel. If that channel was removed together with its name, it
+         * selects all channels that the record may have been about. */
         const struct selection channel = selection_of_record(record->channel, record->trace);
+        /* At the limit, report this record even if it does not match, because a later one may. */
         if (seen == RECORDS_MAX || consumer_is_concerned(filter, progress->id, &channel))
             *ret_ms = MAX(record->deleted_at_ms, MSG_LAG_UNKNOWN_MS); /* 0 would mean that there is none */
     }

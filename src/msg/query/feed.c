@@ -78,8 +78,8 @@ static const struct range *copy_ranges(struct feed_walk *walk, const struct rang
     return (const void *)arena_copy(walk->arena, bytes_of(ranges, count * sizeof(*ranges))).data;
 }
 
-/* Applies the filter to a channel that may have been forgotten. Its id is then empty, and counts as matching any
- * prefix. */
+/* Whether a channel may match the filter. A forgotten channel has an empty id. Its real id could have had any prefix,
+ * so only its type is compared. */
 static bool may_match(struct feed_filter filter, struct channel channel)
 {
     if (channel.id.len == 0)
@@ -97,8 +97,8 @@ static bool has_edit(const struct feed_walk *walk, uint64_t message_id)
 }
 
 /* Adds the event for the delete record of an edit: the current version of the message, or a delete if the message is
- * gone. It does so even if a later record will report the same. A consumer that confirms a cursor past this edit
- * thereby confirms that it has dropped the old text. */
+ * gone. This cannot be left to a later record about the same message: a reader whose progress has passed this edit must
+ * no longer hold the old text. */
 static enum err add_edit(struct feed_walk *walk, struct channel channel, uint64_t seq, struct why *why)
 {
     struct view *view = &walk->view;
@@ -126,9 +126,7 @@ static enum err add_edit(struct feed_walk *walk, struct channel channel, uint64_
     return OK;
 }
 
-/* Adds the event for a delete record: an edit, a delete, or FEED_FORGET. The last is for a record without a channel
- * name, which belongs to a forgotten channel. Only an empty channel can be forgotten, so the reader can drop all its
- * messages of that channel. */
+/* Adds the event for a delete record, if the reader needs one. */
 static enum err add_record(struct feed_walk *walk, const struct row_delete_record *row, struct why *why)
 {
     if (record_is_note(row) || !may_match(walk->query->filter, row->channel))
@@ -204,7 +202,9 @@ static enum err follow_delete(struct feed_walk *walk, uint64_t index, struct why
     struct view *view = &walk->view;
     struct row_delete_record row;
     enum err err = store_get_delete_record(view->store, view->snapshot, view->slot, index, &view->scratch, &row);
-    if (err != OK && err != ERR_NOT_FOUND) /* a FORGET has no record unless it is the last one for its channel */
+    /* The record can be missing. Forgetting a channel may take several FORGET commands. Each is a recent change, but
+     * only the last writes a record. */
+    if (err != OK && err != ERR_NOT_FOUND)
         return why_set(why, err, "cannot read the delete log of slot %u", view->slot);
 
     err = err == OK ? add_record(walk, &row, why) : OK;
@@ -250,6 +250,7 @@ static enum err follow_changes(struct feed_walk *walk, const struct collected_ch
         err = change->count == 0 ? follow_delete(walk, change->index, why) : follow_messages(walk, change, why);
     }
 
+    /* If all changes have fit, the reader is also past the later entries that do not concern it. */
     if (!is_full(walk))
         walk->at.index = collected->through;
     return err;
@@ -257,7 +258,8 @@ static enum err follow_changes(struct feed_walk *walk, const struct collected_ch
 
 /* ---- scanning ----------------------------------------------------------------------------------- */
 
-/* Moves the scan to the start of a phase. FEED_NO_SCAN ends the scan: the reader is then at its target. */
+/* Moves the scan to the start of a phase: clears its place in the old phase, and keeps what belongs to the whole scan.
+ * FEED_NO_SCAN ends the scan: the reader is then at its target. */
 static void begin_phase(struct feed_walk *walk, enum feed_phase phase)
 {
     struct feed_scan *scan = &walk->at.scan;
@@ -273,9 +275,11 @@ static enum err scan_records(struct feed_walk *walk, struct why *why)
 {
     struct view *view = &walk->view;
     struct feed_scan *scan = &walk->at.scan;
+    /* In this phase, scan->number is the log index of the last record that was sent; 0: none yet. */
     uint64_t after = MAX(scan->number, walk->at.index);
 
-    /* If the delete log does not reach back to the reader, this phase sends nothing, and CHANNELS sends the deletes. */
+    /* If the delete log no longer has all records that the reader needs, this phase sends nothing. `repairs` makes the
+     * phase CHANNELS send the deletes instead. */
     scan->repairs = walk->state.floor.index > after;
     struct store_iter *iter = NULL;
     if (!scan->repairs && after < scan->target)
@@ -392,7 +396,8 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
     if (err != OK)
         return err;
 
-    /* No channel is left, so this phase is complete. */
+    /* No channel is left, so this phase is complete. With `repairs`, no records have told the reader of forgotten
+     * channels, so the phase NUMBERS must follow if there were any. */
     if (batch.count == 0) {
         bool has_forgotten = scan->repairs && walk->state.last_forget_index > walk->at.index;
         begin_phase(walk, has_forgotten ? FEED_NUMBERS : FEED_NO_SCAN);
@@ -420,10 +425,11 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
     return err;
 }
 
-/*
- * Lists the numbers of the existing channels above scan.number in ascending order, followed by a sentinel above all
- * numbers assigned so far. It ignores the filter, because a client may store the channels of several feeds together.
- */
+/* Lists the numbers of the existing channels above scan.number in ascending order, as uint64_t. A sentinel above all
+ * numbers assigned so far ends the list, so that there is a gap after the last channel too.
+ *
+ * It ignores the filter. The reader drops every channel whose number is not listed, and it may have got some of its
+ * channels from a feed with another filter. */
 static enum err list_numbers(struct feed_walk *walk, struct buf *ret, struct why *why)
 {
     /* A channel number has the form of a message id of slot 0, with the log index at which the channel was created.
@@ -440,7 +446,8 @@ static enum err list_numbers(struct feed_walk *walk, struct buf *ret, struct why
     return close_channels(walk, iter, why);
 }
 
-/* The phase NUMBERS: sends the gaps between the numbers of the existing channels, as one FEED_FORGET. */
+/* The phase NUMBERS: sends the gaps between the numbers of the existing channels, as one FEED_FORGET. For the channels
+ * 3 and 7, it begins with 1-2 and 4-6. scan->number is the channel number up to which that is done. */
 static enum err scan_numbers(struct feed_walk *walk, struct why *why)
 {
     struct feed_scan *scan = &walk->at.scan;

@@ -155,7 +155,8 @@ static void picker_fill_page(const struct picker *picker, struct msg_page *ret)
     };
 }
 
-/* Adds the message with this seq to the answer, or lists the seq as deleted. Call it with ascending seqs. */
+/* Adds the message with this seq to the answer, or lists the seq as deleted. A seq that never had a message is left
+ * out. Call it with ascending seqs. */
 static enum err pick_seq(struct picker *picker, uint64_t seq, struct why *why)
 {
     struct view *view = picker->view;
@@ -205,7 +206,7 @@ enum err msg_get_seqs(struct msg *msg, const struct msg_query *query, struct are
     if (err != OK)
         return err;
 
-    /* Sort a copy of the seqs, because pick needs them in ascending order. */
+    /* Sort a copy of the seqs, because pick_seq needs them in ascending order. */
     uint32_t count = query->seqs_count;
     uint64_t *sorted = arena_alloc(arena, count * sizeof(*sorted));
     if (count != 0) {

@@ -137,7 +137,8 @@ static enum err find_channels_of_users(struct forget_planner *planner, struct ms
 static void add_user(struct arena *arena, struct channel_to_forget *candidate, struct bytes from_uid)
 {
     if (candidate->count == candidate->capacity) {
-        candidate->capacity = MAX(candidate->capacity, 1); /* arena_grow doubles this: most channels have two users */
+        /* Most channels have two users. arena_grow doubles the capacity, so 1 gives a first array of two. */
+        candidate->capacity = MAX(candidate->capacity, 1);
         candidate->users =
             arena_grow(arena, candidate->users, candidate->count, &candidate->capacity, sizeof(*candidate->users));
     }
@@ -180,9 +181,7 @@ static enum err find_users(struct forget_planner *planner, struct why *why)
     return err == OK ? OK : why_set(why, err, "cannot read the users of slot %u", view->slot);
 }
 
-/* Makes a command for each candidate, unless a legal hold covers it. A channel with too many users needs a command
- * in each of several plans. The row of the selected user is left for the last one, because the next plan finds the
- * channel through this row. */
+/* Makes a command for each candidate, unless a legal hold covers it. */
 static void make_commands(const struct forget_planner *planner, struct msg_forgets *ret)
 {
     struct command_forget *commands = arena_zero(planner->arena, map_count(planner->by_name) * sizeof(*commands));
@@ -196,6 +195,8 @@ static void make_commands(const struct forget_planner *planner, struct msg_forge
             continue;
         }
 
+        /* A command removes the rows of the users that it names. If they do not all fit, a later plan must find the
+         * channel again, through the row of the selected user. So only the last command names that user. */
         if (candidate->selected_user.len > 0 && !candidate->has_more_users)
             add_user(planner->arena, candidate, candidate->selected_user);
         commands[ret->count++] = (struct command_forget){.channel = candidate->channel,

@@ -33,9 +33,8 @@ enum { EXAMINED_MAX = 2000 };
  * looks for such deletes until it has passed this many records of others. */
 enum { OTHERS_AFTER_CANCEL_MAX = 16 };
 
-/* Adds to *item those deletes of the job that its row does not count yet, by reading the delete log. For a running
- * job, it also raises item->last_index, which consumers must confirm, to the latest delete of anyone since the job
- * began. Such a delete may have removed selected messages before the job found them.
+/* Brings the counts of a job that has not finished up to date: adds to *item those of its deletes in the delete log
+ * that its row does not count yet. Also raises item->last_index, the log index that consumers must confirm.
  *
  * cancel_index: the log index of the job's CANCEL command, after which only a few records are read. UINT64_MAX: read
  * all records. */
@@ -65,7 +64,8 @@ static enum err count_deletes(struct job_source source, uint64_t cancel_index, s
     struct slot_state state;
     if (err == OK)
         err = slot_read_state(source.store, source.snapshot, source.slot, &state, /* why */ NULL);
-    if (err == OK && state.floor.index > item->log_index) /* some of the job's delete records may be gone */
+    /* If records since the job's beginning are gone, any of them may have concerned the job. */
+    if (err == OK && state.floor.index > item->log_index)
         item->last_index = MAX(item->last_index, state.floor.index);
     return err;
 }
@@ -96,9 +96,9 @@ static struct msg_delete_job item_from_row(uint32_t slot, const struct row_delet
 /* The first delete of a job follows soon after its beginning. A search for it reads at most this many records. */
 enum { FIRST_DELETE_SEARCH_MAX = 64 };
 
-/* Sets item->recorded_channel_id. When a job ends, the channel id is removed from its selection ("withheld"),
- * because it can be personal data. But the job's delete records have the id until the channel itself is removed.
- * With the id, is_confirmed can also rule out consumers that were created after the job began. */
+/* For an ended job that had selected one channel id: finds that id again, and sets item->recorded_channel_id. It tells
+ * which consumers must confirm the job. The job itself has lost the id ("withheld"), because it can be personal data.
+ * But its delete records have it until the channel is removed. */
 static enum err find_recorded_channel(struct job_source source, struct msg_delete_job *item)
 {
     if ((item->selection.withheld & SELECTION_CHANNEL_ID) == 0 || item->deletes == 0)
@@ -157,7 +157,8 @@ struct job_page_search {
     uint32_t capacity, examined;
     struct page_candidate *candidates; /* owned */
     uint32_t candidates_count, candidates_capacity;
-    enum err err; /* the first error of describe */
+    /* the first error of describe_job */
+    enum err err;
 };
 
 /* Whether the job is confirmed by all consumers of the query whose filters can match its channels. */
@@ -216,8 +217,8 @@ static enum err list_with_ids(struct job_page_search *listing)
         const struct row_delete_job *row = &found.rows[0];
         struct msg_delete_job *item = add_item(listing, row);
 
-        /* With several ids, stop reading soon after a job's CANCEL, because the delete log after it grows without a
-         * limit. */
+        /* Only the row of a finished job has complete counts. For other jobs, count in the delete log. A cancelled job
+         * can be old, with many records after it, so a query for several jobs stops soon after the CANCEL. */
         bool stops_after_cancel = row->state == DELETE_JOB_CANCELLED && query->ids_count > 1;
         if (!delete_job_is_finished(row->state))
             err = count_deletes(listing->source, stops_after_cancel ? row->ended_index : UINT64_MAX, item);
@@ -306,8 +307,8 @@ static enum err add_candidates(struct job_page_search *listing, struct job_range
     return store_visit_jobs(source.store, source.snapshot, source.slot, range, add_candidate, listing);
 }
 
-/* Returns a log index such that no job of this scope that has ended up to there belongs to the list, because it is
- * settled. For MSG_JOBS_UNAPPLIED it is enough that all nodes have applied its end. */
+/* Returns the log index up to which the ended jobs of this scope are settled, and so need not be examined. For the list
+ * MSG_JOBS_UNAPPLIED, it is enough that all nodes have applied their ends. */
 static uint64_t settled_index(const struct job_page_search *listing, enum purge_scope scope)
 {
     const struct msg_jobs_query *query = listing->query;
@@ -320,9 +321,9 @@ static uint64_t settled_index(const struct job_page_search *listing, enum purge_
     return ret;
 }
 
-/* Like add_candidate, for the index of ended jobs, where entry->number is the changed_index. It leaves out erasures
- * that are settled. Thousands of them can finish between two purges of all deletes, and their index entries show
- * that they are settled without a read of their rows. */
+/* Like add_candidate, for the index of ended jobs, where entry->number is the changed_index. The caller visits all jobs
+ * that are not settled for the scope of all deletes. Erasures are purged sooner, so thousands of them may be settled
+ * already. This leaves them out, without a read of their rows. */
 static bool add_unless_settled_erasure(void *arg, const struct job_entry *entry)
 {
     bool is_settled = entry->erases && entry->number <= settled_index(arg, PURGE_ERASURES);
@@ -338,6 +339,7 @@ static enum err find_candidates(struct job_page_search *listing)
         return add_candidates(listing, jobs_all_of(JOB_INDEX_HELD));
 
     enum err err = OK;
+    /* PARTIAL needs the partial jobs, UNAPPLIED the running and ended ones, and OPEN all three. */
     if (list != MSG_JOBS_UNAPPLIED)
         err = add_candidates(listing, jobs_all_of(JOB_INDEX_PARTIAL));
     if (err != OK || list == MSG_JOBS_PARTIAL)
@@ -664,20 +666,20 @@ struct first_entry {
     uint64_t above;  /* that log index */
 };
 
-/* The visitor of find_first_above: notes the first ended job that has changed above first->above, and stops. It also
- * notes since when the job has waited for its proof. That is normally since it began. But if the job has ended at or
- * below first->above, only a later write of its row waits, which can be years later, so the time of that write
- * counts. */
+/* The visitor of find_first_above: notes the first ended job that has changed above first->above, and stops. */
 static bool note_first_job(void *arg, const struct row_delete_job *row)
 {
     struct first_entry *first = arg;
     first->index = row->changed_index;
+    /* A job normally waits for its proof since it began. But if its end is proven, only a later change of its row
+     * waits, such as the end of a block. That can be years later, so count from there. */
     uint64_t since_ms = row->ended_index > first->above ? row->began_ms : row->changed_ms;
     first->job_ms = MAX(since_ms, 1); /* 0 would mean that there is no job */
     return false;
 }
 
-/* Finds the first delete record, or change of an ended job, above a log index. */
+/* Finds the first entry that waits for a proof, if the slot is proven up to `index`: the first delete record, or change
+ * of an ended job, above that log index. */
 static enum err find_first_above(struct job_source source, struct floor floor, uint64_t index, struct first_entry *ret)
 {
     *ret = (struct first_entry){.above = index};
@@ -709,7 +711,8 @@ enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *
     if (err == OK)
         err = find_first_above(source, state.floor, state.proven.applied, &unapplied);
 
-    /* Records can leave the delete log before they are purged. Those deletes need their proof too. */
+    /* Normally the first record above proven.purged is the first unpurged delete. But records can leave the delete log
+     * before they are purged. Then assume that the very next entry was such a delete. */
     if (state.floor.index > state.proven.purged)
         unpurged.index = state.proven.purged + 1;
     else if (err == OK)

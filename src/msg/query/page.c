@@ -99,7 +99,7 @@ static void list_deleted_in_window(struct pager *pager, struct range deleted_ran
     uint64_t start = MAX(deleted_range.start, pager->from);
     uint64_t end = MIN(deleted_range.end, pager->to);
 
-    /* Cut out each range of skipped seqs. */
+    /* Cut out each range of skipped seqs: 1-9 without the skipped 4-6 gives 1-3 and 7-9. */
     for (uint32_t i = 0; i < skipped_count(skipped); i++) {
         struct range gap = skipped_at(skipped, i);
         if (gap.end < start || gap.start > end)
@@ -109,7 +109,7 @@ static void list_deleted_in_window(struct pager *pager, struct range deleted_ran
     }
     append_deleted(pager, (struct range){start, end});
 
-    /* The parts were listed in ascending order, but the list is in page direction until fill_page. */
+    /* These parts ascend, but a descending pager keeps its whole list in descending order. */
     if (pager->descending && pager->deleted_count > first_new + 1)
         reverse_ranges(pager->deleted + first_new, pager->deleted_count - first_new);
 }
@@ -126,7 +126,6 @@ static void step_past(struct pager *pager, uint64_t seq)
     pager->at = pager->descending ? seq - 1 : seq + 1;
 }
 
-/* Whether the page has already moved beyond this range. */
 static bool has_passed(const struct pager *pager, struct range range)
 {
     return pager->descending ? range.start > pager->at : range.end < pager->at;
@@ -176,8 +175,8 @@ static enum err seek_message(struct pager *pager, struct why *why)
     if (!has_row) {
         enum err err = store_iter_done(pager->rows);
         pager->rows = NULL;
-        /* The damage may be in the row of a deleted message before pager->at. Retry with a new iterator, which starts
-         * after it. */
+        /* An iterator that was already open has stepped over the rows of deleted messages, and the damage may be in one
+         * of those. Retry once with a new iterator, which starts right at pager->at. */
         if (err == ERR_CORRUPT && !is_new_iter)
             return seek_message(pager, why);
         return view_fault(pager->view, err == OK ? ERR_CORRUPT : err, "a message", pager->at, why);

@@ -58,7 +58,6 @@ static enum err resolve_keep(struct preview *preview, uint64_t keep, struct why 
     if (visible <= keep)
         return OK;
 
-    /* `kept` is the seq of the oldest message that stays. */
     uint64_t kept = view->last_seq + 1;
     if (keep > 0) {
         enum err err = view_find_newest(view, keep, &kept, why);
@@ -159,6 +158,7 @@ static enum err find_first_remaining(const struct preview *preview, uint64_t *re
     const struct view *view = preview->view;
     uint64_t candidate = view->first_seq;
     struct deleted_ranges deleted_ranges = {0};
+    /* The first visible seq changes only if the delete reaches it. Otherwise nothing needs to be read. */
     if (candidate != 0 && preview->ranges[0].start <= candidate)
         open_deleted_ranges(preview, &deleted_ranges);
 
@@ -184,9 +184,9 @@ static enum err find_seq_before_kept(const struct preview *preview, uint64_t *re
     return err;
 }
 
-/* Returns what a request asks for among the seqs up to last_seq, whether they have messages or not. The result may
- * cover more than the request means, because the time of a deleted message is unknown, and so is the number of
- * deleted seqs among the last `keep`. */
+/* Returns the demand of a request: what it asks for among the seqs up to last_seq, whether they have messages or not.
+ * For "keep 10" and the last seq 100, that is all up to seq 90. A demand always begins at seq 1, and does not depend on
+ * which seqs are deleted. So it may cover more than the request deletes. */
 static struct delete_demand demand_of(const struct msg_delete_request *request, uint64_t last_seq)
 {
     switch ((enum msg_delete_form)request->form) {
@@ -300,7 +300,8 @@ static enum err preview_delete(struct view *view, const struct msg_delete_reques
 
     if (err == ERR_END_BEYOND_LAST) { /* not a failure of the query: the result reports the last seq */
         *ret = (struct msg_delete_result){.err = err, .last_seq = view->last_seq};
-        demand = (struct delete_demand){0}; /* a refused plan must not restrict a later undo */
+        /* A refused request leaves no demand, which would keep an undo from bringing messages back. */
+        demand = (struct delete_demand){0};
         err = OK;
     } else if (err == OK) {
         err = fill_result(&preview, ret, why);

@@ -80,9 +80,8 @@ static bool check_due(uint64_t now_ms, uint64_t timestamp_ms, uint64_t age_ms, u
     return expires_ms <= now_ms;
 }
 
-/* Extends the planned delete up to seq `through`, unless it already goes that far. A delete for max_messages or
- * max_bytes (is_by_size) gets a condition in planned_for: it applies only while the channel has at least its current
- * size, because another delete can make it unnecessary. A delete by age needs no such condition. */
+/* Extends the planned delete up to through_seq, unless it already goes that far. is_by_size: the reason is max_messages
+ * or max_bytes. */
 static void plan_delete(struct limits_plan *plan, uint64_t through, const char *reason, bool is_by_size)
 {
     if (through <= plan->through_seq)
@@ -90,6 +89,8 @@ static void plan_delete(struct limits_plan *plan, uint64_t through, const char *
 
     plan->through_seq = through;
     plan->reason = reason;
+    /* Another delete can shrink the channel before this one is applied. So a delete by size applies only while the
+     * channel has at least its current size. 0 means no such condition. */
     plan->planned_for.messages = is_by_size ? visible_count(plan->view) : 0;
     plan->planned_for.bytes = is_by_size ? visible_bytes(plan->view) : 0;
 }
@@ -132,14 +133,16 @@ static enum err plan_max_age(struct limits_plan *plan, struct why *why)
 
     uint64_t before_ms = plan->now_ms - MIN(age_ms, plan->now_ms);
     enum err err = view_last_before(view, view->first_seq, view->last_seq, before_ms, &end, why);
-    if (err == OK && end == 0) /* the first message cannot be read, or the search has not found it */
+    /* Unless it is damaged, the oldest message has expired. So a search that finds none means damage. */
+    if (err == OK && end == 0)
         err = view_fault(view, ERR_CORRUPT, "a message", view->first_seq, why);
     plan_delete(plan, end, "max_age", /* is_by_size */ false);
     return err;
 }
 
 /* Finds by binary search the lowest seq in [from, to] such that the messages in [from, seq] have at least `bytes`
- * payload bytes. No message in [from, to] may be deleted. base is the running total of bytes at seq from - 1. */
+ * payload bytes. No message in [from, to] may be deleted. total_before is the running total of bytes at seq from -
+ * 1. */
 static enum err find_in_run(struct view *view, uint64_t from, uint64_t to, uint64_t base, uint64_t bytes,
                             uint64_t *ret_seq, struct why *why)
 {
@@ -221,9 +224,9 @@ static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, u
     enum { EDITS_MAX = 2000 };
     uint64_t from = 1, base = 0, to = view->last_seq, total = view->totals.bytes;
 
-    /* The messages between two breaks (deleted ranges or edited messages) form a "run", whose size is the difference
-     * of two running totals. The current run begins at seq `from`, after the total `base`. It ends at seq `to` with
-     * the total `total`, unless a break comes first. */
+    /* The messages between two breaks (deleted ranges or edited messages) form a "run", whose size is the difference of
+     * two running totals. Subtract run after run from bytes_to_free, until one is large enough. The current run is from
+     * run_start to run_end, which is the end of the channel until a break is found to come first. */
     struct breaks breaks = {.deleted_ranges = rows_iter_deleted(view_rows(view), 1, to, /* descending */ false)};
     if (view->row.edited_count > 0)
         breaks.edits = store_iter_edits(view->store, view->snapshot, view->slot, view->channel, view->first_seq, to);
@@ -268,7 +271,8 @@ static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, u
     if (*ret_seq != 0)
         return OK;
 
-    /* The seq is inside the run from `from` to `to`. If the totals contradict that, msg_recompute will report it. */
+    /* The seq is inside the current run. If that is too small, the totals are inconsistent: delete nothing, and leave
+     * it to the consistency check (check.c) to report that. */
     if (from > to || total - base < bytes_to_free)
         return OK;
     return find_in_run(view, from, to, base, bytes_to_free, ret_seq, why);
@@ -286,9 +290,8 @@ static enum err plan_max_bytes(struct limits_plan *plan, struct why *why)
     return err;
 }
 
-/* Returns the time since which the channel counts as idle, for the limit max_idle. That is never before the last
- * restore from a backup, which may have lost the channel's last messages. This holds even if the channel got a
- * message after the restore, because a sender can choose an old timestamp. */
+/* Returns the time since which the channel counts as idle, for the limit max_idle: normally that of its last message.
+ * But a restore from a backup may have lost later messages, so the result is never before the last restore. */
 static uint64_t idle_since_ms(const struct limits_plan *plan)
 {
     const struct view *view = plan->view;
@@ -305,7 +308,8 @@ static bool is_idle(struct limits_plan *plan)
     if (!plan->protects_imports)
         return true;
 
-    /* The old messages may be the first part of an import that is still running (MSG_IMPORT_MS). */
+    /* The old messages may be the first part of an import that is still running. Each of them has moved created_ms to
+     * the time at which it was imported, so also wait for a while after that. */
     return check_due(plan->now_ms, plan->view->row.created_ms, MIN(idle_ms, MSG_IMPORT_MS), &plan->due_ms);
 }
 
@@ -476,17 +480,16 @@ static bool check_ttl_row(void *arg, const struct row_ttl *row)
     return walk->err == OK;
 }
 
-/*
- * Plans the delete of the messages whose ttl has expired. The delete has no condition, because a ttl cannot be
- * extended. Their ttl rows are dropped by the next check, when it is certain that the messages are gone.
- */
+/* Adds a delete for the messages of the view's channel whose ttl has expired, and lowers the time of its next check.
+ * Their ttl rows are dropped by that check, when it is certain that the messages are gone. */
 static enum err check_ttls(struct checker *checker, struct msg_expired_channel *item, struct why *why)
 {
     const struct view *view = &checker->view;
     struct ttl_walk walk = {.checker = checker, .due = &item->due, .why = why};
     uint64_t from_ms = item->due.ttl_from_ms;
 
-    /* The walk lowers ttl_from_ms to the first row that it finds. After an error, the old value stays. */
+    /* ttl_from_ms is the expiry time from which a check reads the index. The walk sets it to that of the first row that
+     * it finds, for the next check. After an error, the old value stays. */
     item->due.ttl_from_ms = MSG_NEVER;
     ranges_init(&walk.seqs);
     enum err err =
@@ -513,13 +516,13 @@ static enum err note_damage(struct msg_expired_channel *item, enum err err)
     return err == ERR_CORRUPT ? OK : err;
 }
 
-/* Checks the limits and the ttls of the view's channel. Damaged rows that stop one of these two checks do not stop
- * the other. A channel under a legal hold is never due: lifting the hold changes the rules, which starts a scan of
- * the slot. reads_ttls is false if the channel is known to have no ttl rows. */
+/* Checks the limits and the ttls of the view's channel. Damaged rows that stop one of these two checks do not stop the
+ * other. reads_ttls is false if the channel is known to have no ttl rows. */
 static enum err check_channel(struct checker *checker, struct msg_expired_channel *item, bool reads_ttls,
                               struct why *why)
 {
     const struct view *view = &checker->view;
+    /* A channel under a legal hold needs no next check either: when a hold is lifted, all channels are checked. */
     if (holds_covering(&checker->ret->rules.holds, view->channel) != NULL)
         return OK;
 
@@ -571,11 +574,12 @@ static bool sorts_before(struct channel a, struct channel b)
     return bytes_compare(a.id, b.id) < 0;
 }
 
-/* Returns whether the view's channel may have rows in the ttl index. Call it for the channels in ascending order: it
- * moves *next on. */
+/* Returns whether the view's channel may have rows in the ttl index. *next is the next channel that has some; once the
+ * view has reached it, this finds the one after it. So call it for the channels in ascending order. */
 static bool may_have_ttls(const struct view *view, struct arena *arena, struct next_ttls *next)
 {
     struct channel channel = view->channel;
+    /* ERR_NOT_FOUND: no further channel has such rows. After any other error, each one may. */
     if (next->err != OK)
         return next->err != ERR_NOT_FOUND;
     if (sorts_before(channel, next->channel))
@@ -652,9 +656,9 @@ enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query
 }
 
 /* ---- rules, and their dry run ------------------------------------------------------------------ */
-/* For the dry run of a rule: adds the messages that the rule would delete in the view's channel to *ret. It ignores
- * the delay that protects a freshly imported channel from max_idle, because the rule would delete those messages
- * later, without another dry run. */
+/* For the dry run of a rule: adds the messages that the rule would delete in the view's channel to *ret. A real check
+ * spares a freshly imported channel for a while (protects_imports). The dry run does not, because the rule would still
+ * delete those messages later. */
 static enum err count_rule_in_channel(struct view *view, const struct msg_rules_query *query, struct msg_rules *ret,
                                       struct why *why)
 {
@@ -743,7 +747,8 @@ static bool count_ttl(void *arg, const struct row_ttl *row)
     lift->ttls++;
     count->last_ms = row->expires_ms;
 
-    /* The index keeps the rows of deleted messages. */
+    /* Leave out a message that the limits delete, and one that is deleted already, whose row the index keeps. The
+     * deleted range that was found last often saves a search. */
     bool is_gone =
         row->seq <= count->through_seq || (row->seq >= count->deleted.start && row->seq <= count->deleted.end);
     if (!is_gone)
@@ -752,12 +757,12 @@ static bool count_ttl(void *arg, const struct row_ttl *row)
     return count->err == OK;
 }
 
-/* Counts what check_channel would delete in the view's channel if the hold were lifted. The channel row must be
- * loaded. It ignores the delay that protects a freshly imported channel from max_idle, because those messages would
- * be deleted later.
+/* Counts what check_channel would delete in the view's channel if the hold were lifted. The channel row must be loaded.
+ * A real check spares a freshly imported channel for a while (protects_imports). This count does not, because those
+ * messages would still be deleted later.
  *
- * `place` is zero unless an earlier query has stopped within this channel's ttl rows. It then says where to
- * continue. */
+ * `place` is zero unless an earlier query has stopped within this channel's ttl rows. It then says where to continue.
+ * The place for the next query is left in lift->ret->ttls. */
 static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, struct msg_ttl_place place,
                                      struct why *why)
 {

@@ -136,7 +136,8 @@ static void add_channel(struct selected_search *walk, struct msg_selected_channe
     ret->channels = walk->channels;
 }
 
-/* Opens the deleted ranges of a channel. They only speed up the scan, so damage in them is ignored. */
+/* Opens the deleted ranges of a channel from seq on. They only let the search jump over deleted messages, which is
+ * faster. So if the channel row is missing or damaged, *ret has no ranges, and that is no error. */
 static enum err open_deleted_ranges(const struct selected_search *walk, struct channel name, uint64_t seq,
                                     struct deleted_ranges *ret)
 {

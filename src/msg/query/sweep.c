@@ -77,7 +77,8 @@ static bool has_row_of_channel(const struct msg_sweep *sweep)
     return next != NULL && channel_is_equal(next->channel, channel_name(&sweep->current));
 }
 
-/* Starts on the channel `name`, with no candidates yet. add_candidate lowers next_seq. */
+/* Starts on the channel `name`, with no candidates yet. next_seq begins at the maximum, because it becomes the lowest
+ * first seq of the candidates. */
 static void begin_channel(struct swept_channel *channel, struct channel name)
 {
     *channel = (struct swept_channel){.type = name.type, .unseen = map_new(), .next_seq = MSG_SEQ_MAX};
@@ -119,7 +120,8 @@ static enum err check_candidate(struct step *step, const struct window_row *send
         *ret = true;
         return OK;
     }
-    if (row->first_seq > view->row.last_seq) /* stored after the channel's last delete */
+    /* Each delete writes the channel row, so a message after that row's last_seq was never deleted. */
+    if (row->first_seq > view->row.last_seq)
         return OK;
 
     step->work += LOOKUP_WORK;
@@ -129,7 +131,8 @@ static enum err check_candidate(struct step *step, const struct window_row *send
     return *ret ? OK : err;
 }
 
-/* Takes ownership of `sender`. The search for messages must begin at that user's first seq, or earlier. */
+/* Adds `sender` to the unseen candidates, and takes ownership of it. Lowers next_seq, so that stage 2 reads all seqs at
+ * which that user can have a message. */
 static void add_candidate(struct swept_channel *channel, struct window_row *sender)
 {
     channel->candidates =
@@ -219,8 +222,8 @@ static enum err list_candidates(struct step *step)
         if (map_find(channel->unseen, name) == NULL)
             continue;
 
-        /* A delete job may have removed the user's rows since the window was filled. Then the name must not enter
-         * the Raft log again. */
+        /* The user may have been erased since the window was filled. The command would then write the erased name to
+         * the Raft log again. So check that the row still exists. */
         err = store_get_user_channel(view->store, view->snapshot, view->slot, name, view->channel,
                                      &(struct row_user_channel){0});
         if (err == OK)
@@ -233,7 +236,7 @@ static enum err list_candidates(struct step *step)
     step->work = STEP_WORK; /* a step has one command at most */
     channel->listed = listed;
 
-    /* There is no command for the caller to propose and confirm, so remove these candidates now. */
+    /* A command without users is not proposed, so the caller will not confirm it. Remove these candidates now. */
     if (count == 0)
         msg_sweep_confirm(sweep);
     return OK;

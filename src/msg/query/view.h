@@ -61,8 +61,9 @@ struct channel_rows view_rows(const struct view *view);
  * inside `range` or outside it, whichever side has fewer seqs. Adds the number of deleted ranges that it has read to
  * *steps. */
 MUST_USE enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64_t *steps, struct why *why);
-/* Like view_count for the seqs above `seq`, but reads at most about MSG_UNREAD_EXACT deleted ranges. If that is not
- * enough, sets *ret_is_lower_bound. *ret is then at least MSG_UNREAD_EXACT. */
+/* Counts the unread messages of a client: like view_count for the seqs above `seq`. To bound the work, it reads at most
+ * about MSG_UNREAD_EXACT deleted ranges. If that is not enough, it sets *ret_is_lower_bound, and *ret is at least
+ * MSG_UNREAD_EXACT. */
 MUST_USE enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *ret_is_lower_bound,
                                    uint64_t *steps, struct why *why);
 /* Finds the deleted range that contains seq. To test many seqs, use struct deleted_ranges. */
