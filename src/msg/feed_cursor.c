@@ -8,7 +8,7 @@
  * The slots are a list of varints. An even value n stands for n / 2 slots that are not included. An odd value is one
  * included slot: its log index is given as the difference from that of the previous included slot, with the sign in bit
  * 1 and the magnitude in the higher bits. The scan is u8 phase and, unless the phase is 0, u8 repairs, v slot, v
- * target, v number, the position, and v forgotten.
+ * target, v number, the position, and v last_forget_index.
  *
  * Terms:
  * - The *feed* is one stream of the messages and deletes of many channels.
@@ -115,7 +115,7 @@ void feed_scan_fields(struct codec *codec, struct feed_scan *scan)
     codec_u64(codec, &scan->target, INDEX_MAX);
     codec_u64(codec, &scan->number, NUMBER_MAX);
     msg_position_fields(codec, &scan->position);
-    codec_u64(codec, &scan->forgotten, INDEX_MAX);
+    codec_u64(codec, &scan->last_forget_index, INDEX_MAX);
 }
 
 void feed_cursor_encode(struct buf *buf, const struct feed_cursor *cursor)

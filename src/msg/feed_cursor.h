@@ -45,7 +45,7 @@ struct feed_scan {
     /* FEED_CHANNELS: the position within channel `number`; all zero: that channel is complete */
     struct msg_position position;
     /* the highest log index of a FORGET that any replica had applied when it served the scan */
-    uint64_t forgotten;
+    uint64_t last_forget_index;
 };
 
 /* Values of feed_cursor.origin. A feed that begins at the stored cursor of a consumer has a hash that identifies the

@@ -206,8 +206,8 @@ void slot_digest_sub(struct slot *slot, struct hash128 hash);
 struct bytes slot_encode_generations(const struct slot_state *state, struct arena *arena);
 /* Returns the value of STORE_SLOT_STATE. */
 struct bytes slot_encode_counts(const struct slot_state *state, struct arena *arena);
-/* Writes the number `index` as the slot value `key`, such as STORE_SLOT_ERASE, and updates the digest. *cached is the copy
- * of that value in slot->state: it must have the old number, and gets the new one. */
+/* Writes the number `index` as the slot value `key`, such as STORE_SLOT_ERASE, and updates the digest. *cached is the
+ * copy of that value in slot->state: it must have the old number, and gets the new one. */
 void slot_put_index(struct msg *msg, struct slot *slot, enum store_slot_key key, uint64_t *cached, uint64_t index);
 /* Returns the hash that a slot value adds to the digest. The value must be stored, and belong in the digest. */
 struct hash128 slot_value_hash(uint32_t slot, enum store_slot_key key, struct bytes value);
@@ -389,8 +389,8 @@ struct edits {
     uint32_t count, capacity;
 };
 /* Finds the edited messages in the ranges of a delete, and changes no row. To bound the work, it stops after about
- * steps_max edited messages. It then cuts the ranges off at that point, by lowering *ranges_count and the end of the last
- * range. */
+ * steps_max edited messages. It then cuts the ranges off at that point, by lowering *ranges_count and the end of the
+ * last range. */
 MUST_USE enum err edits_find(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *ranges_count,
                              uint32_t steps_max, struct edits *ret, struct why *why);
 /* Completes a delete for its edited messages up to last_seq. The delete has subtracted only their first versions from

@@ -145,17 +145,17 @@ static enum err find_last_stored_by(struct view *view, uint64_t to, uint64_t ind
     *ret = 0;
     while (low <= high) {
         /* Look 0, 1, 3, 7, ... seqs below `high`, but never below the middle of the remaining interval. */
-        uint64_t middle = high - MIN(step, (high - low) / 2);
+        uint64_t probe_seq = high - MIN(step, (high - low) / 2);
         struct found_message message;
-        enum err err = rows_find_before(view_rows(view), middle, &view->scratch, &message);
+        enum err err = rows_find_before(view_rows(view), probe_seq, &view->scratch, &message);
         if (err != OK && err != ERR_NOT_FOUND)
-            return view_fault(view, err, "a message", middle, why);
+            return view_fault(view, err, "a message", probe_seq, why);
 
         if (err == OK && message_id_log_index(message.message_id) > index) {
             high = message.seq - 1;
         } else {
             *ret = err == OK ? message.seq : 0;
-            low = middle + 1;
+            low = probe_seq + 1;
         }
         step = MIN(step, MSG_SEQ_MAX) * 2 + 1; /* MIN prevents an overflow */
     }
@@ -238,7 +238,7 @@ static enum err add_forgotten_seqs(struct changes_lookup *lookup, struct why *wh
 
 /* Tells the reader of the edit of message `seq` at the log index edit_index. Normally this adds the message's current
  * version to change->edited. */
-static enum err add_edited_message(struct changes_lookup *lookup, uint64_t seq, uint64_t index)
+static enum err add_edited_message(struct changes_lookup *lookup, uint64_t seq, uint64_t edit_index)
 {
     struct view *view = &lookup->view;
     struct msg_change *change = lookup->change;
@@ -260,7 +260,7 @@ static enum err add_edited_message(struct changes_lookup *lookup, uint64_t seq, 
 
     /* A later edit up to through_index has its own record, and the message is sent for that one. The read still counts
      * a little towards max_bytes, to bound the work of a query. */
-    bool is_sent_later = row.edit.log_index != index && row.edit.log_index <= lookup->through_index;
+    bool is_sent_later = row.edit.log_index != edit_index && row.edit.log_index <= lookup->through_index;
     lookup->bytes += is_sent_later ? message_bytes(&row) / UNSENT_EDIT_DIVISOR : message_bytes(&row);
     if (is_sent_later)
         return OK;
@@ -275,16 +275,16 @@ static enum err add_edited_message(struct changes_lookup *lookup, uint64_t seq, 
 
 /* Sends an edited message that scan_deleted_and_edited has found, if the reader needs it now. edit_index is the log
  * index of its last edit. */
-static enum err add_scanned_edit(struct changes_lookup *lookup, uint64_t seq, uint64_t index)
+static enum err add_scanned_edit(struct changes_lookup *lookup, uint64_t seq, uint64_t edit_index)
 {
     const struct msg_position *at = &lookup->at;
     /* After the scan, the reader continues in the delete log from scan_index, and so gets the later edits there. But
      * with a through_index, it may stop before the record of this edit. It would then miss the earlier edits of the
      * message too, because the scan sees only the last one. */
-    bool is_sent_after_scan = index > at->scan_index && lookup->query->through_index == 0;
-    bool is_due = index > at->index && !is_sent_after_scan;
+    bool is_sent_after_scan = edit_index > at->scan_index && lookup->query->through_index == 0;
+    bool is_needed = edit_index > at->index && !is_sent_after_scan;
     lookup->bytes += sizeof(struct range); /* the row that was read counts even if nothing is sent */
-    return is_due ? add_edited_message(lookup, seq, index) : OK;
+    return is_needed ? add_edited_message(lookup, seq, edit_index) : OK;
 }
 
 /* Sends the deleted ranges and the edited messages of the channel in seq order, after scan_seq. This replaces the
@@ -294,34 +294,36 @@ static enum err scan_deleted_and_edited(struct changes_lookup *lookup, struct wh
 {
     struct view *view = &lookup->view;
     struct msg_position *at = &lookup->at;
-    uint64_t from = at->scan_seq + 1;
+    uint64_t from_seq = at->scan_seq + 1;
 
     /* A delete during the scan may hit seqs that the scan has passed. So scan_index stays at the start of the scan,
      * and the delete log supplies all later deletes. */
     if (at->scan_seq == 0)
         at->scan_index = view->applied.index;
 
-    struct store_iter *iter = rows_iter_deleted(view_rows(view), from, MSG_SEQ_MAX, /* descending */ false);
+    struct store_iter *deleted_ranges =
+        rows_iter_deleted(view_rows(view), from_seq, MSG_SEQ_MAX, /* descending */ false);
     struct store_iter *edits = NULL;
     if (view->row.edited_count > 0)
-        edits = store_iter_edits(view->store, view->snapshot, view->slot, view->channel, MAX(from, view->first_seq),
+        edits = store_iter_edits(view->store, view->snapshot, view->slot, view->channel, MAX(from_seq, view->first_seq),
                                  MSG_SEQ_MAX);
-    bool has_deleted_range = store_iter_next(iter);
+    bool has_deleted_range = store_iter_next(deleted_ranges);
     bool has_edit = edits != NULL && store_iter_next(edits);
 
     enum err err = OK;
     while (err == OK && (has_deleted_range || has_edit)) {
         /* An answer takes at least one item, so that the reader always makes progress. */
-        lookup->change->more = at->scan_seq >= from && is_full(lookup);
+        bool has_taken_item = at->scan_seq >= from_seq;
+        lookup->change->more = has_taken_item && is_full(lookup);
         if (lookup->change->more)
             break;
 
-        bool range_is_next = has_deleted_range && (!has_edit || store_iter_seq(iter) < store_iter_seq(edits));
+        bool range_is_next = has_deleted_range && (!has_edit || store_iter_seq(deleted_ranges) < store_iter_seq(edits));
         if (range_is_next) {
-            const struct row_deleted *row = store_iter_deleted_row(iter);
-            add_deleted_seqs(lookup, MAX(row->start, from), row->end);
+            const struct row_deleted *row = store_iter_deleted_row(deleted_ranges);
+            add_deleted_seqs(lookup, MAX(row->start, from_seq), row->end);
             at->scan_seq = row->end;
-            has_deleted_range = store_iter_next(iter);
+            has_deleted_range = store_iter_next(deleted_ranges);
         } else {
             at->scan_seq = store_iter_seq(edits);
             err = add_scanned_edit(lookup, at->scan_seq, store_iter_edit(edits)->log_index);
@@ -335,10 +337,10 @@ static enum err scan_deleted_and_edited(struct changes_lookup *lookup, struct wh
         at->scan_seq = 0;
     }
 
-    enum err ranges_err = store_iter_done(iter), edits_err = store_iter_done(edits);
+    enum err ranges_err = store_iter_done(deleted_ranges), edits_err = store_iter_done(edits);
     if (err == OK)
         err = ranges_err != OK ? ranges_err : edits_err;
-    return err == OK ? OK : view_fault(view, err, "deleted ranges and edits", from, why);
+    return err == OK ? OK : view_fault(view, err, "deleted ranges and edits", from_seq, why);
 }
 
 /* Adds a delete to the answer: as a record if the query wants records, otherwise only its ranges. *capacity is that
@@ -373,12 +375,12 @@ static enum err read_records(struct changes_lookup *lookup, struct why *why)
     struct store_iter *iter = store_iter_delete_log(view->store, view->snapshot, view->slot, &view->channel,
                                                     lookup->at.index + 1, lookup->through_index);
     enum err err = OK;
-    for (uint32_t seen = 0; err == OK && store_iter_next(iter); seen++) {
+    for (uint32_t records_read = 0; err == OK && store_iter_next(iter); records_read++) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
 
         /* An answer takes at least one record, so that the reader always makes progress. */
-        bool is_at_limit = seen == RECORDS_MAX || lookup->change->edited_count == MSG_CHANGE_EDITS_MAX;
-        lookup->change->more = is_at_limit || (seen > 0 && is_full(lookup));
+        bool is_at_limit = records_read == RECORDS_MAX || lookup->change->edited_count == MSG_CHANGE_EDITS_MAX;
+        lookup->change->more = is_at_limit || (records_read > 0 && is_full(lookup));
         if (lookup->change->more)
             break;
 
@@ -421,9 +423,14 @@ static enum err add_unrecorded_deletes(struct changes_lookup *lookup, struct why
         return err;
 
     /* The delete log must supply what has happened during the scan. If it no longer can, the next query scans again. */
-    if (lookup->state.floor.index > lookup->at.index)
-        lookup->change->more = true; /* the floor has passed scan_index during the scan: scan again */
-    else if (lookup->state.last_forget_index > lookup->at.index)
+    if (lookup->state.floor.index > lookup->at.index) {
+        lookup->change->more = true;
+        return OK;
+    }
+
+    /* If a channel of the slot was forgotten since the reader's position, it may have had this name. Its seqs would
+     * all lie before this channel's first visible message, so the reader must drop those. */
+    if (lookup->state.last_forget_index > lookup->at.index)
         add_deleted_seqs(lookup, 1, view->first_seq == 0 ? view->last_seq : view->first_seq - 1);
     return OK;
 }
@@ -497,7 +504,9 @@ static enum err leave_gap(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
     uint64_t limit = lookup->query->limit, seq = 0;
-    if (view->last_seq - view->row.deleted_count <= limit || lookup->at.seq + limit >= view->last_seq)
+    bool all_messages_fit = view->last_seq - view->row.deleted_count <= limit;
+    bool new_seqs_fit = lookup->at.seq + limit >= view->last_seq;
+    if (all_messages_fit || new_seqs_fit)
         return OK;
 
     /* Find the newest of the messages that are left out. */
@@ -513,13 +522,13 @@ static enum err leave_gap(struct changes_lookup *lookup, struct why *why)
 static enum err read_messages(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
-    uint64_t to = view->last_seq;
+    uint64_t to_seq = view->last_seq;
     enum err err = OK;
     if (lookup->through_index < view->applied.index)
-        err = find_last_stored_by(view, to, lookup->through_index, &to, why);
+        err = find_last_stored_by(view, to_seq, lookup->through_index, &to_seq, why);
     if (err == OK && lookup->query->newest)
         err = leave_gap(lookup, why);
-    return err == OK ? read_page(lookup, to, why) : err;
+    return err == OK ? read_page(lookup, to_seq, why) : err;
 }
 
 /* ---- one reader --------------------------------------------------------------------------------- */
@@ -528,15 +537,15 @@ static enum err read_messages(struct changes_lookup *lookup, struct why *why)
 static void remove_duplicate_edits(struct changes_lookup *lookup)
 {
     struct msg_change *change = lookup->change;
-    uint32_t kept = 0;
+    uint32_t kept_count = 0;
     if (change->messages_count == 0)
         return;
 
     struct range sent = {change->messages[0].seq, change->messages[change->messages_count - 1].seq};
     for (uint32_t i = 0; i < change->edited_count; i++)
         if (lookup->edited[i].seq < sent.start || lookup->edited[i].seq > sent.end)
-            lookup->edited[kept++] = lookup->edited[i];
-    change->edited_count = kept;
+            lookup->edited[kept_count++] = lookup->edited[i];
+    change->edited_count = kept_count;
 }
 
 /* Clears the fields of a position that have no effect, so that its encoded form is short. */

@@ -63,22 +63,22 @@ enum err view_load_row(struct view *view, struct channel channel, const struct r
 enum err view_load_readable(struct view *view, struct why *why)
 {
     /* A binary search for the highest seq from which a backward search finds no damaged row. */
-    uint64_t readable = 0, damaged = MSG_SEQ_MAX;
+    uint64_t readable_seq = 0, damaged_seq = MSG_SEQ_MAX;
     struct found_message last = {0};
-    while (damaged - readable > 1) {
-        uint64_t middle = readable + (damaged - readable) / 2;
+    while (damaged_seq - readable_seq > 1) {
+        uint64_t middle = readable_seq + (damaged_seq - readable_seq) / 2;
         uint64_t seq;
         struct row_message row;
         enum err err = store_find_message_before(view->store, view->snapshot, view->slot, view->channel, middle,
                                                  &view->scratch, &seq, &row);
         if (err == ERR_CORRUPT) {
-            damaged = middle;
+            damaged_seq = middle;
             continue;
         }
         if (err != OK && err != ERR_NOT_FOUND)
             return view_fault(view, err, "a message", middle, why);
 
-        readable = middle;
+        readable_seq = middle;
         if (err == OK)
             last = (struct found_message){seq, row.message_id, row.timestamp_ms, row.totals};
     }
@@ -195,39 +195,44 @@ enum err view_find_deleted_range(struct view *view, uint64_t seq, bool *ret_foun
     return err == OK || err == ERR_NOT_FOUND ? OK : view_fault(view, err, "a deleted range", seq, why);
 }
 
-/* Adds the number of deleted seqs in range to *sum, and the number of deleted ranges that it reads to *steps. */
-static enum err sum_deleted_seqs(struct view *view, struct range range, uint64_t *sum, uint64_t *steps, struct why *why)
+/* Adds the number of deleted seqs in range to *sum, and the number of deleted ranges that it reads to *ranges_read. */
+static enum err sum_deleted_seqs(struct view *view, struct range range, uint64_t *sum, uint64_t *ranges_read,
+                                 struct why *why)
 {
     struct store_iter *iter = rows_iter_deleted(view_rows(view), range.start, range.end, /* descending */ false);
-    for (; store_iter_next(iter); ++*steps)
+    for (; store_iter_next(iter); ++*ranges_read)
         *sum += range_overlap(range, (struct range){store_iter_seq(iter), store_iter_deleted_row(iter)->end});
     enum err err = store_iter_done(iter);
     return err == OK ? OK : view_fault(view, err, "deleted ranges", range.start, why);
 }
 
-enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64_t *steps, struct why *why)
+enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64_t *ranges_read, struct why *why)
 {
-    uint64_t deleted = 0;
+    uint64_t deleted_inside = 0;
     *ret = 0;
     range.start = MAX(range.start, view->first_seq);
     if (view->first_seq == 0 || range.start > range.end)
         return OK;
 
     /* Read the deleted ranges on the side with fewer seqs. */
-    uint64_t inside = range.end - range.start + 1, outside = view->last_seq - view->first_seq + 1 - inside;
+    uint64_t seqs_inside = range.end - range.start + 1,
+             seqs_outside = view->last_seq - view->first_seq + 1 - seqs_inside;
     enum err err;
-    if (inside <= outside) {
-        err = sum_deleted_seqs(view, range, &deleted, steps, why);
+    if (seqs_inside <= seqs_outside) {
+        err = sum_deleted_seqs(view, range, &deleted_inside, ranges_read, why);
     } else {
-        err = sum_deleted_seqs(view, (struct range){view->first_seq, range.start - 1}, &deleted, steps, why);
+        uint64_t deleted_outside = 0;
+        err = sum_deleted_seqs(view, (struct range){view->first_seq, range.start - 1}, &deleted_outside, ranges_read,
+                               why);
         if (err == OK)
-            err = sum_deleted_seqs(view, (struct range){range.end + 1, view->last_seq}, &deleted, steps, why);
+            err = sum_deleted_seqs(view, (struct range){range.end + 1, view->last_seq}, &deleted_outside, ranges_read,
+                                   why);
 
         /* The other deleted seqs above first_seq are inside the range. */
-        deleted = view->row.deleted_count - view->row.first_deleted_end - deleted;
+        deleted_inside = view->row.deleted_count - view->row.first_deleted_end - deleted_outside;
     }
 
-    *ret = inside - deleted;
+    *ret = seqs_inside - deleted_inside;
     return err;
 }
 
@@ -238,38 +243,39 @@ static bool is_cheap_to_count(const struct view *view, uint64_t start)
     /* One side has no messages, so there is nothing to read. */
     if (view->first_seq == 0 || start <= view->first_seq || start > view->last_seq)
         return true;
-    uint64_t deleted = view->row.deleted_count - view->row.first_deleted_end; /* the deleted seqs above first_seq */
+    uint64_t deleted_seqs =
+        view->row.deleted_count - view->row.first_deleted_end; /* the deleted seqs above first_seq */
     uint64_t shorter_side = MIN(start - view->first_seq, view->last_seq - start);
     /* There are no more ranges than deleted seqs. And a message lies between any two ranges, so at most every second
      * seq begins one. */
-    return MIN(deleted, shorter_side / 2) <= MSG_UNREAD_EXACT;
+    return MIN(deleted_seqs, shorter_side / 2) <= MSG_UNREAD_EXACT;
 }
 
-enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *ret_is_lower_bound, uint64_t *steps,
-                          struct why *why)
+enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *ret_is_lower_bound,
+                          uint64_t *ranges_read, struct why *why)
 {
     struct range range = {MIN(seq, view->last_seq) + 1, view->last_seq};
     *ret_is_lower_bound = false;
     if (is_cheap_to_count(view, range.start))
-        return view_count(view, range, ret, steps, why);
+        return view_count(view, range, ret, ranges_read, why);
 
     /* Count up to the deleted range at which the limit is reached. At least one message lies between two deleted
      * ranges, so a count that stops early is at least MSG_UNREAD_EXACT. */
-    uint64_t deleted = 0, ranges_read = 0;
+    uint64_t deleted_seqs = 0, ranges_count = 0;
     struct store_iter *iter = rows_iter_deleted(view_rows(view), range.start, range.end, /* descending */ false);
     while (store_iter_next(iter)) {
         struct range found = {store_iter_seq(iter), store_iter_deleted_row(iter)->end};
-        deleted += range_overlap(range, found);
-        ranges_read++;
-        if (ranges_read > MSG_UNREAD_EXACT && found.end < range.end) {
+        deleted_seqs += range_overlap(range, found);
+        ranges_count++;
+        if (ranges_count > MSG_UNREAD_EXACT && found.end < range.end) {
             *ret_is_lower_bound = true;
             range.end = found.end;
             break;
         }
     }
 
-    *steps += ranges_read;
-    *ret = range.end - range.start + 1 - deleted;
+    *ranges_read += ranges_count;
+    *ret = range.end - range.start + 1 - deleted_seqs;
     enum err err = store_iter_done(iter);
     return err == OK ? OK : view_fault(view, err, "deleted ranges", range.start, why);
 }
@@ -278,7 +284,7 @@ enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_
                           struct why *why)
 {
     /* The timestamps of a channel never decrease, so a binary search works. */
-    uint64_t low = MAX(from, view->first_seq), high = to, found = 0;
+    uint64_t low = MAX(from, view->first_seq), high = to, found_seq = 0;
     while (low <= high && high != 0) {
         uint64_t middle = low + (high - low) / 2;
         struct found_message message;
@@ -293,14 +299,14 @@ enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_
         if (err == ERR_NOT_FOUND || message.seq < low) {
             low = next; /* all of [low, middle] are deleted */
         } else if (message.timestamp_ms < time_ms) {
-            found = message.seq;
+            found_seq = message.seq;
             low = next;
         } else {
             high = message.seq - 1;
         }
     }
 
-    *ret_seq = found;
+    *ret_seq = found_seq;
     return OK;
 }
 
@@ -313,10 +319,10 @@ enum err view_find_newest(struct view *view, uint64_t number, uint64_t *ret_seq,
         rows_iter_deleted(view_rows(view), view->first_seq, view->last_seq, /* descending */ true);
     while (store_iter_next(iter)) {
         const struct row_deleted *deleted_range = store_iter_deleted_row(iter);
-        uint64_t visible = high - deleted_range->end;
-        if (visible >= remaining)
+        uint64_t visible_count = high - deleted_range->end;
+        if (visible_count >= remaining)
             break;
-        remaining -= visible;
+        remaining -= visible_count;
         high = deleted_range->start - 1;
     }
 

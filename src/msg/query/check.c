@@ -56,10 +56,10 @@ struct row_check {
     msg_on_check_progress *on_progress; /* may be NULL */
     void *arg;
     uint64_t bytes, reported_bytes;
-    uint64_t edited;        /* messages with an edit */
-    uint64_t delete_blocks; /* the number of rows that the index from seqs to delete records must have */
+    uint64_t edited_messages; /* messages with an edit */
+    uint64_t seq_index_rows;  /* the number of rows that the index from seqs to delete records must have */
     /* cache: hashes of the (channel, user) pairs that were found in the index of users */
-    uint64_t users[USER_CACHE_SIZE];
+    uint64_t checked_pairs[USER_CACHE_SIZE];
 };
 
 /* The check reports its progress after every PROGRESS_BYTES. Each row counts ROW_OVERHEAD_BYTES more than its
@@ -83,7 +83,7 @@ struct channel_check_walk {
     struct row_channel expected_cache;
     struct store_iter *edits; /* owned; NULL: no message had an edit so far */
     uint64_t edited_count;
-    bool has_reached_row; /* the walk has reached last_seq of the channel row */
+    bool has_reached_last_seq; /* the walk has reached last_seq of the channel row */
 };
 
 /* Marks the slot as inconsistent. Only the text of the first inconsistency is kept. */
@@ -150,7 +150,7 @@ static void check_row_totals(struct row_check *check, struct channel_check_walk 
 {
     if (walk->next_seq - 1 != walk->row.last_seq)
         return;
-    walk->has_reached_row = true;
+    walk->has_reached_last_seq = true;
     if (!totals_is_equal(walk->totals, walk->row.totals_at_last))
         report_inconsistency(check, walk->channel, "totals of the channel row at %" PRIu64, walk->row.last_seq);
 }
@@ -182,9 +182,9 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
     }
     walk->exists = err == OK;
 
-    uint64_t skipped = skipped_in(walk->row.skipped, (struct range){1, MSG_SEQ_MAX});
-    if (skipped > walk->row.deleted_count)
-        report_inconsistency(check, walk->channel, "%" PRIu64 " skipped seqs", skipped);
+    uint64_t skipped_seqs = skipped_in(walk->row.skipped, (struct range){1, MSG_SEQ_MAX});
+    if (skipped_seqs > walk->row.deleted_count)
+        report_inconsistency(check, walk->channel, "%" PRIu64 " skipped seqs", skipped_seqs);
     walk->row.retention = walk->row.skipped = BYTES_NONE; /* they point into check->value, which is reused */
 
     walk->deleted_ranges = store_iter_deleted(check->store, check->snapshot, check->slot, walk->channel, 1, MSG_SEQ_MAX,
@@ -250,7 +250,7 @@ static void walk_edit(struct row_check *check, struct channel_check_walk *walk, 
     walk->totals.digest = hash128_sub(walk->totals.digest, edit->excess.digest);
     walk->deleted_bytes -= edit->excess.bytes;
     walk->edited_count++;
-    check->edited++;
+    check->edited_messages++;
 }
 
 /* Checks a message against the seqs before it, and moves the walk past it. hash: its row_message_hash. */
@@ -294,7 +294,7 @@ static enum err end_walk(struct row_check *check, struct channel_check_walk *wal
     while (walk->has_deleted_range)
         walk_deleted_range(check, walk);
 
-    if (walk->exists && !walk->has_reached_row) {
+    if (walk->exists && !walk->has_reached_last_seq) {
         report_inconsistency(check, walk->channel, "rows end at %" PRIu64 ", the channel row says %" PRIu64,
                              walk->next_seq - 1, walk->row.last_seq);
     }
@@ -332,9 +332,9 @@ static enum err check_sender_row(struct row_check *check, struct channel channel
         return OK;
 
     /* The messages come in seq order, so a row that is valid for a user's first message is valid for the later ones.
-     * check->users remembers the pairs of channel and user that were checked lately. */
+     * check->checked_pairs remembers the pairs of channel and user that were checked lately. */
     uint64_t hash = hash64_of(from_uid, hash64_of(channel.id, channel.type));
-    if (check->users[hash % USER_CACHE_SIZE] == hash)
+    if (check->checked_pairs[hash % USER_CACHE_SIZE] == hash)
         return OK;
 
     struct row_user_channel row = {0};
@@ -346,7 +346,7 @@ static enum err check_sender_row(struct row_check *check, struct channel channel
         report_inconsistency(check, channel, "the user of message %" PRIu64 " has no row for it", seq);
     else if (row.is_idle)
         report_inconsistency(check, channel, "the user of message %" PRIu64 " is marked as idle", seq);
-    check->users[hash % USER_CACHE_SIZE] = hash;
+    check->checked_pairs[hash % USER_CACHE_SIZE] = hash;
     return OK;
 }
 
@@ -535,7 +535,7 @@ static enum err check_delete_log(struct row_check *check, const struct slot_stat
         add_to_digest(check, row_delete_record_hash(check->slot, record));
         check->ret->delete_records++;
         kept_count += record->log_index <= state->floor.index;
-        check->delete_blocks += store_count_delete_blocks(record);
+        check->seq_index_rows += store_count_delete_blocks(record);
 
         if (floor_removes(state->floor, record) || record->log_index > check->applied.index)
             report_inconsistency(check, record->channel, "delete record %" PRIu64 " out of bounds", record->log_index);
@@ -609,12 +609,12 @@ static bool count_job_entry(void *count, const struct job_entry *entry)
 /* Adds the jobs to the digest, and checks that their indexes have the right number of rows. */
 static enum err check_jobs(struct row_check *check, struct why *why)
 {
-    uint64_t expected = 0, entries = 0;
+    uint64_t expected_rows = 0, index_rows = 0;
     enum err err = OK;
     struct store_iter *iter = store_iter_delete_jobs(check->store, check->snapshot, check->slot);
     while (err == OK && store_iter_next(iter)) {
         add_to_digest(check, row_delete_job_hash(check->slot, store_iter_delete_job(iter)));
-        expected += store_count_job_entries(store_iter_delete_job(iter));
+        expected_rows += store_count_job_entries(store_iter_delete_job(iter));
         err = report_progress(check, /* len */ 0, why);
     }
     enum err iter_err = store_iter_done(iter);
@@ -623,13 +623,13 @@ static enum err check_jobs(struct row_check *check, struct why *why)
 
     /* The digest does not cover the indexes, so count their rows. */
     for (enum job_index index = JOB_INDEX_BLOCKING; iter_err == OK && index <= JOB_INDEX_LAST; index++)
-        iter_err =
-            store_visit_jobs(check->store, check->snapshot, check->slot, jobs_all_of(index), count_job_entry, &entries);
+        iter_err = store_visit_jobs(check->store, check->snapshot, check->slot, jobs_all_of(index), count_job_entry,
+                                    &index_rows);
     if (iter_err != OK)
         return read_error(check, iter_err, "delete jobs", why);
-    if (entries != expected)
+    if (index_rows != expected_rows)
         report_inconsistency(check, (struct channel){0}, "the indexes of jobs have %" PRIu64 " rows, not %" PRIu64,
-                             entries, expected);
+                             index_rows, expected_rows);
     return OK;
 }
 
@@ -733,11 +733,11 @@ static enum err run_check(struct row_check *check, struct why *why)
         err = check_index(check, store_iter_delete_index(check->store, check->snapshot, check->slot),
                           check->ret->delete_records, "index of the delete log", why);
     if (err == OK)
-        err = check_index(check, store_iter_slot_edits(check->store, check->snapshot, check->slot), check->edited,
-                          "index of edited messages", why);
+        err = check_index(check, store_iter_slot_edits(check->store, check->snapshot, check->slot),
+                          check->edited_messages, "index of edited messages", why);
     if (err == OK)
         err = check_index(check, store_iter_delete_blocks(check->store, check->snapshot, check->slot),
-                          check->delete_blocks, "index of deleted seqs", why);
+                          check->seq_index_rows, "index of deleted seqs", why);
 
     if (err == OK)
         err = check_dedup(check, &state, why);

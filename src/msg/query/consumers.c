@@ -29,18 +29,18 @@ static enum err find_oldest_unconfirmed(struct msg *msg, const struct store_snap
 
     struct store_iter *iter =
         store_iter_delete_log(msg->store, snapshot, slot, /* channel */ NULL, progress->confirmed + 1, UINT64_MAX);
-    for (uint32_t seen = 0; *ret_ms == 0 && store_iter_next(iter);) {
+    for (uint32_t records_read = 0; *ret_ms == 0 && store_iter_next(iter);) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         if (record_is_note(record)) /* the feed has no event for it */
             continue;
 
-        seen++;
+        records_read++;
 
         /* `channel` normally selects just the record's channel. If that channel was removed together with its name, it
          * selects all channels that the record may have been about. */
         const struct selection channel = selection_of_record(record->channel, record->trace);
         /* At the limit, report this record even if it does not match, because a later one may. */
-        if (seen == RECORDS_MAX || consumer_is_concerned(filter, progress->id, &channel))
+        if (records_read == RECORDS_MAX || consumer_is_concerned(filter, progress->id, &channel))
             *ret_ms = MAX(record->deleted_at_ms, MSG_LAG_UNKNOWN_MS); /* 0 would mean that there is none */
     }
     return store_iter_done(iter);

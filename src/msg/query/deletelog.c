@@ -55,7 +55,7 @@ static enum err collect_records(struct msg *msg, const struct store_snapshot *sn
                                 struct why *why)
 {
     uint32_t limit = query->limit == 0 || query->limit > MSG_LIST_MAX ? MSG_LIST_MAX : query->limit;
-    uint32_t count = 0, capacity = 0, seen = 0;
+    uint32_t count = 0, capacity = 0, records_read = 0;
     struct msg_delete_record *records = NULL;
     uint64_t bytes = 0;
     bool more = false;
@@ -63,22 +63,22 @@ static enum err collect_records(struct msg *msg, const struct store_snapshot *sn
     uint64_t last_seen_index = 0;
 
     /* Begin after the records that the floor shows to be gone: stepping over removed rows is slow. */
-    uint64_t after = floor_skip_removed(floor, query->since_index);
+    uint64_t after_index = floor_skip_removed(floor, query->since_index);
     struct store_iter *iter = NULL;
-    if (after != UINT64_MAX)
-        iter = store_iter_delete_log(msg->store, snapshot, query->slot, query->channel, after + 1, UINT64_MAX);
+    if (after_index != UINT64_MAX)
+        iter = store_iter_delete_log(msg->store, snapshot, query->slot, query->channel, after_index + 1, UINT64_MAX);
     while (iter != NULL && store_iter_next(iter)) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
-        bool wanted = matches_query(query, row);
+        bool is_wanted = matches_query(query, row);
 
         /* Records that do not match count too, so that a narrow filter cannot make one query read the whole log. */
-        bool is_full = bytes > MSG_LIST_MAX_BYTES || (wanted && count == limit);
-        more = is_full || seen == SEEN_MAX;
+        bool is_full = bytes > MSG_LIST_MAX_BYTES || (is_wanted && count == limit);
+        more = is_full || records_read == SEEN_MAX;
         if (more)
             break;
-        seen++;
+        records_read++;
 
-        if (wanted) {
+        if (is_wanted) {
             if (count == capacity)
                 records = arena_grow(arena, records, count, &capacity, sizeof(*records));
             delete_record_copy(arena, query->slot, row, &records[count++]);
@@ -133,11 +133,11 @@ enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since_index, u
         return err;
 
     struct msg_deletes_sum sum = {0};
-    uint64_t after = floor_skip_removed(floor, since_index);
+    uint64_t after_index = floor_skip_removed(floor, since_index);
     struct store_iter *iter = NULL;
-    if (after < through_index)
-        iter =
-            store_iter_delete_log(msg->store, /* snapshot */ NULL, slot, /* channel */ NULL, after + 1, through_index);
+    if (after_index < through_index)
+        iter = store_iter_delete_log(msg->store, /* snapshot */ NULL, slot, /* channel */ NULL, after_index + 1,
+                                     through_index);
     while (sum.count < max && iter != NULL && store_iter_next(iter)) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
         if (sum.count == 0)

@@ -35,15 +35,14 @@
  * channel numbers that one query may send for each of its max_items. */
 enum { EVENT_BYTES = 128, GAPS_PER_ITEM = 4 };
 
-/* The state of one query. `at` is the reader's progress after the events so far. During the phase CHANNELS, at.at is
- * the name of the channel that the scan has reached. */
+/* The state of one query. `progress` is that of the reader after the events so far. */
 struct feed_walk {
     struct msg *msg;
     const struct feed_query *query;
     struct arena *arena;
     struct view view;
     struct slot_state state;
-    struct feed_progress at;
+    struct feed_progress progress;
     struct feed_event *events;
     uint32_t count, capacity;
     uint64_t bytes;
@@ -132,20 +131,24 @@ static enum err add_record(struct feed_walk *walk, const struct row_delete_recor
     if (record_is_note(row) || !may_match(walk->query->filter, row->channel))
         return OK;
 
-    if (row->channel.id.len > 0 && delete_is_edit(&row->origin) && row->ranges_count > 0)
-        return add_edit(walk, row->channel, row->ranges[0].start, why);
-    if (row->channel.id.len > 0) {
-        add_event(walk, (struct feed_event){.kind = FEED_DELETE,
-                                            .channel = copy_channel(walk, row->channel),
-                                            .number = row->log_index,
-                                            .ranges = copy_ranges(walk, row->ranges, row->ranges_count),
-                                            .ranges_count = row->ranges_count,
-                                            .deleted_at_ms = row->deleted_at_ms});
-    } else {
+    /* A record without a channel name belongs to a forgotten channel. Only an empty channel can be forgotten, so the
+     * reader can drop all its messages of that channel. */
+    if (row->channel.id.len == 0) {
         struct range number = {row->trace.number, row->trace.number};
         add_event(walk,
                   (struct feed_event){.kind = FEED_FORGET, .ranges = copy_ranges(walk, &number, 1), .ranges_count = 1});
+        return OK;
     }
+
+    if (delete_is_edit(&row->origin) && row->ranges_count > 0)
+        return add_edit(walk, row->channel, row->ranges[0].start, why);
+
+    add_event(walk, (struct feed_event){.kind = FEED_DELETE,
+                                        .channel = copy_channel(walk, row->channel),
+                                        .number = row->log_index,
+                                        .ranges = copy_ranges(walk, row->ranges, row->ranges_count),
+                                        .ranges_count = row->ranges_count,
+                                        .deleted_at_ms = row->deleted_at_ms});
     return OK;
 }
 
@@ -156,7 +159,7 @@ struct collected_changes {
     struct feed_walk *walk;
     struct recent_change *changes;
     uint32_t count, capacity;
-    uint64_t through; /* `changes` has all matching changes up to this log index */
+    uint64_t through_index; /* `changes` has all matching changes up to this log index */
 };
 
 /* Returns the id of the message at `offset` in a change. Message ids ascend in the order of the log. */
@@ -170,7 +173,7 @@ static bool is_needless(const struct feed_walk *walk, const struct recent_change
 {
     if (change->count == 0) /* a delete */
         return false;
-    return change->channel.id.len == 0 || message_id_at(walk, change, change->count - 1u) <= walk->at.sent_id;
+    return change->channel.id.len == 0 || message_id_at(walk, change, change->count - 1u) <= walk->progress.sent_id;
 }
 
 /* The recent_visitor of follow_or_begin_scan: copies a change to the struct collected_changes in `arg` if the reader
@@ -184,7 +187,7 @@ static bool collect_change(void *arg, const struct recent_change *change)
 
     /* The rest is left for the next query, so only the entries before this one are complete. */
     if (collected->count == walk->query->max_items) {
-        collected->through = change->index - 1;
+        collected->through_index = change->index - 1;
         return false;
     }
 
@@ -208,7 +211,7 @@ static enum err follow_delete(struct feed_walk *walk, uint64_t index, struct why
         return why_set(why, err, "cannot read the delete log of slot %u", view->slot);
 
     err = err == OK ? add_record(walk, &row, why) : OK;
-    walk->at.index = index;
+    walk->progress.index = index;
     return err;
 }
 
@@ -222,9 +225,9 @@ static enum err follow_messages(struct feed_walk *walk, const struct recent_chan
 
     for (uint32_t i = 0; i < change->count && !is_full(walk); i++) {
         struct row_message row;
-        if (message_id_at(walk, change, i) <= walk->at.sent_id)
+        if (message_id_at(walk, change, i) <= walk->progress.sent_id)
             continue;
-        walk->at.sent_id = message_id_at(walk, change, i);
+        walk->progress.sent_id = message_id_at(walk, change, i);
 
         /* A message that was deleted since has no row, and gets no event. */
         err = store_get_message(view->store, view->snapshot, view->slot, view->channel, change->seq + i, &view->scratch,
@@ -246,13 +249,14 @@ static enum err follow_changes(struct feed_walk *walk, const struct collected_ch
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < collected->count && !is_full(walk); i++) {
         const struct recent_change *change = &collected->changes[i];
-        walk->at.index = change->index - 1; /* the earlier entries are complete; this one may not fit */
-        err = change->count == 0 ? follow_delete(walk, change->index, why) : follow_messages(walk, change, why);
+        walk->progress.index = change->index - 1; /* the earlier entries are complete; this one may not fit */
+        bool is_delete = change->count == 0;
+        err = is_delete ? follow_delete(walk, change->index, why) : follow_messages(walk, change, why);
     }
 
     /* If all changes have fit, the reader is also past the later entries that do not concern it. */
     if (!is_full(walk))
-        walk->at.index = collected->through;
+        walk->progress.index = collected->through_index;
     return err;
 }
 
@@ -262,36 +266,36 @@ static enum err follow_changes(struct feed_walk *walk, const struct collected_ch
  * FEED_NO_SCAN ends the scan: the reader is then at its target. */
 static void begin_phase(struct feed_walk *walk, enum feed_phase phase)
 {
-    struct feed_scan *scan = &walk->at.scan;
+    struct feed_scan *scan = &walk->progress.scan;
     *scan = (struct feed_scan){(uint8_t)phase, scan->repairs, walk->view.slot, .target = scan->target,
-                               .forgotten = scan->forgotten};
-    walk->at.at = (struct channel){0};
+                               .last_forget_index = scan->last_forget_index};
+    walk->progress.at = (struct channel){0};
     if (phase == FEED_NO_SCAN)
-        walk->at = (struct feed_progress){.index = scan->target};
+        walk->progress = (struct feed_progress){.index = scan->target};
 }
 
 /* The phase RECORDS: sends the next delete records up to the scan's target. */
 static enum err scan_records(struct feed_walk *walk, struct why *why)
 {
     struct view *view = &walk->view;
-    struct feed_scan *scan = &walk->at.scan;
+    struct feed_scan *scan = &walk->progress.scan;
     /* In this phase, scan->number is the log index of the last record that was sent; 0: none yet. */
-    uint64_t after = MAX(scan->number, walk->at.index);
+    uint64_t after_index = MAX(scan->number, walk->progress.index);
 
     /* If the delete log no longer has all records that the reader needs, this phase sends nothing. `repairs` makes the
      * phase CHANNELS send the deletes instead. */
-    scan->repairs = walk->state.floor.index > after;
+    scan->repairs = walk->state.floor.index > after_index;
     struct store_iter *iter = NULL;
-    if (!scan->repairs && after < scan->target)
-        iter =
-            store_iter_delete_log(view->store, view->snapshot, view->slot, /* channel */ NULL, after + 1, scan->target);
+    if (!scan->repairs && after_index < scan->target)
+        iter = store_iter_delete_log(view->store, view->snapshot, view->slot, /* channel */ NULL, after_index + 1,
+                                     scan->target);
 
     bool more = false;
     enum err err = OK;
-    for (uint32_t seen = 1; err == OK && !more && iter != NULL && store_iter_next(iter); seen++) {
+    for (uint32_t records_read = 1; err == OK && !more && iter != NULL && store_iter_next(iter); records_read++) {
         err = add_record(walk, store_iter_delete_record(iter), why);
         scan->number = store_iter_seq(iter); /* the record's log index */
-        more = is_full(walk) || seen == walk->query->max_items;
+        more = is_full(walk) || records_read == walk->query->max_items;
     }
 
     if (!more)
@@ -316,16 +320,16 @@ static enum err close_channels(struct feed_walk *walk, struct store_iter *iter, 
     return err == OK ? OK : why_set(why, err, "cannot list the channels of slot %u", walk->view.slot);
 }
 
-/* Sets walk->at.at to the name of the channel at which the scan stands, because a cursor stores only its number
+/* Sets walk->progress.at to the name of the channel at which the scan stands, because a cursor stores only its number
  * (scan.number). If that channel no longer exists, restarts the phase CHANNELS. */
 static enum err find_scan_channel_name(struct feed_walk *walk, struct why *why)
 {
     struct store_iter *iter = open_channels(walk, walk->query->filter, /* after */ (struct channel){0});
-    while (walk->at.at.id.len == 0 && store_iter_next(iter))
-        if (store_iter_channel_row(iter)->number == walk->at.scan.number)
-            walk->at.at = copy_channel(walk, store_iter_channel(iter));
+    while (walk->progress.at.id.len == 0 && store_iter_next(iter))
+        if (store_iter_channel_row(iter)->number == walk->progress.scan.number)
+            walk->progress.at = copy_channel(walk, store_iter_channel(iter));
 
-    if (walk->at.at.id.len == 0)
+    if (walk->progress.at.id.len == 0)
         begin_phase(walk, FEED_CHANNELS);
     return close_channels(walk, iter, why);
 }
@@ -341,21 +345,22 @@ struct channel_batch {
 static enum err list_batch(struct feed_walk *walk, struct channel_batch *ret, struct why *why)
 {
     const struct feed_query *query = walk->query;
-    const struct feed_progress *at = &walk->at;
+    const struct feed_progress *progress = &walk->progress;
     ret->readers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->readers));
     ret->numbers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->numbers));
     ret->count = 0;
 
     /* The previous query may have stopped within a channel: scan.position is then set. That channel comes first. */
-    if (at->at.id.len > 0 && at->scan.position.history != 0) {
-        ret->readers[0] = (struct msg_reader){.channel = copy_channel(walk, at->at), .position = at->scan.position};
-        ret->numbers[ret->count++] = at->scan.number;
+    if (progress->at.id.len > 0 && progress->scan.position.history != 0) {
+        ret->readers[0] =
+            (struct msg_reader){.channel = copy_channel(walk, progress->at), .position = progress->scan.position};
+        ret->numbers[ret->count++] = progress->scan.number;
     }
 
-    struct store_iter *iter = open_channels(walk, query->filter, at->at);
+    struct store_iter *iter = open_channels(walk, query->filter, progress->at);
     while (ret->count < query->max_items && store_iter_next(iter)) {
         ret->readers[ret->count] = (struct msg_reader){.channel = copy_channel(walk, store_iter_channel(iter)),
-                                                       .position = {query->history, .index = at->index},
+                                                       .position = {query->history, .index = progress->index},
                                                        .is_by_index = true};
         ret->numbers[ret->count++] = store_iter_channel_row(iter)->number;
     }
@@ -367,7 +372,7 @@ static void add_channel_events(struct feed_walk *walk, struct channel channel, u
                                const struct msg_change *change)
 {
     /* Without `repairs`, the phase RECORDS has already sent the deletes and edits. */
-    if (walk->at.scan.repairs) {
+    if (walk->progress.scan.repairs) {
         if (change->deleted_count > 0)
             add_event(walk, (struct feed_event){FEED_DELETE, channel, .ranges = change->deleted,
                                                 .ranges_count = change->deleted_count});
@@ -378,18 +383,18 @@ static void add_channel_events(struct feed_walk *walk, struct channel channel, u
     for (uint32_t i = 0; i < change->messages_count; i++)
         add_event(walk, (struct feed_event){FEED_MESSAGE, channel, number, .message = &change->messages[i]});
 
-    walk->at.at = channel;
-    walk->at.scan.number = number;
-    walk->at.scan.position = change->more ? change->next : (struct msg_position){0};
+    walk->progress.at = channel;
+    walk->progress.scan.number = number;
+    walk->progress.scan.position = change->more ? change->next : (struct msg_position){0};
 }
 
 /* The phase CHANNELS: sends the changes of the next channels up to the scan's target. */
 static enum err scan_channels(struct feed_walk *walk, struct why *why)
 {
     const struct feed_query *query = walk->query;
-    struct feed_scan *scan = &walk->at.scan;
+    struct feed_scan *scan = &walk->progress.scan;
     struct channel_batch batch;
-    bool lacks_name = scan->number != 0 && walk->at.at.id.len == 0;
+    bool lacks_name = scan->number != 0 && walk->progress.at.id.len == 0;
     enum err err = lacks_name ? find_scan_channel_name(walk, why) : OK;
     if (err == OK)
         err = list_batch(walk, &batch, why);
@@ -399,7 +404,7 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
     /* No channel is left, so this phase is complete. With `repairs`, no records have told the reader of forgotten
      * channels, so the phase NUMBERS must follow if there were any. */
     if (batch.count == 0) {
-        bool has_forgotten = scan->repairs && walk->state.last_forget_index > walk->at.index;
+        bool has_forgotten = scan->repairs && walk->state.last_forget_index > walk->progress.index;
         begin_phase(walk, has_forgotten ? FEED_NUMBERS : FEED_NO_SCAN);
         return OK;
     }
@@ -438,7 +443,7 @@ static enum err list_numbers(struct feed_walk *walk, struct buf *ret, struct why
     struct store_iter *iter =
         open_channels(walk, (struct feed_filter){.type = CHANNEL_TYPE_ANY}, /* after */ (struct channel){0});
     while (store_iter_next(iter))
-        if (store_iter_channel_row(iter)->number > walk->at.scan.number)
+        if (store_iter_channel_row(iter)->number > walk->progress.scan.number)
             buf_append(ret, &store_iter_channel_row(iter)->number, sizeof(uint64_t));
 
     buf_append(ret, &sentinel, sizeof(sentinel));
@@ -450,7 +455,7 @@ static enum err list_numbers(struct feed_walk *walk, struct buf *ret, struct why
  * 3 and 7, it begins with 1-2 and 4-6. scan->number is the channel number up to which that is done. */
 static enum err scan_numbers(struct feed_walk *walk, struct why *why)
 {
-    struct feed_scan *scan = &walk->at.scan;
+    struct feed_scan *scan = &walk->progress.scan;
     struct buf list = BUF_INIT;
     enum err err = list_numbers(walk, &list, why);
     const uint64_t *numbers = (const void *)list.data;
@@ -479,32 +484,46 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
  * Otherwise begins a scan, or sets needs_scan if the query forbids that. */
 static enum err follow_or_begin_scan(struct feed_walk *walk, struct why *why)
 {
-    struct collected_changes collected = {.walk = walk, .through = walk->view.applied.index};
+    struct collected_changes collected = {.walk = walk, .through_index = walk->view.applied.index};
 
     /* The recent changes name a delete only by its log index, so they serve only while the delete log has its
      * record. */
-    bool has_records = walk->state.floor.index <= walk->at.index;
-    if (has_records &&
-        recent_visit(walk->msg->recent, walk->view.slot, walk->at.index, collected.through, collect_change, &collected))
+    bool has_records = walk->state.floor.index <= walk->progress.index;
+    if (has_records && recent_visit(walk->msg->recent, walk->view.slot, walk->progress.index, collected.through_index,
+                                    collect_change, &collected))
         return follow_changes(walk, &collected, why);
 
     walk->needs_scan = !walk->query->may_scan;
     if (walk->needs_scan)
         return OK;
 
-    walk->at.scan.target = walk->view.applied.index;
+    walk->progress.scan.target = walk->view.applied.index;
     begin_phase(walk, FEED_RECORDS);
     return scan_records(walk, why);
 }
 
-/* Checks the reader's progress, and adds the next events: from the current phase of its scan, if it has one. */
+/* The queries of one scan can go to different replicas. One that has applied a FORGET leaves that channel out. One that
+ * has not would never report the channel as forgotten, and so must not continue the scan.
+ *
+ * scan.last_forget_index is the latest FORGET that any replica of the scan had applied. Drops the scan if this replica
+ * is behind that, so that it begins again. Otherwise raises that index to this replica's. */
+static void restart_scan_if_replica_is_behind(struct feed_walk *walk)
+{
+    if (walk->progress.scan.last_forget_index > walk->view.applied.index)
+        walk->progress = (struct feed_progress){.index = walk->progress.index};
+    else if (walk->progress.scan.phase != FEED_NO_SCAN)
+        walk->progress.scan.last_forget_index =
+            MAX(walk->progress.scan.last_forget_index, walk->state.last_forget_index);
+}
+
+/* Checks the reader's progress, and adds the next events: from the current phase of its scan, if it has one. A query
+ * with max_items 0 asks only for the check. */
 static enum err read_events(struct feed_walk *walk, struct why *why)
 {
     struct view *view = &walk->view;
-    const struct feed_scan *scan = &walk->at.scan;
-    if (MAX(walk->at.index, scan->target) > view->applied.index)
+    if (MAX(walk->progress.index, walk->progress.scan.target) > view->applied.index)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is ahead of slot %u", view->slot);
-    bool is_up_to_date = walk->at.index == view->applied.index && scan->phase == FEED_NO_SCAN;
+    bool is_up_to_date = walk->progress.index == view->applied.index && walk->progress.scan.phase == FEED_NO_SCAN;
     if (walk->query->max_items == 0 || is_up_to_date)
         return OK;
 
@@ -512,14 +531,8 @@ static enum err read_events(struct feed_walk *walk, struct why *why)
     if (err != OK)
         return err;
 
-    /* An earlier query of this scan may have gone to a replica that had applied a later FORGET, and so left out that
-     * channel. This replica would not report the channel as forgotten, so the scan must start again. */
-    if (scan->forgotten > view->applied.index)
-        walk->at = (struct feed_progress){.index = walk->at.index};
-    if (scan->phase != FEED_NO_SCAN)
-        walk->at.scan.forgotten = MAX(scan->forgotten, walk->state.last_forget_index);
-
-    switch ((enum feed_phase)scan->phase) {
+    restart_scan_if_replica_is_behind(walk);
+    switch ((enum feed_phase)walk->progress.scan.phase) {
     case FEED_NO_SCAN:
         return follow_or_begin_scan(walk, why);
     case FEED_RECORDS:
@@ -536,8 +549,8 @@ enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct ar
                       struct why *why)
 {
     assert(query->max_items <= FEED_ITEMS_MAX && query->max_bytes > 0);
-    struct feed_walk walk = {.msg = msg, .query = query, .arena = arena, .at = query->progress};
-    walk.at.at = copy_channel(&walk, walk.at.at); /* the answer must not point into the query */
+    struct feed_walk walk = {.msg = msg, .query = query, .arena = arena, .progress = query->progress};
+    walk.progress.at = copy_channel(&walk, walk.progress.at); /* the answer must not point into the query */
     enum err err = view_open_slot(msg, query->slot, &walk.view, why);
     if (err != OK)
         return err;
@@ -546,8 +559,8 @@ enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct ar
     uint64_t applied_index = walk.view.applied.index;
     view_close(&walk.view);
 
-    bool more = walk.at.index < applied_index || walk.at.scan.phase != FEED_NO_SCAN;
+    bool more = walk.progress.index < applied_index || walk.progress.scan.phase != FEED_NO_SCAN;
     if (err == OK)
-        *ret = (struct feed_batch){walk.events, walk.count, walk.at, more, walk.needs_scan, applied_index};
+        *ret = (struct feed_batch){walk.events, walk.count, walk.progress, more, walk.needs_scan, applied_index};
     return err;
 }

@@ -40,9 +40,9 @@ enum { OTHERS_AFTER_CANCEL_MAX = 16 };
  * all records. */
 static enum err count_deletes(struct job_source source, uint64_t cancel_index, struct msg_delete_job *item)
 {
-    uint64_t counted = job_counted_index(item->log_index, item->last_index);
-    struct store_iter *iter =
-        store_iter_delete_log(source.store, source.snapshot, source.slot, /* channel */ NULL, counted + 1, UINT64_MAX);
+    uint64_t counted_index = job_counted_index(item->log_index, item->last_index);
+    struct store_iter *iter = store_iter_delete_log(source.store, source.snapshot, source.slot, /* channel */ NULL,
+                                                    counted_index + 1, UINT64_MAX);
     for (uint32_t others_after_cancel = 0; others_after_cancel < OTHERS_AFTER_CANCEL_MAX && store_iter_next(iter);) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         bool is_of_job = bytes_is_equal(record->origin.request_id, item->job);
@@ -56,6 +56,7 @@ static enum err count_deletes(struct job_source source, uint64_t cancel_index, s
             item->messages += record->deleted_count;
             item->last_index = record->log_index;
         } else if (item->state == DELETE_JOB_RUNNING) {
+            /* This record may have removed selected messages before the job found them, so it needs confirming too. */
             item->last_index = record->log_index;
         }
     }
@@ -106,7 +107,7 @@ static enum err find_recorded_channel(struct job_source source, struct msg_delet
 
     struct store_iter *iter = store_iter_delete_log(source.store, source.snapshot, source.slot, /* channel */ NULL,
                                                     item->log_index + 1, item->last_index);
-    for (uint32_t seen = 0; seen < FIRST_DELETE_SEARCH_MAX && store_iter_next(iter); seen++) {
+    for (uint32_t records_read = 0; records_read < FIRST_DELETE_SEARCH_MAX && store_iter_next(iter); records_read++) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         if (bytes_is_equal(record->origin.request_id, item->job)) {
             item->recorded_channel_id = arena_copy(source.arena, record->channel.id);
@@ -154,11 +155,10 @@ struct job_page_search {
     struct floor floor;
     struct msg_delete_jobs *ret;
     struct msg_delete_job *items; /* in the arena; becomes ret->items */
-    uint32_t capacity, examined;
+    uint32_t capacity, examined_count;
     struct page_candidate *candidates; /* owned */
     uint32_t candidates_count, candidates_capacity;
-    /* the first error of describe_job */
-    enum err err;
+    enum err err; /* the first error of describe_job */
 };
 
 /* Whether the job is confirmed by all consumers of the query whose filters can match its channels. */
@@ -259,14 +259,14 @@ static bool is_listed(struct job_page_search *listing, const struct row_delete_j
 /* Returns whether the page can examine another job. If not, sets `more` in the answer. */
 static bool check_room(struct job_page_search *listing)
 {
-    listing->ret->more = listing->ret->count == MSG_JOBS_PAGE_MAX || listing->examined == EXAMINED_MAX;
+    listing->ret->more = listing->ret->count == MSG_JOBS_PAGE_MAX || listing->examined_count == EXAMINED_MAX;
     return !listing->ret->more;
 }
 
 /* Adds a job to the page if it belongs to the list. In any case, the next page continues below its place. */
 static void examine_job(struct job_page_search *listing, struct row_delete_job row, struct msg_job_place place)
 {
-    listing->examined++;
+    listing->examined_count++;
     listing->ret->last = place;
     if (is_listed(listing, &row)) {
         job_keep(listing->source.arena, &row);
@@ -507,16 +507,16 @@ static enum err walk_ended(struct ended_walk walk, uint64_t changed_after)
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
-/* The search of msg_find_old_jobs. last_old is its result. */
+/* The search of msg_find_old_jobs. last_old_index is its result. */
 struct old_jobs {
     uint64_t max_index, young_ms, now_ms;
-    uint64_t last_old;
-    uint32_t examined;
+    uint64_t last_old_index;
+    uint32_t examined_count;
 };
 
 /* The visitor of msg_find_old_jobs. A job is old if it last changed before young_ms, and young if it changed between
- * then and now. Notes an old job in last_old, and stops the walk at the first young one. A job that is dated in the
- * future, because a clock was wrong, is passed over: it counts as old once a later one is old. */
+ * then and now. Notes an old job in last_old_index, and stops the walk at the first young one. A job that is dated in
+ * the future, because a clock was wrong, is passed over: it counts as old once a later one is old. */
 static bool note_if_old(void *arg, const struct row_delete_job *row)
 {
     struct old_jobs *old = arg;
@@ -525,9 +525,9 @@ static bool note_if_old(void *arg, const struct row_delete_job *row)
         return false;
 
     if (row->changed_ms < old->young_ms)
-        old->last_old = row->changed_index;
-    old->examined++;
-    return old->examined < EXAMINED_MAX;
+        old->last_old_index = row->changed_index;
+    old->examined_count++;
+    return old->examined_count < EXAMINED_MAX;
 }
 
 enum err msg_find_old_jobs(struct msg *msg, uint32_t slot, uint64_t floor, uint64_t max_index, uint64_t young_ms,
@@ -538,19 +538,20 @@ enum err msg_find_old_jobs(struct msg *msg, uint32_t slot, uint64_t floor, uint6
     enum err err =
         walk_ended((struct ended_walk){{msg->store, snapshot, slot, .arena = NULL}, note_if_old, .arg = &old}, floor);
     store_snapshot_free(msg->store, snapshot);
-    *ret = old.last_old;
+    *ret = old.last_old_index;
     return err;
 }
 
-/* The search for the first ended job that is not purged everywhere. `found` is its changed_index; 0: none. */
+/* The search for the first ended job that is not purged everywhere. */
 struct unpurged_job {
     struct msg_proven proven;
-    uint64_t max_index, found;
-    enum purge_scope scope; /* of the job at `found` */
+    uint64_t max_index;
+    uint64_t found_index;   /* the changed_index of that job; 0: there is none */
+    enum purge_scope scope; /* of that job */
 };
 
 /* The visitor of find_unpurged_job: stops at the first job that is not purged on all nodes, and notes it in
- * search->found. entry->number is the job's changed_index. */
+ * search->found_index. entry->number is the job's changed_index. */
 static bool stop_at_unpurged(void *arg, const struct job_entry *entry)
 {
     struct unpurged_job *search = arg;
@@ -559,11 +560,11 @@ static bool stop_at_unpurged(void *arg, const struct job_entry *entry)
 
     search->scope = purge_scope_of(entry->erases);
     if (entry->number > proven_purged(search->proven, search->scope))
-        search->found = entry->number;
-    return search->found == 0;
+        search->found_index = entry->number;
+    return search->found_index == 0;
 }
 
-/* Sets search->found to the first ended job that has changed after `floor`, up to search->max_index, and that
+/* Sets search->found_index to the first ended job that has changed after `floor`, up to search->max_index, and that
  * search->proven does not show as purged. */
 static enum err find_unpurged_job(struct store *store, uint32_t slot, uint64_t floor, struct unpurged_job *search)
 {
@@ -577,7 +578,7 @@ enum err msg_find_unpurged_job(struct msg *msg, uint32_t slot, uint64_t floor, u
     enum err err = slot_read_proven(msg->store, /* snapshot */ NULL, slot, &search.proven, /* why */ NULL);
     if (err == OK)
         err = find_unpurged_job(msg->store, slot, floor, &search);
-    *ret = search.found;
+    *ret = search.found_index;
     return err;
 }
 
@@ -599,16 +600,16 @@ static bool stop_at_recent_proof(void *arg, const struct row_proof *row)
     return !old->has_recent && row->purged < old->query->max_index;
 }
 
-/* Lowers *purged, the log index up to which this scope is proven as purged, to what it was before the recent proofs:
- * those whose time is in the query's period. */
+/* Lowers *purged_index, the log index up to which this scope is proven as purged, to what it was before the recent
+ * proofs: those whose time is in the query's period. */
 static enum err ignore_recent_proofs(struct store *store, const struct msg_awaited_query *query, enum purge_scope scope,
-                                     uint64_t *purged)
+                                     uint64_t *purged_index)
 {
     struct old_proofs old = {query, .purged = query->floor};
     enum err err = store_visit_proofs(store, /* snapshot */ NULL, query->slot, scope, query->floor + 1,
                                       stop_at_recent_proof, &old);
     if (old.has_recent)
-        *purged = old.purged;
+        *purged_index = old.purged;
     return err;
 }
 
@@ -648,32 +649,33 @@ enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query
     uint64_t record_index = 0;
     if (err == OK)
         err = find_erasing_record(msg->store, query->slot, MAX(query->front, long_proven.erased),
-                                  job.found != 0 ? job.found : query->max_index, &record_index);
+                                  job.found_index != 0 ? job.found_index : query->max_index, &record_index);
 
     /* The earlier of the two is the result. Whether it is proven depends on all proofs, including the recent ones. */
     if (record_index != 0)
         *ret = (struct msg_awaited){.index = record_index, .is_proven = record_index <= proven.erased};
     else
-        *ret = (struct msg_awaited){.index = job.found,
-                                    .is_proven = job.found != 0 && job.found <= proven_purged(proven, job.scope)};
+        *ret = (struct msg_awaited){.index = job.found_index,
+                                    .is_proven =
+                                        job.found_index != 0 && job.found_index <= proven_purged(proven, job.scope)};
     return err;
 }
 
 /* The first delete record or change of an ended job above a log index. */
 struct first_entry {
-    uint64_t index;  /* 0: there is none */
-    uint64_t job_ms; /* since when the first job waits; 0: there is no such job */
-    uint64_t above;  /* that log index */
+    uint64_t index;        /* 0: there is none */
+    uint64_t job_ms;       /* since when the first job waits; 0: there is no such job */
+    uint64_t proven_index; /* that log index */
 };
 
-/* The visitor of find_first_above: notes the first ended job that has changed above first->above, and stops. */
+/* The visitor of find_first_above: notes the first ended job that has changed above first->proven_index, and stops. */
 static bool note_first_job(void *arg, const struct row_delete_job *row)
 {
     struct first_entry *first = arg;
     first->index = row->changed_index;
     /* A job normally waits for its proof since it began. But if its end is proven, only a later change of its row
      * waits, such as the end of a block. That can be years later, so count from there. */
-    uint64_t since_ms = row->ended_index > first->above ? row->began_ms : row->changed_ms;
+    uint64_t since_ms = row->ended_index > first->proven_index ? row->began_ms : row->changed_ms;
     first->job_ms = MAX(since_ms, 1); /* 0 would mean that there is no job */
     return false;
 }
@@ -682,7 +684,7 @@ static bool note_first_job(void *arg, const struct row_delete_job *row)
  * of an ended job, above that log index. */
 static enum err find_first_above(struct job_source source, struct floor floor, uint64_t index, struct first_entry *ret)
 {
-    *ret = (struct first_entry){.above = index};
+    *ret = (struct first_entry){.proven_index = index};
     if (index == UINT64_MAX)
         return OK;
 
@@ -691,10 +693,10 @@ static enum err find_first_above(struct job_source source, struct floor floor, u
         return err;
 
     /* A record counts only if it comes before that job. */
-    uint64_t end = ret->index != 0 ? ret->index : UINT64_MAX;
-    uint64_t first = floor_skip_removed(floor, index) + 1;
+    uint64_t last_index = ret->index != 0 ? ret->index : UINT64_MAX;
+    uint64_t first_index = floor_skip_removed(floor, index) + 1;
     struct store_iter *iter =
-        store_iter_delete_log(source.store, source.snapshot, source.slot, /* channel */ NULL, first, end);
+        store_iter_delete_log(source.store, source.snapshot, source.slot, /* channel */ NULL, first_index, last_index);
     if (store_iter_next(iter))
         ret->index = store_iter_seq(iter);
     return store_iter_done(iter);

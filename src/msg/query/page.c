@@ -187,8 +187,8 @@ static enum err seek_message(struct pager *pager, struct why *why)
     return OK;
 }
 
-/* Adds the message at pager->at. Sets *ret_full and adds nothing if it exceeds max_bytes. */
-static enum err take_message(struct pager *pager, bool *ret_full, struct why *why)
+/* Adds the message at pager->at. Sets *ret_is_full and adds nothing if it exceeds max_bytes. */
+static enum err take_message(struct pager *pager, bool *ret_is_full, struct why *why)
 {
     struct view *view = pager->view;
     struct row_message single;
@@ -208,7 +208,7 @@ static enum err take_message(struct pager *pager, bool *ret_full, struct why *wh
     /* The first message is taken at any size, so that a reader always makes progress. */
     uint64_t bytes = message_bytes(row);
     if (pager->messages_count > 0 && pager->bytes + bytes > pager->max_bytes) {
-        *ret_full = true;
+        *ret_is_full = true;
         return OK;
     }
 
@@ -270,8 +270,8 @@ static enum err walk_window(struct pager *pager, struct why *why)
             return OK;
         }
 
-        bool full = false;
-        enum err err = take_message(pager, &full, why);
+        bool is_full = false;
+        enum err err = take_message(pager, &is_full, why);
         if (err == ERR_CORRUPT && pager->lists_damaged) {
             err = skip_damaged_seq(pager);
             if (err == OK)
@@ -279,7 +279,7 @@ static enum err walk_window(struct pager *pager, struct why *why)
         }
         if (err != OK)
             return err;
-        if (full) {
+        if (is_full) {
             pager->more = true;
             return OK;
         }
@@ -340,12 +340,12 @@ static enum err find_descending_end(struct pager *pager, uint64_t *ret_low, uint
             break;
 
         /* All seqs down to the next deleted range are messages. Take as many as the limit allows. */
-        uint64_t below = pager->from - 1;
-        if (pager->has_deleted_range && pager->deleted_range.end > below)
-            below = pager->deleted_range.end;
-        uint64_t taken = MIN(high - below, messages_left);
-        messages_left -= taken;
-        high -= taken;
+        uint64_t below_messages_seq = pager->from - 1;
+        if (pager->has_deleted_range && pager->deleted_range.end > below_messages_seq)
+            below_messages_seq = pager->deleted_range.end;
+        uint64_t taken_count = MIN(high - below_messages_seq, messages_left);
+        messages_left -= taken_count;
+        high -= taken_count;
     }
 
     *ret_low = high + 1;
@@ -357,18 +357,18 @@ static enum err find_descending_end(struct pager *pager, uint64_t *ret_low, uint
  * ascending pager; fill_page then reverses them. */
 static enum err run_descending(struct pager *pager, struct why *why)
 {
-    uint64_t low = 1, next = 0;
+    uint64_t low_seq = 1, next_seq = 0;
     if (pager->from > pager->to)
         return OK;
 
-    enum err err = find_descending_end(pager, &low, &next, why);
+    enum err err = find_descending_end(pager, &low_seq, &next_seq, why);
     if (err != OK)
         return err;
 
     /* Read the same seqs in ascending order, which is faster. */
     struct pager ascending_pager = *pager;
     ascending_pager.descending = false;
-    ascending_pager.from = low;
+    ascending_pager.from = low_seq;
     ascending_pager.deleted_max = UINT32_MAX; /* find_descending_end has already applied the limit */
     err = run_pager(&ascending_pager, why);
     if (err != OK)
@@ -379,8 +379,8 @@ static enum err run_descending(struct pager *pager, struct why *why)
         return run_pager(pager, why);
 
     /* The next page continues below this one, not where the ascending walk has ended. */
-    ascending_pager.more = next != 0;
-    ascending_pager.at = next;
+    ascending_pager.more = next_seq != 0;
+    ascending_pager.at = next_seq;
     *pager = ascending_pager;
     return OK;
 }
@@ -390,25 +390,25 @@ static enum err run_descending(struct pager *pager, struct why *why)
  */
 static enum err find_window_end(struct pager *pager, uint64_t until_ms, uint64_t *ret_to, struct why *why)
 {
-    uint64_t seq;
-    enum err err = view_last_before(pager->view, pager->from, pager->to, until_ms + 1, &seq, why);
+    uint64_t last_in_time_seq;
+    enum err err = view_last_before(pager->view, pager->from, pager->to, until_ms + 1, &last_in_time_seq, why);
     if (err != OK)
         return err;
 
     /* Deleted seqs have no timestamp, so the window includes those that follow its last message. */
     *ret_to = pager->to;
-    uint64_t next = seq != 0 ? seq + 1 : pager->from;
-    while (next <= pager->to) {
+    uint64_t next_seq = last_in_time_seq != 0 ? last_in_time_seq + 1 : pager->from;
+    while (next_seq <= pager->to) {
         bool is_deleted;
         struct range deleted_range;
-        err = view_find_deleted_range(pager->view, next, &is_deleted, &deleted_range, why);
+        err = view_find_deleted_range(pager->view, next_seq, &is_deleted, &deleted_range, why);
         if (err != OK)
             return err;
         if (!is_deleted) {
-            *ret_to = next - 1;
+            *ret_to = next_seq - 1;
             break;
         }
-        next = deleted_range.end + 1;
+        next_seq = deleted_range.end + 1;
     }
     return OK;
 }

@@ -54,17 +54,17 @@ static enum err add_range(struct preview *preview, uint64_t start, uint64_t end,
 static enum err resolve_keep(struct preview *preview, uint64_t keep, struct why *why)
 {
     struct view *view = preview->view;
-    uint64_t visible = view->last_seq - view->row.deleted_count;
-    if (visible <= keep)
+    uint64_t visible_count = view->last_seq - view->row.deleted_count;
+    if (visible_count <= keep)
         return OK;
 
-    uint64_t kept = view->last_seq + 1;
+    uint64_t first_kept_seq = view->last_seq + 1;
     if (keep > 0) {
-        enum err err = view_find_newest(view, keep, &kept, why);
+        enum err err = view_find_newest(view, keep, &first_kept_seq, why);
         if (err != OK)
             return err;
     }
-    return add_range(preview, view->first_seq, kept - 1, /* clamp */ false, why);
+    return add_range(preview, view->first_seq, first_kept_seq - 1, /* clamp */ false, why);
 }
 
 /* Selects the messages that are older than before_ms. */
@@ -178,9 +178,9 @@ static enum err find_first_remaining(const struct preview *preview, uint64_t *re
 /* Finds the seq before the first message that the delete keeps, or the last seq if it keeps none. */
 static enum err find_seq_before_kept(const struct preview *preview, uint64_t *ret_seq, struct why *why)
 {
-    uint64_t kept = preview->view->first_seq;
-    enum err err = preview->count == 0 ? OK : find_first_remaining(preview, &kept, why);
-    *ret_seq = kept == 0 ? preview->view->last_seq : kept - 1;
+    uint64_t first_kept_seq = preview->view->first_seq;
+    enum err err = preview->count == 0 ? OK : find_first_remaining(preview, &first_kept_seq, why);
+    *ret_seq = first_kept_seq == 0 ? preview->view->last_seq : first_kept_seq - 1;
     return err;
 }
 
@@ -203,26 +203,36 @@ static struct delete_demand demand_of(const struct msg_delete_request *request, 
     return (struct delete_demand){.last_seq = last_seq};
 }
 
-/* Completes a `keep` or `before` delete, whose ranges so far cover only existing messages. Sets *ret to its demand,
- * if the channel has deleted messages. For an erase, widens the ranges to the messages that are already deleted. */
+/* Returns the demand of a `keep` or `before` delete. seq_before_kept is the seq before the first message that it
+ * keeps. */
+static struct delete_demand demand_of_keep_or_before(const struct view *view, const struct msg_delete_request *request,
+                                                     uint64_t seq_before_kept)
+{
+    /* Without earlier deletes, the ranges already say all that the request asks for. */
+    if (view->row.deleted_count == 0)
+        return (struct delete_demand){0};
+
+    /* A repeated request needs no new delete record if its demand is the same. So the demand of a delete by time ends
+     * at seq_before_kept, and not at the last seq, which each send changes. No later message is old enough anyway. */
+    struct delete_demand demand =
+        demand_of(request, request->form == MSG_DELETE_BEFORE ? seq_before_kept : view->last_seq);
+
+    /* The time is no restriction if the demand is empty, or if all messages are older. 0 stands for "any time". */
+    if (demand.last_seq == 0 || demand.before_ms > view->last_timestamp_ms)
+        demand.before_ms = 0;
+    return demand;
+}
+
+/* Completes a `keep` or `before` delete, whose range so far begins at the first visible message. Sets *ret to its
+ * demand. Replaces the preview's ranges if the request has a plan, or is an erase. */
 static enum err complete_keep_or_before(struct preview *preview, const struct msg_delete_request *request,
                                         struct delete_demand *ret, struct why *why)
 {
-    const struct view *view = preview->view;
-    uint64_t before_kept;
-    enum err err = find_seq_before_kept(preview, &before_kept, why);
+    uint64_t seq_before_kept;
+    enum err err = find_seq_before_kept(preview, &seq_before_kept, why);
     if (err != OK)
         return err;
-
-    /* A repeated request should have the same demand, so that it needs no new delete record. So the demand of a
-     * delete by time ends at before_kept: timestamps never decrease, and no message after the first kept one can be
-     * older. */
-    if (view->row.deleted_count > 0)
-        *ret = demand_of(request, request->form == MSG_DELETE_BEFORE ? before_kept : view->last_seq);
-
-    /* The time is no restriction if the demand is empty, or if all messages are older. 0 stands for "any time". */
-    if (ret->last_seq == 0 || ret->before_ms > view->last_timestamp_ms)
-        ret->before_ms = 0;
+    *ret = demand_of_keep_or_before(preview->view, request, seq_before_kept);
 
     /* With has_plan, the request lists the ranges that an earlier preview has found, and these are to be deleted. */
     if (request->has_plan)
@@ -232,7 +242,7 @@ static enum err complete_keep_or_before(struct preview *preview, const struct ms
 
     /* An erase must also purge the messages that were deleted earlier, which may still be in the files. */
     preview->count = 0;
-    return before_kept == 0 ? OK : add_range(preview, 1, before_kept, /* clamp */ false, why);
+    return seq_before_kept == 0 ? OK : add_range(preview, 1, seq_before_kept, /* clamp */ false, why);
 }
 
 /* For a channel without seqs, which may be a forgotten one: sets *ret to the request's demand if the channel's seal
@@ -255,9 +265,9 @@ static enum err fill_result(const struct preview *preview, struct msg_delete_res
     if (preview->count == 0)
         return OK;
 
-    uint64_t size = 0;
+    uint64_t seqs_count = 0;
     for (uint32_t i = 0; i < preview->count; i++)
-        size += preview->ranges[i].end - preview->ranges[i].start + 1;
+        seqs_count += preview->ranges[i].end - preview->ranges[i].start + 1;
     enum err err = count_deleted(preview, &ret->already_deleted, why);
     if (err == OK)
         err = find_first_remaining(preview, &ret->first_seq, why);
@@ -267,7 +277,7 @@ static enum err fill_result(const struct preview *preview, struct msg_delete_res
     ret->ranges_count = preview->count;
     ret->start_seq = preview->ranges[0].start;
     ret->end_seq = preview->ranges[preview->count - 1].end;
-    ret->deleted_count = size - ret->already_deleted;
+    ret->deleted_count = seqs_count - ret->already_deleted;
 
     /* Seqs that a restore has skipped are stored as deleted ranges, but never had messages. */
     for (uint32_t i = 0; i < preview->count; i++)

@@ -74,20 +74,20 @@ static uint64_t visible_bytes(const struct view *view)
  * to the time when it will be. */
 static bool check_due(uint64_t now_ms, uint64_t timestamp_ms, uint64_t age_ms, uint64_t *due_ms)
 {
-    uint64_t expires_ms = retention_due_ms(timestamp_ms, age_ms);
-    if (expires_ms > now_ms)
-        *due_ms = MIN(*due_ms, expires_ms);
-    return expires_ms <= now_ms;
+    uint64_t overdue_ms = retention_due_ms(timestamp_ms, age_ms);
+    if (overdue_ms > now_ms)
+        *due_ms = MIN(*due_ms, overdue_ms);
+    return overdue_ms <= now_ms;
 }
 
 /* Extends the planned delete up to through_seq, unless it already goes that far. is_by_size: the reason is max_messages
  * or max_bytes. */
-static void plan_delete(struct limits_plan *plan, uint64_t through, const char *reason, bool is_by_size)
+static void plan_delete(struct limits_plan *plan, uint64_t through_seq, const char *reason, bool is_by_size)
 {
-    if (through <= plan->through_seq)
+    if (through_seq <= plan->through_seq)
         return;
 
-    plan->through_seq = through;
+    plan->through_seq = through_seq;
     plan->reason = reason;
     /* Another delete can shrink the channel before this one is applied. So a delete by size applies only while the
      * channel has at least its current size. 0 means no such condition. */
@@ -103,13 +103,13 @@ static bool deletes_something(const struct limits_plan *plan)
 /* Plans the delete for the limit max_messages. */
 static enum err plan_max_messages(struct limits_plan *plan, struct why *why)
 {
-    uint64_t oldest_kept;
+    uint64_t oldest_kept_seq;
     if (!retention_is_exceeded(visible_count(plan->view), plan->limits.max_messages))
         return OK;
 
-    enum err err = view_find_newest(plan->view, plan->limits.max_messages, &oldest_kept, why);
+    enum err err = view_find_newest(plan->view, plan->limits.max_messages, &oldest_kept_seq, why);
     if (err == OK)
-        plan_delete(plan, oldest_kept - 1, "max_messages", /* is_by_size */ true);
+        plan_delete(plan, oldest_kept_seq - 1, "max_messages", /* is_by_size */ true);
     return err;
 }
 
@@ -117,7 +117,7 @@ static enum err plan_max_messages(struct limits_plan *plan, struct why *why)
 static enum err plan_max_age(struct limits_plan *plan, struct why *why)
 {
     struct view *view = plan->view;
-    uint64_t age_ms = plan->limits.max_age_ms, end = 0;
+    uint64_t age_ms = plan->limits.max_age_ms, through_seq = 0;
     if (age_ms == 0)
         return OK;
 
@@ -132,18 +132,18 @@ static enum err plan_max_age(struct limits_plan *plan, struct why *why)
         return view_fault(view, read_err, "a message", view->first_seq, why);
 
     uint64_t before_ms = plan->now_ms - MIN(age_ms, plan->now_ms);
-    enum err err = view_last_before(view, view->first_seq, view->last_seq, before_ms, &end, why);
+    enum err err = view_last_before(view, view->first_seq, view->last_seq, before_ms, &through_seq, why);
     /* Unless it is damaged, the oldest message has expired. So a search that finds none means damage. */
-    if (err == OK && end == 0)
+    if (err == OK && through_seq == 0)
         err = view_fault(view, ERR_CORRUPT, "a message", view->first_seq, why);
-    plan_delete(plan, end, "max_age", /* is_by_size */ false);
+    plan_delete(plan, through_seq, "max_age", /* is_by_size */ false);
     return err;
 }
 
 /* Finds by binary search the lowest seq in [from, to] such that the messages in [from, seq] have at least `bytes`
  * payload bytes. No message in [from, to] may be deleted. total_before is the running total of bytes at seq from -
  * 1. */
-static enum err find_in_run(struct view *view, uint64_t from, uint64_t to, uint64_t base, uint64_t bytes,
+static enum err find_in_run(struct view *view, uint64_t from, uint64_t to, uint64_t total_before, uint64_t bytes,
                             uint64_t *ret_seq, struct why *why)
 {
     while (from < to) {
@@ -153,7 +153,7 @@ static enum err find_in_run(struct view *view, uint64_t from, uint64_t to, uint6
             store_get_message(view->store, view->snapshot, view->slot, view->channel, middle, &view->scratch, &row);
         if (err != OK)
             return view_fault(view, err, "a message", middle, why);
-        if (row.totals.bytes - base >= bytes)
+        if (row.totals.bytes - total_before >= bytes)
             to = middle;
         else
             from = middle + 1;
@@ -222,14 +222,15 @@ static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, u
                                     struct why *why)
 {
     enum { EDITS_MAX = 2000 };
-    uint64_t from = 1, base = 0, to = view->last_seq, total = view->totals.bytes;
+    uint64_t run_start = 1, total_before = 0, run_end = view->last_seq, total_at_end = view->totals.bytes;
 
     /* The messages between two breaks (deleted ranges or edited messages) form a "run", whose size is the difference of
      * two running totals. Subtract run after run from bytes_to_free, until one is large enough. The current run is from
      * run_start to run_end, which is the end of the channel until a break is found to come first. */
-    struct breaks breaks = {.deleted_ranges = rows_iter_deleted(view_rows(view), 1, to, /* descending */ false)};
+    struct breaks breaks = {.deleted_ranges = rows_iter_deleted(view_rows(view), 1, run_end, /* descending */ false)};
     if (view->row.edited_count > 0)
-        breaks.edits = store_iter_edits(view->store, view->snapshot, view->slot, view->channel, view->first_seq, to);
+        breaks.edits =
+            store_iter_edits(view->store, view->snapshot, view->slot, view->channel, view->first_seq, run_end);
     breaks.has_deleted_range = store_iter_next(breaks.deleted_ranges);
     breaks.has_edit = breaks.edits != NULL && store_iter_next(breaks.edits);
 
@@ -240,10 +241,10 @@ static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, u
         if (err != OK)
             break;
 
-        uint64_t run_bytes = breaks.seqs.start > from ? breaks.before - base : 0;
+        uint64_t run_bytes = breaks.seqs.start > run_start ? breaks.before - total_before : 0;
         if (run_bytes >= bytes_to_free) { /* the run before this break frees enough */
-            to = breaks.seqs.start - 1;
-            total = breaks.before;
+            run_end = breaks.seqs.start - 1;
+            total_at_end = breaks.before;
             break;
         }
 
@@ -256,8 +257,8 @@ static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, u
         }
 
         bytes_to_free -= run_bytes + breaks.bytes;
-        from = breaks.seqs.end + 1;
-        base = breaks.at_end;
+        run_start = breaks.seqs.end + 1;
+        total_before = breaks.at_end;
     }
 
     enum err ranges_err = store_iter_done(breaks.deleted_ranges), edits_err = store_iter_done(breaks.edits);
@@ -265,7 +266,7 @@ static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, u
         err = ranges_err != OK ? ranges_err : edits_err;
     if (err != OK) {
         *ret_seq = 0;
-        return view_fault(view, err, "deleted ranges and edits", from, why);
+        return view_fault(view, err, "deleted ranges and edits", run_start, why);
     }
 
     if (*ret_seq != 0)
@@ -273,20 +274,20 @@ static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, u
 
     /* The seq is inside the current run. If that is too small, the totals are inconsistent: delete nothing, and leave
      * it to the consistency check (check.c) to report that. */
-    if (from > to || total - base < bytes_to_free)
+    if (run_start > run_end || total_at_end - total_before < bytes_to_free)
         return OK;
-    return find_in_run(view, from, to, base, bytes_to_free, ret_seq, why);
+    return find_in_run(view, run_start, run_end, total_before, bytes_to_free, ret_seq, why);
 }
 
 /* Plans the delete for the limit max_bytes. */
 static enum err plan_max_bytes(struct limits_plan *plan, struct why *why)
 {
-    uint64_t bytes = visible_bytes(plan->view), end = 0;
+    uint64_t bytes = visible_bytes(plan->view), through_seq = 0;
     if (!retention_is_exceeded(bytes, plan->limits.max_bytes))
         return OK;
 
-    enum err err = find_seq_that_frees(plan->view, bytes - plan->limits.max_bytes, &end, &plan->due_ms, why);
-    plan_delete(plan, end, "max_bytes", /* is_by_size */ true);
+    enum err err = find_seq_that_frees(plan->view, bytes - plan->limits.max_bytes, &through_seq, &plan->due_ms, why);
+    plan_delete(plan, through_seq, "max_bytes", /* is_by_size */ true);
     return err;
 }
 

@@ -38,8 +38,9 @@ struct selected_search {
     struct msg_message *messages; /* of the current channel */
     struct range *ranges;
     uint32_t messages_capacity, ranges_capacity;
-    uint64_t rows, found, bytes; /* so far: messages and channels examined, messages selected, and their size */
-    bool lists_channels_only;    /* list the selected channels only, without reading messages */
+    uint64_t rows, selected_count,
+        bytes;                /* so far: messages and channels examined, messages selected, and their size */
+    bool lists_channels_only; /* list the selected channels only, without reading messages */
 };
 
 /* Makes a new iterator continue after damaged rows if the query asks for that. Returns iter; close it with end_iter. */
@@ -66,7 +67,7 @@ static bool is_full(const struct selected_search *walk)
     const struct msg_selection_query *query = walk->query;
     uint64_t rows_max = query->rows_max == 0 ? ROWS_DEFAULT : query->rows_max;
     uint64_t max_bytes = query->max_bytes == 0 ? MSG_PAGE_MAX_BYTES : query->max_bytes;
-    bool is_at_limit = query->limit != 0 && walk->found >= query->limit;
+    bool is_at_limit = query->limit != 0 && walk->selected_count >= query->limit;
     return walk->rows >= rows_max || is_at_limit || walk->bytes >= max_bytes;
 }
 
@@ -118,7 +119,7 @@ static bool add_message(struct selected_search *walk, struct msg_selected_channe
         walk->bytes += message_bytes(row);
     }
 
-    walk->found++;
+    walk->selected_count++;
     channel->count++;
     channel->bytes += row->body.payload.len;
     return true;
@@ -370,8 +371,8 @@ static enum err walk_channels(struct selected_search *walk)
 
     /* Finish the channel in which the previous answer has ended. query->next can come from a client, so check that
      * it is selected. */
-    bool continues = !walk->lists_channels_only && query->next.id.len > 0;
-    if (continues && selection_has_channel(&query->selection, query->next))
+    bool resumes_channel = !walk->lists_channels_only && query->next.id.len > 0;
+    if (resumes_channel && selection_has_channel(&query->selection, query->next))
         err = walk_messages(walk, query->next, query->next_seq);
 
     if (err == OK && !walk->ret->more)

@@ -41,10 +41,10 @@ struct swept_channel {
     uint8_t type;
     struct window_row **candidates; /* owned, with the rows */
     uint32_t count, capacity;
-    struct map *unseen; /* owned; from_uid -> candidate, for those of whom no message was found */
-    uint64_t next_seq;  /* none of `unseen` has a message below this seq */
-    uint32_t listed;    /* the last command has covered this many candidates, from the end of the array */
-    bool is_left_out;   /* nothing can be done in this channel, or a row of it is damaged */
+    struct map *unseen;    /* owned; from_uid -> candidate, for those of whom no message was found */
+    uint64_t next_seq;     /* none of `unseen` has a message below this seq */
+    uint32_t listed_count; /* the last command has covered this many candidates, from the end of the array */
+    bool is_left_out;      /* nothing can be done in this channel, or a row of it is damaged */
 };
 
 struct msg_sweep {
@@ -213,12 +213,12 @@ static enum err list_candidates(struct step *step)
     if (err != OK)
         return err;
 
-    uint32_t count = 0, listed = 0;
+    uint32_t users_count = 0, listed_count = 0;
 
     /* Take the candidates from the end of the array, where msg_sweep_confirm removes them. */
-    while (listed < MIN(channel->count, (uint32_t)DROP_SENDERS_MAX)) {
-        listed++;
-        struct bytes name = channel->candidates[channel->count - listed]->from_uid;
+    while (listed_count < MIN(channel->count, (uint32_t)DROP_SENDERS_MAX)) {
+        listed_count++;
+        struct bytes name = channel->candidates[channel->count - listed_count]->from_uid;
         if (map_find(channel->unseen, name) == NULL)
             continue;
 
@@ -227,17 +227,17 @@ static enum err list_candidates(struct step *step)
         err = store_get_user_channel(view->store, view->snapshot, view->slot, name, view->channel,
                                      &(struct row_user_channel){0});
         if (err == OK)
-            sweep->users[count++] = name;
+            sweep->users[users_count++] = name;
         else if (err != ERR_NOT_FOUND)
             return err;
     }
 
-    step->ret->command = (struct command_drop_senders){view->channel, view->last_seq, sweep->users, count};
+    step->ret->command = (struct command_drop_senders){view->channel, view->last_seq, sweep->users, users_count};
     step->work = STEP_WORK; /* a step has one command at most */
-    channel->listed = listed;
+    channel->listed_count = listed_count;
 
     /* A command without users is not proposed, so the caller will not confirm it. Remove these candidates now. */
-    if (count == 0)
+    if (users_count == 0)
         msg_sweep_confirm(sweep);
     return OK;
 }
@@ -245,7 +245,7 @@ static enum err list_candidates(struct step *step)
 void msg_sweep_confirm(struct msg_sweep *sweep)
 {
     struct swept_channel *channel = &sweep->current;
-    for (; channel->listed > 0; channel->listed--) {
+    for (; channel->listed_count > 0; channel->listed_count--) {
         struct window_row *sender = channel->candidates[--channel->count];
         (void)map_remove(channel->unseen, sender->from_uid);
         free(sender);
@@ -343,7 +343,7 @@ enum err msg_sweep_step(struct msg_sweep *sweep, struct msg_swept *ret, struct w
     *ret = (struct msg_swept){0};
 
     /* If the caller has not confirmed the last command, its candidates are listed again. */
-    sweep->current.listed = 0;
+    sweep->current.listed_count = 0;
 
     enum err err = sweep->window.is_filled ? examine_in_snapshot(sweep, ret)
                                            : window_fill(&sweep->window, sweep->msg->store, sweep->slot, STEP_WORK);

@@ -96,7 +96,7 @@ struct window_row *window_take(struct sweep_window *window)
 /* Adds a row to the window, unless an earlier window has had it. A full window keeps its lowest rows. */
 static void add_if_in_window(struct sweep_window *window, const struct window_row *row)
 {
-    if (window->after != NULL && !is_below(window->after, row))
+    if (window->previous_highest != NULL && !is_below(window->previous_highest, row))
         return;
 
     if (window->count == window->rows_max) {
@@ -112,7 +112,7 @@ enum err window_fill(struct sweep_window *window, struct store *store, uint32_t 
 {
     assert(!window->is_filled);
     const struct window_row before_all_rows = {0};
-    const struct window_row *from = window->read == NULL ? &before_all_rows : window->read;
+    const struct window_row *from = window->last_read == NULL ? &before_all_rows : window->last_read;
     struct store_iter *iter = store_iter_users_after(store, /* snapshot */ NULL, slot, from->from_uid, from->channel);
 
     uint32_t count = 0;
@@ -124,7 +124,7 @@ enum err window_fill(struct sweep_window *window, struct store *store, uint32_t 
 
         /* The next call continues after the last row of this one. */
         if (count == limit)
-            replace_with_copy(&window->read, &row);
+            replace_with_copy(&window->last_read, &row);
     }
     enum err err = store_iter_done(iter);
 
@@ -133,7 +133,7 @@ enum err window_fill(struct sweep_window *window, struct store *store, uint32_t 
     /* The pass ends with the index. The next window begins after the highest row of this one. */
     window->is_filled = err == OK && count < limit;
     if (window->is_filled && window->has_more)
-        replace_with_copy(&window->after, window_peek(window));
+        replace_with_copy(&window->previous_highest, window_peek(window));
     return err;
 }
 
@@ -147,8 +147,8 @@ bool window_advance(struct sweep_window *window)
     /* The last pass has counted the rows of the index. Enlarge the window so that about PASSES windows cover them.
      * The upper limit keeps the arithmetic on heap positions within 32 bits. */
     window->rows_max = (uint32_t)MIN(MAX(window->read_count / PASSES, window->rows_max), UINT32_MAX / 4);
-    free(window->read);
-    window->read = NULL;
+    free(window->last_read);
+    window->last_read = NULL;
     window->read_count = 0;
     window->is_filled = window->has_more = false;
     return true;
@@ -159,6 +159,6 @@ void window_done(struct sweep_window *window)
     for (uint32_t i = 0; i < window->count; i++)
         free(window->heap[i]);
     free(window->heap);
-    free(window->after);
-    free(window->read);
+    free(window->previous_highest);
+    free(window->last_read);
 }

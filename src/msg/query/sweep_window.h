@@ -21,11 +21,12 @@ struct sweep_window {
     uint32_t rows_max;        /* at least 1. It grows if the slot has many rows */
     struct window_row **heap; /* owned, with the rows; the highest row is first */
     uint32_t count, capacity;
-    struct window_row *after; /* owned; the highest row of the previous window. NULL: this is the first one */
-    struct window_row *read;  /* owned; the last row that the current pass has read. NULL: none */
-    uint64_t read_count;      /* the rows that this pass has read */
-    bool is_filled;           /* the pass has ended, so rows can be taken */
-    bool has_more;            /* the pass has left out rows for a later window */
+    struct window_row
+        *previous_highest;        /* owned; the highest row of the previous window. NULL: this is the first one */
+    struct window_row *last_read; /* owned; the last row that the current pass has read. NULL: none */
+    uint64_t read_count;          /* the rows that this pass has read */
+    bool is_filled;               /* the pass has ended, so rows can be taken */
+    bool has_more;                /* the pass has left out rows for a later window */
 };
 
 /* Continues the pass that fills the window, for at most `limit` rows. Errors: as store_iter_done */

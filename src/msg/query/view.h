@@ -59,13 +59,14 @@ void view_close(struct view *view);
 struct channel_rows view_rows(const struct view *view);
 /* Counts the visible messages in a range that ends at or before last_seq. To do so it reads the deleted ranges either
  * inside `range` or outside it, whichever side has fewer seqs. Adds the number of deleted ranges that it has read to
- * *steps. */
-MUST_USE enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64_t *steps, struct why *why);
+ * *ranges_read. */
+MUST_USE enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64_t *ranges_read,
+                             struct why *why);
 /* Counts the unread messages of a client: like view_count for the seqs above `seq`. To bound the work, it reads at most
  * about MSG_UNREAD_EXACT deleted ranges. If that is not enough, it sets *ret_is_lower_bound, and *ret is at least
  * MSG_UNREAD_EXACT. */
 MUST_USE enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *ret_is_lower_bound,
-                                   uint64_t *steps, struct why *why);
+                                   uint64_t *ranges_read, struct why *why);
 /* Finds the deleted range that contains seq. To test many seqs, use struct deleted_ranges. */
 MUST_USE enum err view_find_deleted_range(struct view *view, uint64_t seq, bool *ret_found, struct range *ret,
                                           struct why *why);
