@@ -23,7 +23,8 @@ struct store_iter *rows_iter_deleted(struct channel_rows rows, uint64_t from, ui
     to = rows.row->deleted_count == 0 ? 0 : MIN(to, rows.row->last_seq);
     struct store_iter *iter =
         store_iter_deleted(rows.store, rows.snapshot, rows.slot, rows.channel, MAX(from, 1), to, descending);
-    /* Let the iterator jump over the tombstones of the ranges that were merged into the longest one. */
+    /* Merging deleted ranges removes their rows, so a long range can hide many tombstones. Tell the iterator of the
+     * longest range, so that it jumps over them. */
     store_iter_expect_deleted_range(iter, rows.row->longest_deleted);
     return iter;
 }
@@ -57,9 +58,10 @@ static enum err read_message(struct channel_rows rows, uint64_t seq, struct stor
 enum err rows_find_newest(struct channel_rows rows, struct store_value *value, struct found_message *ret)
 {
     uint64_t first = rows.row->last_seq + 1;
-    /* A reverse iterator of RocksDB also reads the row before the one that it returns. To find that row, it steps over
-     * all removed rows, even beyond its bounds. So in a channel with deletes, use the iterator only if at least two
-     * messages were stored after the channel row. */
+    /* Normally a reverse iterator finds the last message. But in RocksDB it also reads the row before the one that it
+     * returns, even beyond its bounds, and steps over all removed rows to get there. That is cheap only if the last
+     * message follows another message. So in a channel with deletes, first look for a second new message. If there is
+     * none, the first one is the last, if it exists. */
     if (rows.row->deleted_count > 0) {
         enum err err = read_message(rows, first + 1, value, ret);
         if (err == ERR_NOT_FOUND)
@@ -82,7 +84,7 @@ enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_v
     const struct row_channel *row = rows.row;
 
     /* Above last_seq of the channel row nothing is deleted. So seq has a message there, or lies after the channel's
-     * last message. */
+     * last message. MSG_SEQ_MAX stands for the end of the channel, and is not worth a read. */
     enum err err = ERR_NOT_FOUND;
     if (seq > row->last_seq && seq < MSG_SEQ_MAX)
         err = read_message(rows, seq, value, ret);

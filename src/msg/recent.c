@@ -65,7 +65,7 @@ static void remove_oldest(struct recent *recent, struct change_ring *ring)
 {
     struct recent_change *oldest = change_at(recent, ring, ring->first++);
 
-    /* The ring may have lost only a part of this entry's changes, but it is complete only for later entries. */
+    /* Other changes of the same entry may remain, but the ring is now complete only for later entries. */
     ring->after = oldest->index;
     remove_name(oldest);
 }

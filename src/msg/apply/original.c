@@ -195,8 +195,8 @@ static enum err compare_with_stored(struct msg *msg, const struct head *head, co
 }
 
 /* Checks an imported message that has only an original time. append.c refuses such a message in any case if it is older
- * than the channel's last one. This function refuses it earlier, with ret->deleted set, if it may also be a copy of a
- * message that was deleted or edited here. Otherwise *ret stays zero. */
+ * than the channel's last one. If it may also be a copy of a message that was deleted or edited here, this puts that
+ * refusal into *ret, with `deleted` set to say so. Otherwise *ret stays zero. */
 static void refuse_early_time(const struct head *head, const struct command_original *original,
                               struct msg_append_result *ret)
 {

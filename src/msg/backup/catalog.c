@@ -189,8 +189,9 @@ static bool list_row(struct msg_catalog *catalog, struct backup_row *row)
     return true;
 }
 
-/* Checks that each channel has all its deleted ranges and edits. No digest covers a differential backup. If one of
- * these rows were missing, an older source would supply a deleted message or a replaced text. */
+/* Checks, by the counts in each channel row, that the catalog has all deleted ranges and edits of the channel. If one
+ * were missing, a restore would take the deleted message or the replaced text from an older source. A differential
+ * backup has only a part of the slot, so the slot's hash cannot reveal that. */
 static enum err check_channels(const struct msg_catalog *catalog, struct why *why)
 {
     for (const struct listed_channel *channel = catalog->channels; channel != NULL; channel = channel->next)
@@ -202,8 +203,9 @@ static enum err check_channels(const struct msg_catalog *catalog, struct why *wh
     return OK;
 }
 
-/* Returns whether a row may follow the previous one, and remembers its key. The families ascend, except that the
- * messages come last. The keys of a family ascend, so no key comes twice. */
+/* Returns whether a row may follow the previous one, and remembers its key. Rows come family by family (enum
+ * store_family: the kinds of rows) in ascending order, except that the messages come last. The keys of a family ascend,
+ * so no key comes twice. */
 static bool advance_in_order(struct msg_catalog *catalog, const struct chunk_row *raw)
 {
     uint8_t rank = raw->family == STORE_MESSAGES ? STORE_FAMILIES : raw->family; /* above all families */

@@ -106,7 +106,8 @@ static enum err rebuild_channel(struct msg_merge *merge, const struct store_snap
     row->totals_at_last = (struct totals){0};
     row->deleted_count = row->deleted_bytes = row->edited_count = row->first_deleted_end = 0;
     row->longest_deleted = (struct range){0};
-    row->forgotten = (struct forget_progress){0}; /* a removal of the channel must begin again, as after a delete */
+    /* Removing a channel can take several commands, which keep their progress here. Reset it, as a delete does. */
+    row->forgotten = (struct forget_progress){0};
     channel->last_deleted = (struct row_deleted){0};
 
     enum err err = remove_deleted_ranges(merge, snapshot, channel->name, why);
@@ -136,9 +137,9 @@ static enum err rebuild_channel(struct msg_merge *merge, const struct store_snap
 
 /* ---- lost messages --------------------------------------------------------------------------------- */
 
-/* Removes the dedup rows of lost messages. Such a row marks a send as a repetition, so it would keep the sender from
- * storing the message again. The row of an edited message stays: a retry of the send carries the original text, so
- * storing it would bring back the text that the edit has removed. */
+/* Lets the senders of lost messages send them again. A dedup row remembers a message, so that a retry is not stored. So
+ * this removes the dedup rows of lost messages. That of an edited message stays: a retry carries the original text, and
+ * would bring back what the edit has removed. */
 static enum err remove_dedup_rows_of_lost(struct msg_merge *merge, const struct store_snapshot *snapshot,
                                           struct why *why)
 {
@@ -206,9 +207,9 @@ static struct bytes encode_skipped(const struct listed_channel *channel, struct 
 
 /* ---- the row of a channel -------------------------------------------------------------------------- */
 
-/* Writes the channel row, with a last seq above every seq that the old cluster may have used. The old cluster may have
- * continued after the last known seq, so the margin (the new seq base) is added to it. A channel that has used no seq
- * stays at 0, because its first message will skip the margin anyway. */
+/* Writes the channel row. The old cluster may have used more seqs than the sources know, and no seq may be used twice.
+ * So the channel skips a margin of seqs: with the last known seq 50 and a margin of 1000, its next message gets 1051. A
+ * channel that has used no seq stays at 0, because every new channel begins after that margin (seq_base). */
 static enum err put_channel(struct msg_merge *merge, struct listed_channel *channel, struct why *why)
 {
     uint32_t slot = merge->options.slot;

@@ -155,9 +155,11 @@ static enum err take_message(struct msg_merge *merge, const struct backup_row *r
 }
 
 /* Adds to merged->revoked the messages of a channel that the current source knows as deleted or edited, although the
- * decider has them. channels.c removes them later. There are none unless the decider only seemed to be the newest
- * source. That happens in two cases: an old copy of a data directory that has run alone has a higher Raft term; and
- * a backup whose download was interrupted has the slot a second time, in a newer state. */
+ * decider has them. channels.c removes them later.
+ *
+ * Normally there are none, because the decider is the newest source. But it can also only seem to be:
+ * - An old copy of a data directory that has run alone has a higher Raft term, and so sorts first.
+ * - A backup whose download was interrupted has the slot a second time, in a newer state. */
 static void revoke_messages(struct msg_merge *merge, struct listed_channel *channel)
 {
     assert(merge->source != merge->decider);
@@ -188,9 +190,9 @@ static void revoke_messages(struct msg_merge *merge, struct listed_channel *chan
 
 /* ---- the catalog of the deciding source -------------------------------------------------------------- */
 
-/* Copies one of the decider's slot values (small rows about the whole slot) to the new slot, and keeps in
- * merge->state what the merge needs of it. The values about the old cluster's nodes are dropped. msg_merge_end
- * writes STATE, SEQ_BASE and FLOOR anew. */
+/* Copies one of the decider's slot values (small rows about the whole slot) to the new slot, and keeps in merge->state
+ * what the merge needs of it. Two groups are not copied. MEMBERS and *_EVERYWHERE are about the nodes of the old
+ * cluster. STATE, SEQ_BASE and FLOOR change in the merge, so msg_merge_end writes them. */
 static enum err take_slot_value(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     uint32_t slot = merge->options.slot;
@@ -290,7 +292,8 @@ static enum err take_record(struct msg_merge *merge, const struct backup_row *ro
     if (err != ERR_NOT_FOUND)
         return merge_fault(merge, err, why);
 
-    /* If the channel was forgotten after this source, a newer source has the record without the name. */
+    /* The record must not bring back the name of a channel that was forgotten after this source. Such a record is for a
+     * newer source to supply, which has it without the name. */
     if (decoded->channel.id.len == 0 || is_same_channel(merge, decoded->channel))
         put_row(merge, row);
     return OK;
@@ -302,11 +305,12 @@ static enum err take_job(struct msg_merge *merge, const struct backup_row *row, 
     const struct row_delete_job *job = &row->decoded.delete_job;
     const struct floor floor = merge->state.floor;
 
-    /* Nothing is to be copied if the decider has all jobs, or if this job is of a kind that the newer sources
-     * include. */
+    /* A differential backup leaves out only jobs that have ended and not changed, and sometimes none at all. Any other
+     * job has come from a newer source, or no longer exists. */
     if (!backup_leaves_out_jobs(merge->decider->scope.since, floor) || backup_has_job(merge->complete_after, job))
         return OK;
-    if (!job->blocks && job->changed_index <= floor.requested) /* it has expired since */
+    /* An ended job expires when the floor passes its last change, unless it still blocks a user. */
+    if (!job->blocks && job->changed_index <= floor.requested)
         return OK;
 
     /* Copy the job only if no newer source has supplied it. */
@@ -316,8 +320,8 @@ static enum err take_job(struct msg_merge *merge, const struct backup_row *row, 
     if (err != ERR_NOT_FOUND)
         return merge_fault(merge, err, why);
 
-    /* The block may have been lifted after this source, and so long ago that the job has expired. Report that the
-     * slot may lack something, rather than block the user again. */
+    /* If the floor has passed this source, the block may have been lifted since, and the job may then have expired
+     * without a trace. Report that the slot may lack something, rather than block the user again. */
     if (job->blocks && merge->source->scope.index < floor.requested)
         merge->result.lacks_old_records = true;
     else
@@ -380,10 +384,11 @@ static void end_older_source(struct msg_merge *merge, bool is_whole, bool has_ca
         if (channel->existing.count > 0 && (is_whole || merge->source->is_complete))
             revoke_messages(merge, channel);
 
+    /* If dedup rows were copied from older sources, the next source may have the same ones (take_dedup_row). */
     merge->may_repeat_dedup_rows = merge->has_supplied_dedup_rows;
 
-    /* The source has the old rows from its own `since` on. The slot is complete from there on only if the source
-     * reaches up to where the newer sources begin (complete_after). */
+    /* The slot so far has the rows that changed after the log index complete_after. This source has added those from
+     * scope->since to scope->index. If that leaves no gap, the slot is now complete from scope->since on. */
     if (has_catalog && scope->index >= merge->complete_after)
         merge->complete_after = MIN(merge->complete_after, scope->since);
     msg_catalog_free(merge->source);

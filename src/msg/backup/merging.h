@@ -68,11 +68,12 @@ MUST_USE enum err channels_finish(struct msg_merge *merge, struct why *why);
 /* Creates the state of an undo in one slot. `wanted` is borrowed. */
 struct undo *undo_new(const struct msg_undo *wanted, uint32_t slot);
 void undo_free(struct undo *undo); /* NULL is allowed */
-/* Sets *ret to the channel into which a message of the current source returns, or to NULL if it does not. The deciding
- * source has no such message. */
+/* Decides whether the undo brings back a message that the current source has, but the decider does not. Sets *ret to
+ * the channel into which the caller must write it, or to NULL if it does not return. */
 MUST_USE enum err undo_admit(struct msg_merge *merge, const struct backup_row *message, struct listed_channel **ret,
                              struct why *why);
-/* Call it after each source, when its rows are written. is_whole: the source has given all its rows.
+/* Brings the undo up to date with the delete records and jobs that a source has supplied. Call it after each source,
+ * when its rows are written. is_whole: the source has given all its rows.
  * Errors: ERR_CONFLICT  as msg_merge_end_source */
 MUST_USE enum err undo_end_source(struct msg_merge *merge, struct backup_scope scope, bool is_whole, struct why *why);
 /* Whether an older source could still have messages that the undo brings back. */

@@ -110,8 +110,9 @@ bool backup_leaves_out_jobs(uint64_t since, struct floor floor)
 
 bool backup_has_job(uint64_t since, const struct row_delete_job *job)
 {
-    /* A job that is not finished everywhere is included even if it has not changed. An undo of deletes needs the
-     * held jobs before it reads the full backup. */
+    /* An open job is included even if it has not changed: one that runs, is held, or may not have reached all slots. A
+     * held job still wants its messages gone, so a restore that takes back deletes must know of it before it reads the
+     * messages of the full backup. */
     bool is_open = job->state == DELETE_JOB_RUNNING || job->state == DELETE_JOB_HELD || job->is_partial;
     return is_open || job->changed_index > since;
 }
@@ -148,7 +149,6 @@ static enum err find_forgotten(struct msg_backup *backup, struct why *why)
 {
     struct msg_source *source = backup->source;
 
-    /* state.last_forget_index is the log index of the last command that has removed the name of a channel. */
     if (source->state.last_forget_index <= backup->since)
         return OK;
 
@@ -163,8 +163,9 @@ static enum err find_forgotten(struct msg_backup *backup, struct why *why)
     return err == OK ? OK : source_fault(source, err, "delete log", why);
 }
 
-/* Whether a differential backup has this delete record. It leaves out a record from before `since`, unless the
- * record may have lost its channel's name since then. The copy in an older backup still has that name. */
+/* Whether a differential backup has this delete record. Normally it has only the records after `since`. But forgetting
+ * a channel removes its name from old records too. The backup must have those, because their copies in an older backup
+ * still have the name. */
 static bool includes_record(const struct msg_backup *backup, const struct row_delete_record *record)
 {
     return record->log_index > backup->since ||
@@ -322,8 +323,8 @@ static enum err note_changed_channel(struct msg_backup *backup, struct channel_r
     if (!has_new_messages && rows.row->deleted_count == 0 && rows.row->edited_count == 0)
         return OK;
 
-    /* Forgetting can take several commands. So the delete records of a channel that still exists may have lost its
-     * name already. */
+    /* Forgetting can take several commands, and only the last removes the channel. So any channel with deletes may have
+     * records that have lost its name already. */
     if (rows.row->deleted_count > 0)
         note_maybe_forgotten(backup, rows.row->number);
 
@@ -429,10 +430,10 @@ static enum err add_channel(struct msg_backup *backup, const struct store_row *s
 
 /* ---- the rows of a differential backup --------------------------------------------------------------- */
 
-/* Whether a differential backup includes this dedup row. It leaves the row out if it leaves out the row's message:
- * an older backup has both or neither. The row of a deleted or edited message stays, so that a retry does not store
- * the old text again, whichever other backups a restore has. The rows of forgotten channels stay too: an older
- * backup may have them only under the channel's name. */
+/* Whether a differential backup includes this dedup row. Normally it has only the rows after `since`, and an older
+ * backup supplies the others together with their messages. Two kinds of old rows are included too:
+ * - That of a deleted or edited message. Even if the older backup is lost, a retry must not store the old text again.
+ * - That of a forgotten channel, because an older backup may have it only under the channel's name. */
 static bool includes_dedup_row(const struct msg_backup *backup, const struct store_row *row)
 {
     if (row->dedup.log_index > backup->since || channel_is_equal(row->channel, CHANNEL_FORGOTTEN))
@@ -448,7 +449,9 @@ static void note_change(struct msg_backup *backup, const struct backup_row *row)
 {
     struct changed_channel *channel = find_changed(backup, row->decoded.channel);
     uint64_t seq = row->decoded.number;
-    if (channel == NULL) /* the row keeps the last seq of a forgotten channel, under a pseudonym */
+    /* Each channel with deletes or edits has a changed_channel. Only the deleted range that remains of a forgotten
+     * channel belongs to none. */
+    if (channel == NULL)
         return;
 
     if (!row->is_edit) {
@@ -492,6 +495,7 @@ static enum err add_changed_messages(struct msg_backup *backup, struct why *why)
     assert(backup->since != 0);
     for (; backup->sending != NULL; backup->sending = backup->sending->next) {
         struct changed_channel *channel = backup->sending;
+        /* to_send is a set, so it does no harm if the next chunk adds these seqs again. */
         if (channel->appended.start != 0)
             ranges_add(&channel->to_send, channel->appended.start, channel->appended.end);
         for (; backup->sending_range < channel->to_send.count; backup->sending_range++) {
@@ -557,7 +561,8 @@ static enum err add_family(struct msg_backup *backup, enum store_family family, 
         writer->is_full = scanned == SCANNED_MAX; /* ends this chunk early, to limit the time of a call */
     }
 
-    (void)close_ahead(backup); /* if add_channel has left it open, it is at a row, and has had no error */
+    /* No iterator may stay open between two chunks. If add_channel has left this one open, it has had no error. */
+    (void)close_ahead(backup);
     enum err iter_err = store_raw_done(raw);
     if (err == OK && iter_err != OK)
         return source_fault(source, iter_err, "rows", why);

@@ -49,9 +49,9 @@ uint64_t ranges_size(const struct ranges *ranges); /* the number of values */
 /* ---- read.c ---------------------------------------------------------------------------------------- */
 /* Returns the hash that the row adds to the digest of its slot. */
 struct hash128 row_hash(const struct store_row *row);
-/* Whether a differential backup since this log index leaves out any jobs. If the floor has passed that index, the
- * backup has all jobs. Otherwise a job could have changed and then expired since that index, and a restore would take
- * its outdated row from an older source. */
+/* Whether a differential backup since this log index leaves out the jobs that have not changed. Normally it does, and a
+ * restore takes them from an older source. But once the floor has passed `since`, a job can have changed and then
+ * expired. A restore would take it for unchanged, and bring back its old row. So the backup then has all jobs. */
 bool backup_leaves_out_jobs(uint64_t since, struct floor floor);
 /* Whether a differential backup that leaves out some jobs has this job. */
 bool backup_has_job(uint64_t since, const struct row_delete_job *job);

@@ -174,7 +174,9 @@ static void begin_job(struct spread *spread, struct spread_job *job)
                                  .erases = job->row.erases,
                                  .origin = job->row.origin,
                                  .began_ms = job->row.began_ms};
-    if (runs) /* the row may be of an ended job that blocks its user, and so still has the name */
+    /* The selection may come from a slot where the job has ended. A blocked user's name is then marked as withheld,
+     * although it is still there. A running job must not have that mark. */
+    if (runs)
         row.selection.withheld = 0;
     put_job(spread, /* old */ NULL, row);
 
@@ -240,8 +242,8 @@ static enum err update_slot(struct spread *spread, uint64_t known_ms, struct are
         update_job(spread, job, &jobs.rows[i]);
     }
 
-    /* Begin the jobs that this slot lacks, if it was read so early that they may not have reached it. Otherwise they
-     * have ended here, and their rows were removed (MSG_JOB_BEGINS_WITHIN_MS). */
+    /* A job reaches all slots within MSG_JOB_BEGINS_WITHIN_MS. If this slot was read before then and lacks the job,
+     * begin it here. If it was read later, the job has ended here, and its row was removed. */
     for (struct spread_job *job = spread->jobs; job != NULL; job = job->next) {
         bool is_early = known_ms < job->row.began_ms + MSG_JOB_BEGINS_WITHIN_MS;
         if (job->seen_slot_plus_1 != spread->slot + 1 && is_early)
@@ -324,8 +326,8 @@ enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_
         arena_clear(&scratch);
     }
 
-    /* The restore may have lost the last messages of a channel, which would then seem idle. So the retention limit
-     * max_idle counts from now. */
+    /* The retention limit max_idle empties a channel that has had no message for too long. The restore may have lost a
+     * channel's last messages, so that time must count from now. */
     for (uint32_t i = 0; i < spread.rules.count; i++)
         if (spread.rules.items[i].limits.max_idle_ms != 0)
             spread.rules.restored_ms = MAX(spread.rules.restored_ms, now_ms);

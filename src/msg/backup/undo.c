@@ -70,14 +70,14 @@ void undo_free(struct undo *undo)
 
 /* ---- a channel that an undone job has forgotten ------------------------------------------------------ */
 
-/* Adds an empty successor for a forgotten channel. old: that channel in the current source. The successor has no
- * retention limits, because the old ones may have been lifted since. It has a new number, because the records that
- * stay say that the old number is forgotten. */
+/* Adds an empty successor for a forgotten channel. old: that channel in the current source. The successor does not get
+ * the old retention limits, because they may have been lifted since. */
 static struct listed_channel *add_successor(struct msg_merge *merge, const struct undone_channel *channel,
                                             const struct listed_channel *old)
 {
-    /* A channel's number is made like a message id, from the log index that created the channel. The entry that has
-     * forgotten the old channel takes that role. */
+    /* Each channel has a number that identifies it without its name. The remaining records say that the old number is
+     * forgotten, so the successor needs a new one. A number is made like a message id, from the log index that created
+     * the channel. Use that of the entry that has forgotten the old channel. */
     uint64_t index = channel->forgotten.index;
     const struct row_channel row = {
         .log_index = index, .created_ms = old->row.created_ms, .number = message_id_of(0, index, 0)};
@@ -93,8 +93,9 @@ static void adopt_seqs(struct msg_merge *merge, const struct undone_channel *cha
     struct row_channel *row = &successor->row;
     uint64_t last_seq = channel->forgotten.last_seq;
     if (row->last_seq == 0) {
-        /* What was imported after the old source is unknown. So all earlier times count as imported, as they do
-         * whenever a forgotten name is used again. */
+        /* An import skips the messages up to the channel's import_position, so that repeating it brings no deleted
+         * message back. That position was lost with the channel, so count all times until the forgetting as
+         * imported. */
         row->last_seq = last_seq;
         row->last_timestamp_ms = MAX(old->row.last_timestamp_ms, channel->forgotten.time_ms);
         row->import_position = (struct import_position){.time_ms = channel->forgotten.time_ms, .count = 1};
@@ -144,9 +145,10 @@ static enum err check_forgotten_name(struct msg_merge *merge, const struct undon
     enum err err = store_get_forgotten(merge->options.store, /* snapshot */ NULL, merge->options.slot,
                                        pseudonym_of(channel->name, merge->state.name_key, &space), &name);
 
-    /* The name's row has the last seq of the channel that was forgotten last under this name. */
     bool is_sealed =
         message->decoded.number <= name.sealed_seq || message->decoded.message.timestamp_ms < name.sealed_ms;
+    /* `name` has the last seq of the channel that was forgotten last under this name. If that differs from this
+     * channel's, the name was used and forgotten again. */
     bool is_last_use = channel->forgotten.index != 0 && name.last_seq == channel->forgotten.last_seq;
     *ret_may_return = is_last_use && !is_sealed;
     return merge_fault(merge, err, why);
@@ -368,8 +370,8 @@ enum err undo_end_source(struct msg_merge *merge, struct backup_scope scope, boo
         undo->has_read_later = false;
     }
 
-    /* Search the delete log for undone records after the first source, and again whenever a source has supplied
-     * older records and jobs, which lowers complete_after. */
+    /* Search the delete log for undone records after the first source. If that is a differential backup, later sources
+     * add older records and jobs, and lower complete_after. Then search again. */
     bool has_more_records = undo->surveys == 0 || undo->surveyed_after != merge->complete_after;
     enum err err = has_more_records ? undo_survey(merge, why) : OK;
 
@@ -387,9 +389,8 @@ bool undo_needs_source(const struct undo *undo)
 
 /* ---- the end --------------------------------------------------------------------------------------- */
 
-/* Writes the user row of a sender whose messages have returned. The undone job may have removed the old row, or a
- * later message may have written a new one. The old row may also be marked as idle. The new one is not, because its
- * user has messages again. */
+/* Makes the user row of a sender cover the messages that have returned. There may be no row, because the undone job has
+ * removed it. An existing row is extended. It loses its idle mark, which says that the user has no message left. */
 static enum err put_user_row(struct msg_merge *merge, const struct sender *sender, struct why *why)
 {
     uint32_t slot = merge->options.slot;
@@ -406,7 +407,9 @@ static enum err put_user_row(struct msg_merge *merge, const struct sender *sende
     }
     merge_add_hash(merge, row_user_channel_hash(slot, sender->channel, sender->name, &row));
     store_put_user_channel(merge->batch, slot, sender->name, sender->channel, &row);
-    return merge_write(merge, why); /* a forgotten channel and its successor can both need this row */
+    /* Write the batch now, so that the next call sees the row. A forgotten channel and its successor have the same
+     * name, and can both need it. */
+    return merge_write(merge, why);
 }
 
 /* Reports the messages of a channel that have returned, and those that stay deleted. */
@@ -435,13 +438,14 @@ static void report_channel(struct msg_merge *merge, struct undone_channel *chann
 enum err undo_end(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
-    /* If old records are still missing, a source may have supplied some of them without lowering complete_after. The
-     * delete log was then not searched again, so search it now. */
+    /* undo_end_source searches the delete log again only when a source has lowered complete_after. A source that leaves
+     * a gap does not, but may still have supplied records. So if old records are still missing, search once more. */
     enum err err = merge->complete_after > 0 ? undo_survey(merge, why) : OK;
     if (err == OK)
         err = undo_remove(merge, why);
 
     for (const struct sender *sender = undo->senders; err == OK && sender != NULL; sender = sender->next)
+        /* first_seq is 0 if none of the sender's messages has returned. */
         if (sender->name.len > 0 && sender->returned.first_seq != 0)
             err = put_user_row(merge, sender, why);
 

@@ -60,8 +60,8 @@ static enum err remove_job(struct msg_merge *merge, struct bytes id, struct aren
     if (err != OK)
         return merge_fault(merge, err, why);
 
-    /* A job begins in slot 0, and may not have reached the other slots, so only slot 0 must have it. If slot 0 lacks
-     * its source or its old records, the report of the restore lists that as a loss anyway. */
+    /* A missing job means a wrong id only in slot 0, where every job begins: it may not have reached the other slots.
+     * And even slot 0 has all jobs only if no source is missing. The restore reports a missing source separately. */
     bool has_all_jobs = slot == 0 && merge->decider != NULL && !merge->result.lacks_old_records;
     if (found.count == 0 && has_all_jobs)
         return why_set(why, ERR_NOT_FOUND, "no source knows the job %.*s: check the id, and add a backup from after it",
@@ -211,7 +211,8 @@ static enum err find_undone_records(struct msg_merge *merge, const struct split_
         const struct row_delete_record *record = store_iter_delete_record(iter);
         bool is_named =
             ranges_has(requests, first_part_of(split, record->log_index)) || is_of_named_job(merge->undo, record);
-        /* Test each record for an erasure too, because its job may be in a source that is not read yet, or lost. */
+        /* check_named_job refuses an erasure, but only if it has the job's row, which may be in a source that is not
+         * read yet, or lost. So test each record too. */
         if (is_named && !record->origin.erases && !delete_is_edit(&record->origin))
             note_undone(merge, record);
     }
@@ -223,7 +224,8 @@ enum err undo_survey(struct msg_merge *merge, struct why *why)
     struct undo *undo = merge->undo;
     assert(store_batch_count(merge->batch) == 0); /* the reads below must see all rows */
 
-    /* By these two values, the callers know whether what they have derived from the last search is still current. */
+    /* Later sources can add records and jobs. Note this search, so that other code can tell when it must be repeated,
+     * and when lists that were made from the last one are out of date. */
     undo->surveys++;
     undo->surveyed_after = merge->complete_after;
     if (undo->named.count == 0 && undo->wanted->jobs_count == 0)

@@ -148,7 +148,8 @@ const struct claim *undo_find_record(const struct later_records *later, uint64_t
     /* Look for a record whose ranges have the seq, and then for one whose demand covers the message. */
     const struct claim *ret = claims_find(&later->others, seq);
     for (uint32_t i = 0; ret == NULL && i < later->demands_count; i++) {
-        /* A demand counts only if it came after the removal, when the message was already gone. */
+        /* A demand counts only if it came after the removal. An earlier request found the message still there, and
+         * would have deleted it if it had meant it. */
         const struct later_demand *candidate = &later->demands[i];
         if (candidate->record.log_index > removed_index && delete_demand_covers(candidate->demand, seq, timestamp_ms))
             ret = &candidate->record;
@@ -156,9 +157,8 @@ const struct claim *undo_find_record(const struct later_records *later, uint64_t
     return ret;
 }
 
-/* Returns a map from channel numbers to the undone channels that the current source has; the caller frees it. A
- * channel that has the name of a forgotten one continues its seqs, so a record of either concerns the messages of
- * the old one, and both numbers lead to it. Also fills in the names of forgotten channels from the source. */
+/* Returns a map from channel numbers to the undone channels that the current source has; the caller frees it. Also sets
+ * the name of each such channel that was forgotten, and so has none yet. */
 static struct map *map_source_channels(struct msg_merge *merge)
 {
     struct map *ret = map_new();
@@ -170,6 +170,8 @@ static struct map *map_source_channels(struct msg_merge *merge)
         if (channel->name.id.len == 0)
             channel->name = (struct channel){in_source->name.type, arena_copy(&merge->undo->arena, in_source->name.id)};
 
+        /* If the channel was forgotten, a new one with another number may have its name, and continue its seqs. Deletes
+         * in the new channel then ask for the old messages too, so both numbers lead to the same entry. */
         const struct listed_channel *in_decider = catalog_find(merge->decider, in_source->name);
         map_put_u64(ret, in_source->row.number, channel);
         if (in_decider != NULL)
@@ -274,11 +276,13 @@ static enum answer selects_sender_in_channel(const struct row_delete_job *job, c
 }
 
 /* Whether a job asks for a message, provided that it selects the message's channel and sender. A job covers only
- * messages that were stored before it began. If it was already done or cancelled when the record at removed_index
- * removed the message, it has left the message on purpose. A job that a legal hold has stopped still wants it gone. */
+ * messages that were stored before it began. removed_index: the log index of the record that has removed the
+ * message. */
 static bool job_covers_message(const struct row_delete_job *job, const struct row_message *message,
                                uint64_t removed_index)
 {
+    /* A job that was done or cancelled while the message was still there has left it on purpose. That is not true of a
+     * job that a legal hold has stopped: it still wants the message gone. */
     bool has_closed = job->state == DELETE_JOB_DONE || job->state == DELETE_JOB_CANCELLED;
     bool had_ended = has_closed && job->ended_index < removed_index;
     bool is_old_enough = job->selection.before_ms == 0 || message->timestamp_ms < job->selection.before_ms;

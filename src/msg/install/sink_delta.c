@@ -90,7 +90,9 @@ static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct wh
         err = remove_old_records(sink, floor, floor_part(old, floor, part), why);
 
     struct arena arena;
-    struct expired_jobs jobs; /* only .removed is needed: the source sends the rows of the renewed jobs */
+    /* Of the ended jobs that the floor passes, the source has removed some, and has written the others again to keep
+     * them. The delta brings the rows of those, so only jobs.removed matters here. */
+    struct expired_jobs jobs;
     arena_init(&arena);
     if (err == OK)
         err = jobs_find_expired((struct job_source){sink->store, NULL, sink->slot, &arena}, old.requested,
@@ -127,8 +129,8 @@ static enum err merge_generations(struct msg_sink *sink, struct bytes value, str
     return OK;
 }
 
-/* Empties the index of users, and sets *ret_has_removed if it had a row; the caller initializes that to false.
- * Called when the source has removed some user rows, because no row says which. The delta then sends all remaining
+/* Empties the index of users, and sets *ret_has_removed if it had a row; the caller initializes that to false. A delta
+ * cannot say which user rows the source has removed. So the receiver removes all, and the delta sends the remaining
  * ones again (source_delta.c). */
 static enum err remove_all_user_rows(struct msg_sink *sink, bool *ret_has_removed, struct why *why)
 {
@@ -174,7 +176,8 @@ static enum err merge_slot_value(struct msg_sink *sink, const struct store_row *
     sink_digest_add(sink, msg_slot_value_hash(sink->slot, key, row->small));
     store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
 
-    /* If the receiver has missed a DROP_SENDERS, remove all user rows. Do it in the same batch as the value, so that
+    /* A different log index means that the receiver has missed a DROP_SENDERS. Nothing says which user rows that has
+     * removed, so remove all: the source sends the remaining ones again. Do it in the same batch as the value, so that
      * an interrupted delta cannot store the value and keep the rows. */
     bool has_missed_drop = key == STORE_SLOT_SENDERS_DROPPED && !bytes_is_equal(old, row->small);
     if (!has_missed_drop)
@@ -259,9 +262,9 @@ static enum err merge_dedup(struct msg_sink *sink, const struct store_row *row, 
 }
 
 /* ---- deleted ranges ---------------------------------------------------------------------------- */
-/* Subtracts the messages in the gap [from, to] from the digest, without removing their rows. No existing deleted
- * range may overlap these seqs. `before`: the running totals at seq from - 1. If there are messages, extends
- * [*first, *last] to include them (*first 0: empty so far); the caller removes the rows in that range. */
+/* Subtracts the messages in the gap [from, to] from the digest. No existing deleted range may overlap these seqs.
+ * totals_before: the running totals at seq from - 1. The caller removes the rows later, for all gaps at once: this
+ * extends *to_remove, which is zero at first, over them. */
 static enum err subtract_gap(struct msg_sink *sink, struct channel channel, uint64_t from, uint64_t to,
                              struct totals before, uint64_t *first, uint64_t *last, struct why *why)
 {
@@ -276,7 +279,7 @@ static enum err subtract_gap(struct msg_sink *sink, struct channel channel, uint
     if (err != OK)
         return sink_fault(sink, err, "messages", why);
 
-    /* The sum of their hashes is the difference between the running totals of the last of them and `before`. */
+    /* `row` is the last message in the gap, so its running totals minus totals_before cover all of them. */
     sink_digest_sub(sink, hash128_sub(row.totals.digest, before.digest));
     if (*first == 0)
         *first = from;
@@ -527,8 +530,9 @@ static enum err merge_delete_job(struct msg_sink *sink, const struct store_row *
     if (is_known && existing.changed_index >= received->changed_index)
         return OK;
 
-    /* A job for users that is done may have removed their user rows. It no longer says whose, because it gives up
-     * the names when it ends ("withheld"). So remove all user rows: the source sends the remaining ones again. */
+    /* A job that deletes the messages of some users may remove their user rows when it is done. But it also loses their
+     * names ("withheld"), so a receiver that has missed its end cannot tell which rows. It removes all user rows, and
+     * the source sends the remaining ones again. */
     bool has_missed_end = received->state == DELETE_JOB_DONE && (!is_known || existing.state == DELETE_JOB_RUNNING);
     bool has_removed = false;
     if (has_missed_end && (received->selection.withheld & SELECTION_FROM_UID) != 0) {

@@ -156,8 +156,9 @@ static enum err begin_delta(struct msg_sink *sink, const struct msg_sink_options
                        sink->slot, options->base, options->target.index, applied.index);
     }
 
-    /* A delta can replace an unfinished delta, and then starts from the tally of that one. But it cannot if the
-     * unfinished one has already written rows for a later target, because they cannot be taken back. */
+    /* If an install is unfinished, load_progress fills `sink` with its kind, target and tally. The new delta can
+     * replace an unfinished delta, and start from that tally. But it cannot if that delta has already written rows for
+     * a later target, because they cannot be taken back. */
     err = load_progress(sink, why);
     if (err == OK && sink->kind == MSG_INSTALL_FULL)
         return why_set(why, ERR_CONFLICT, "slot %u has an unfinished full install", sink->slot);
@@ -177,7 +178,8 @@ static enum err begin_delta(struct msg_sink *sink, const struct msg_sink_options
 static void begin_full(struct msg_sink *sink, struct store_batch *batch)
 {
     static const struct row_applied nothing_applied;
-    sink->tally.state.generations_count = 1; /* generation 0, until STORE_SLOT_GENERATIONS arrives */
+    /* An empty slot has one dedup generation. The source's list replaces it when it arrives. */
+    sink->tally.state.generations_count = 1;
     sink->has_changed = true;
     store_remove_slot_state(batch, sink->slot);
     store_put_applied(batch, sink->slot, &nothing_applied);

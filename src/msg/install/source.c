@@ -47,14 +47,14 @@ static bool note_last_job_change(void *last_change, const struct job_entry *entr
     return true;
 }
 
-/* Sets first_base, the lowest base from which a delta is possible. Also sets last_job_change, the log index at which
- * an ended delete job last changed after that base: such a job may have removed user rows, so a delta must know of
- * it. */
+/* Sets first_base, the lowest base from which a delta is possible, and last_job_change. */
 static enum err find_first_base(struct msg_source *source, struct why *why)
 {
     /* A delta needs the delete records since the base. And it cannot report that a channel was removed together with
      * its name (FORGET), because no row names that channel any more. */
     source->first_base = MAX(source->state.floor.index, source->state.last_forget_index);
+    /* When a delete job ends, it may remove rows from the index of users. A delta from an earlier base must then send
+     * that whole index. So find the log index at which an ended job has last changed. */
     const struct job_range ended = jobs_changed_after(source->first_base);
     enum err err = store_visit_jobs(source->store, source->snapshot, source->slot, ended, note_last_job_change,
                                     &source->last_job_change);
@@ -222,9 +222,10 @@ static enum err skip_to_next_channel(struct chunk_writer *writer, struct channel
     return err == OK ? OK : source_fault(source, err, "channels", why);
 }
 
-/* Called when the iterator over the messages has met damage right after the cursor. If the next seq is deleted, or
- * the channel has no more messages, no message is lost, and this moves the cursor past the damage. Otherwise it
- * fails. *ret_found: there may be more messages to read. */
+/* Called when the iterator over the messages has met damage right after the cursor. The rows of deleted messages stay
+ * in the tables for a while, so the damage may be in those. That is so if the next seq is deleted, or the channel has
+ * no more messages. This then moves the cursor on; otherwise it fails. *ret_found: there may be more messages to
+ * read. */
 static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_found, struct why *why)
 {
     struct msg_source *source = writer->source;

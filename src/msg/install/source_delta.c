@@ -185,8 +185,9 @@ static void add_start(struct delta_changes *changes, uint64_t start)
     changes->starts[changes->starts_count++] = start;
 }
 
-/* Holes and skipped seqs have no delete record. Any that the receiver lacks have higher seqs than its last message
- * (changes->below). So this adds the starts of all deleted ranges above that seq to changes->starts. */
+/* Adds to changes->starts the deleted ranges that the delete log cannot show: holes and skipped seqs have no record.
+ * They are always added at the end of a channel, so those that the receiver lacks lie above its last message
+ * (changes->below). This takes all deleted ranges from there on. */
 static enum err add_starts_of_holes(struct msg_source *source, struct channel_rows rows, struct why *why)
 {
     struct delta_changes *changes = &source->changes;
@@ -265,8 +266,8 @@ static enum err load_changes(struct msg_source *source, struct channel channel, 
     return OK;
 }
 
-/* Returns whether a message that was stored after the base may have been deleted: a delete has reached beyond the
- * last older message. The dedup row of such a message can only be found by a scan. */
+/* Whether the channel's new dedup rows must be found by a scan. Normally each new message gives the key of its dedup
+ * row. But that row outlives a deleted message, so a scan is needed if a delete has reached beyond the old messages. */
 static bool needs_dedup_scan(const struct delta_changes *changes)
 {
     return changes->max_end > changes->below;
@@ -308,7 +309,7 @@ static enum err add_deleted_ranges(struct chunk_writer *writer, struct channel_r
     for (;;) {
         enum err err = OK;
         if (changes->window_after > writer->at.number) {
-            /* The receiver requested an earlier chunk again. */
+            /* The window is ahead of the cursor, because the receiver has requested an earlier chunk again. */
             err = load_window(writer->source, rows, writer->at.number, why);
         }
         if (err == OK)
@@ -323,8 +324,7 @@ static enum err add_deleted_ranges(struct chunk_writer *writer, struct channel_r
     }
 }
 
-/* Adds the dedup row of a message, unless its generation has expired, or the row with that key belongs to another
- * message. If the row does not fit, writer->is_full tells the caller. */
+/* Adds the dedup row of a message, if it has one. If the row does not fit, writer->is_full tells the caller. */
 static enum err add_dedup_row(struct chunk_writer *writer, struct channel channel, const struct row_message *row,
                               struct why *why)
 {
@@ -433,8 +433,8 @@ static enum err add_messages(struct chunk_writer *writer, struct channel channel
     return err;
 }
 
-/* Whether the receiver needs a dedup row, or a row of the family STORE_USERS: a proof, a delete job or a user row.
- * It needs those above the base. */
+/* Whether the receiver needs a row that a scan has found. Normally it needs those above the base. The row is a dedup
+ * row or is of the family STORE_USERS, which has user rows, delete jobs, and the proofs that deletes were purged. */
 static bool receiver_needs(const struct msg_source *source, const struct store_row *row)
 {
     if (row->family == STORE_DEDUP)
@@ -444,7 +444,8 @@ static bool receiver_needs(const struct msg_source *source, const struct store_r
     if (row->kind == STORE_USERS_JOB)
         return row->delete_job.changed_index > source->base;
 
-    /* An ended job or a DROP_SENDERS may have removed user rows. The receiver then needs all that are left. */
+    /* The end of a job or a DROP_SENDERS command may have removed user rows, and nothing says which. The receiver then
+     * removes all of its own, and needs all that are left. */
     bool may_have_removed_rows =
         source->last_job_change > source->base || source->state.senders_dropped_index > source->base;
     return may_have_removed_rows || user_row_changed_index(&row->user_channel) > source->base;
