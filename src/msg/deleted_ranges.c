@@ -57,20 +57,20 @@ static enum err read_message(struct channel_rows rows, uint64_t seq, struct stor
 
 enum err rows_find_newest(struct channel_rows rows, struct store_value *value, struct found_message *ret)
 {
-    uint64_t first = rows.row->last_seq + 1;
+    uint64_t first_new_seq = rows.row->last_seq + 1;
     /* Normally a reverse iterator finds the last message. But in RocksDB it also reads the row before the one that it
      * returns, even beyond its bounds, and steps over all removed rows to get there. That is cheap only if the last
      * message follows another message. So in a channel with deletes, first look for a second new message. If there is
      * none, the first one is the last, if it exists. */
     if (rows.row->deleted_count > 0) {
-        enum err err = read_message(rows, first + 1, value, ret);
+        enum err err = read_message(rows, first_new_seq + 1, value, ret);
         if (err == ERR_NOT_FOUND)
-            return read_message(rows, first, value, ret);
+            return read_message(rows, first_new_seq, value, ret);
         if (err != OK && err != ERR_CORRUPT) /* a damaged message need not be the last one */
             return err;
     }
 
-    struct store_iter *iter = store_iter_messages(rows.store, rows.snapshot, rows.slot, rows.channel, first,
+    struct store_iter *iter = store_iter_messages(rows.store, rows.snapshot, rows.slot, rows.channel, first_new_seq,
                                                   MSG_SEQ_MAX, /* descending */ true);
     bool is_found = store_iter_next(iter);
     if (is_found)

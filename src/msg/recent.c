@@ -24,9 +24,9 @@ struct change_ring {
     pthread_mutex_t lock;
     struct recent_change *changes; /* owned, including their channel ids; NULL: none was added yet */
     uint64_t *chains; /* owned; for each hash chain, the number of its newest change, plus 1; 0: the chain is empty */
-    uint64_t first, end; /* the ring holds the changes numbered first to end - 1; change n is at n % capacity */
-    uint64_t after;      /* the ring has all changes of the entries in (after, through] */
-    atomic_uint_fast64_t through;
+    uint64_t first, end;  /* the ring holds the changes numbered first to end - 1; change n is at n % capacity */
+    uint64_t after_index; /* the ring has all changes of the entries in (after_index, through_index] */
+    atomic_uint_fast64_t through_index;
 };
 
 struct recent {
@@ -66,7 +66,7 @@ static void remove_oldest(struct recent *recent, struct change_ring *ring)
     struct recent_change *oldest = change_at(recent, ring, ring->first++);
 
     /* Other changes of the same entry may remain, but the ring is now complete only for later entries. */
-    ring->after = oldest->index;
+    ring->after_index = oldest->index;
     remove_name(oldest);
 }
 
@@ -100,8 +100,8 @@ void recent_begin(struct recent *recent, uint32_t slot, uint64_t applied_index)
     while (ring->first < ring->end)
         remove_oldest(recent, ring);
 
-    ring->after = applied_index;
-    atomic_store(&ring->through, applied_index);
+    ring->after_index = applied_index;
+    atomic_store(&ring->through_index, applied_index);
     unlock_ring(ring);
 }
 
@@ -177,7 +177,7 @@ void recent_forget(struct recent *recent, uint32_t slot, uint64_t index, struct 
 
 void recent_end_entry(struct recent *recent, uint32_t slot, uint64_t index)
 {
-    atomic_store_explicit(&recent->rings[slot].through, index, memory_order_release);
+    atomic_store_explicit(&recent->rings[slot].through_index, index, memory_order_release);
 }
 
 /* Returns the number of the first change whose log index is above `index`, or ring->end if there is none. */
@@ -194,17 +194,17 @@ static uint64_t find_first_above(const struct recent *recent, const struct chang
     return low;
 }
 
-bool recent_visit(struct recent *recent, uint32_t slot, uint64_t after, uint64_t through, recent_visitor *visit,
-                  void *arg)
+bool recent_visit(struct recent *recent, uint32_t slot, uint64_t after_index, uint64_t through_index,
+                  recent_visitor *visit, void *arg)
 {
-    if (after >= through)
+    if (after_index >= through_index)
         return true;
 
     struct change_ring *ring = lock_ring(recent, slot);
-    bool is_known = ring->after <= after && through <= atomic_load(&ring->through);
-    for (uint64_t n = find_first_above(recent, ring, after); is_known && n < ring->end; n++) {
+    bool is_known = ring->after_index <= after_index && through_index <= atomic_load(&ring->through_index);
+    for (uint64_t n = find_first_above(recent, ring, after_index); is_known && n < ring->end; n++) {
         const struct recent_change *change = change_at(recent, ring, n);
-        if (change->index > through || !visit(arg, change))
+        if (change->index > through_index || !visit(arg, change))
             break;
     }
     unlock_ring(ring);

@@ -38,8 +38,9 @@ void recent_end_entry(struct recent *recent, uint32_t slot, uint64_t index);
 
 /* Runs with a lock held; `change` is valid only during the call. Returns whether to continue. */
 typedef bool recent_visitor(void *arg, const struct recent_change *change);
-/* Visits the changes of the entries in (after, through], in log order. Returns false if some are not recorded. */
-bool recent_visit(struct recent *recent, uint32_t slot, uint64_t after, uint64_t through, recent_visitor *visit,
-                  void *arg);
+/* Visits the changes of the entries in (after_index, through_index], in log order. Returns false if some are not
+ * recorded. */
+bool recent_visit(struct recent *recent, uint32_t slot, uint64_t after_index, uint64_t through_index,
+                  recent_visitor *visit, void *arg);
 
 #endif

@@ -366,14 +366,14 @@ static void selected_channel_fields(struct codec *codec, struct msg_selected_cha
 {
     /* `messages` is NULL if the query did not ask for them. `count` is set even then, so the array has a length of
      * its own. */
-    uint32_t messages = channel->messages == NULL ? 0 : (uint32_t)channel->count;
+    uint32_t messages_count = channel->messages == NULL ? 0 : (uint32_t)channel->count;
     codec_channel(codec, &channel->channel, /* may_be_none */ false);
     CODEC_NUMBERS(codec, &channel->count, &channel->bytes);
     codec_bool(codec, &channel->is_held);
 
-    CODEC_ARRAY(codec, channel->messages, messages, MSG_SELECTED_ROWS_MAX, found_message_fields);
-    codec_check(codec, messages == 0 || messages == channel->count);
-    if (codec_is_reading(codec) && messages == 0)
+    CODEC_ARRAY(codec, channel->messages, messages_count, MSG_SELECTED_ROWS_MAX, found_message_fields);
+    codec_check(codec, messages_count == 0 || messages_count == channel->count);
+    if (codec_is_reading(codec) && messages_count == 0)
         channel->messages = NULL;
 
     codec_ranges(codec, &channel->ranges, &channel->ranges_count, DELETE_RANGES_MAX);

@@ -209,14 +209,14 @@ static enum err check_channels(const struct msg_catalog *catalog, struct why *wh
 static bool advance_in_order(struct msg_catalog *catalog, const struct chunk_row *raw)
 {
     uint8_t rank = raw->family == STORE_MESSAGES ? STORE_FAMILIES : raw->family; /* above all families */
-    bool ret = rank > catalog->rank;
+    bool is_in_order = rank > catalog->rank;
     if (rank == catalog->rank)
-        ret = bytes_compare(raw->key, buf_bytes(&catalog->key)) > 0;
+        is_in_order = bytes_compare(raw->key, buf_bytes(&catalog->key)) > 0;
 
     catalog->rank = rank;
     buf_clear(&catalog->key);
     buf_append_bytes(&catalog->key, raw->key);
-    return ret;
+    return is_in_order;
 }
 
 enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visitor *visit, void *arg, struct why *why)

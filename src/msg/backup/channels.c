@@ -16,29 +16,31 @@
 
 #include "msg/backup/merging.h"
 
-/* Marks the seqs from after + 1 to `end` as deleted, unless there are none: writes their deleted range, and updates
+/* Marks the seqs from after + 1 to end_seq as deleted, unless there are none: writes their deleted range, and updates
  * the digest and channel->row. The range counts as having had no messages, so the running totals are the same at
  * both of its edges. */
-static void put_deleted_gap(struct msg_merge *merge, struct listed_channel *channel, uint64_t after, uint64_t end)
+static void put_deleted_gap(struct msg_merge *merge, struct listed_channel *channel, uint64_t after_seq,
+                            uint64_t end_seq)
 {
     uint32_t slot = merge->options.slot;
-    struct row_deleted *last = &channel->last_deleted;
-    if (end <= after)
+    struct row_deleted *last_range = &channel->last_deleted;
+    if (end_seq <= after_seq)
         return;
-    assert_in_tests(last->end <= after); /* deleted ranges do not overlap */
+    assert_in_tests(last_range->end <= after_seq); /* deleted ranges do not overlap */
 
     /* Deleted ranges must not touch, so extend the previous one if it ends here. Its old hash then leaves the
      * digest. */
-    if (after > 0 && last->end == after)
-        merge_sub_hash(merge, row_deleted_hash(slot, channel->name, last));
+    if (after_seq > 0 && last_range->end == after_seq)
+        merge_sub_hash(merge, row_deleted_hash(slot, channel->name, last_range));
     else
-        *last = (struct row_deleted){after + 1, end, channel->row.totals_at_last, channel->row.totals_at_last};
-    last->end = end;
+        *last_range =
+            (struct row_deleted){after_seq + 1, end_seq, channel->row.totals_at_last, channel->row.totals_at_last};
+    last_range->end = end_seq;
 
-    store_put_deleted(merge->batch, slot, channel->name, last);
-    merge_add_hash(merge, row_deleted_hash(slot, channel->name, last));
-    row_channel_note_deleted_range(&channel->row, last);
-    channel->row.deleted_count += end - after;
+    store_put_deleted(merge->batch, slot, channel->name, last_range);
+    merge_add_hash(merge, row_deleted_hash(slot, channel->name, last_range));
+    row_channel_note_deleted_range(&channel->row, last_range);
+    channel->row.deleted_count += end_seq - after_seq;
 }
 
 /* ---- rebuilding a channel -------------------------------------------------------------------------- */
@@ -100,7 +102,7 @@ static enum err rebuild_channel(struct msg_merge *merge, const struct store_snap
                                 struct listed_channel *channel, struct why *why)
 {
     struct row_channel *row = &channel->row;
-    uint64_t last_seq = 0;
+    uint64_t previous_seq = 0;
 
     /* Start from an empty channel. */
     row->totals_at_last = (struct totals){0};
@@ -122,14 +124,14 @@ static enum err rebuild_channel(struct msg_merge *merge, const struct store_snap
         } else {
             assert_in_tests(seq <= row->last_seq);
             assert_in_tests(!ranges_has(&channel->merged->missing, seq)); /* it would be reported as lost */
-            put_deleted_gap(merge, channel, last_seq, seq - 1);
+            put_deleted_gap(merge, channel, previous_seq, seq - 1);
             rewrite_message(merge, channel, seq, *store_iter_message(iter));
-            last_seq = seq;
+            previous_seq = seq;
         }
         err = merge_write_if_full(merge, why);
     }
 
-    put_deleted_gap(merge, channel, last_seq, row->last_seq);
+    put_deleted_gap(merge, channel, previous_seq, row->last_seq);
 
     enum err iter_err = store_iter_done(iter);
     return err == OK ? merge_fault(merge, iter_err, why) : err;

@@ -551,14 +551,14 @@ static enum err add_family(struct msg_backup *backup, enum store_family family, 
     struct store_raw *raw = store_raw_open(source->store, source->snapshot, &range);
 
     enum err err = OK;
-    for (uint32_t scanned = 1; !writer->is_full && store_raw_next(raw); scanned++) {
+    for (uint32_t rows_read = 1; !writer->is_full && store_raw_next(raw); rows_read++) {
         err = add_row(backup, (struct chunk_row){(uint8_t)family, store_raw_key(raw), store_raw_value(raw)}, why);
         if (err != OK || writer->is_full)
             break;
 
         /* The cursor moves only past rows that are done, so a row that did not fit comes first in the next chunk. */
         cursor_set_key(&writer->at, store_raw_key(raw));
-        writer->is_full = scanned == SCANNED_MAX; /* ends this chunk early, to limit the time of a call */
+        writer->is_full = rows_read == SCANNED_MAX; /* ends this chunk early, to limit the time of a call */
     }
 
     /* No iterator may stay open between two chunks. If add_channel has left this one open, it has had no error. */

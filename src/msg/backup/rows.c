@@ -29,7 +29,7 @@ void backup_row_count(const struct chunk_row *raw, struct backup_counts *counts)
     counts->messages += raw->family == STORE_MESSAGES;
     counts->channels += raw->family == STORE_CHANNELS;
     /* The row's key need not be hashed, because its value ends with a checksum that covers the key. */
-    counts->hash += hash64_of(raw->value, /* key */ 0);
+    counts->hash += hash64_of(raw->value, /* hash key */ 0);
 }
 
 struct bytes name_key_of(struct channel channel, struct name_key *space)

@@ -46,10 +46,10 @@ struct spread {
  * has lost. The name of a blocked user stays in the row although its bit is set. */
 static bool has_whole_selection(const struct row_delete_job *row)
 {
-    int lost = row->selection.withheld;
+    int lost_conditions = row->selection.withheld;
     if (row->blocks)
-        lost &= ~SELECTION_FROM_UID;
-    return lost == 0;
+        lost_conditions &= ~SELECTION_FROM_UID;
+    return lost_conditions == 0;
 }
 
 /* First pass: merges one slot's row of a job into what is known about the job. */
@@ -246,7 +246,8 @@ static enum err update_slot(struct spread *spread, uint64_t known_ms, struct are
      * begin it here. If it was read later, the job has ended here, and its row was removed. */
     for (struct spread_job *job = spread->jobs; job != NULL; job = job->next) {
         bool is_early = known_ms < job->row.began_ms + MSG_JOB_BEGINS_WITHIN_MS;
-        if (job->seen_slot_plus_1 != spread->slot + 1 && is_early)
+        bool is_in_slot = job->seen_slot_plus_1 == spread->slot + 1;
+        if (!is_in_slot && is_early)
             begin_job(spread, job);
     }
 

@@ -40,7 +40,7 @@ struct undo *undo_new(const struct msg_undo *wanted, uint32_t slot)
 
     for (size_t i = 0; i < wanted->deletes_count; i++)
         if (wanted->deletes[i].slot == slot)
-            ranges_add(&undo->named, wanted->deletes[i].log_index, wanted->deletes[i].log_index);
+            ranges_add(&undo->named_indexes, wanted->deletes[i].log_index, wanted->deletes[i].log_index);
 
     /* The value is the address of the id, by which for_each_job notices an id that is named twice. */
     for (size_t i = 0; i < wanted->jobs_count; i++)
@@ -56,7 +56,7 @@ void undo_free(struct undo *undo)
         later_records_done(&channel->later);
         ranges_done(&channel->judged);
     }
-    ranges_done(&undo->named);
+    ranges_done(&undo->named_indexes);
     ranges_done(&undo->records);
     map_free(undo->named_jobs, NULL);
     map_free(undo->by_number, NULL);
@@ -227,13 +227,13 @@ static enum err find_sender(struct msg_merge *merge, const struct undone_channel
     return err == ERR_NOT_FOUND ? OK : merge_fault(merge, err, why);
 }
 
-/* Counts messages that stay deleted, for the report, in one item for each channel, reason and cause. cause: the log
- * index of the delete or job in `kept`, or 0 if the reason involves neither. */
-static void count_kept(struct undo *undo, struct undone_channel *channel, struct msg_kept kept, uint64_t cause)
+/* Counts messages that stay deleted, for the report, in one item for each channel, reason and cause. cause_index: the
+ * log index of the delete or job in `kept`, or 0 if the reason involves neither. */
+static void count_kept(struct undo *undo, struct undone_channel *channel, struct msg_kept kept, uint64_t cause_index)
 {
     buf_clear(&undo->key);
     buf_put_le64(&undo->key, channel->number);
-    buf_put_le64(&undo->key, cause);
+    buf_put_le64(&undo->key, cause_index);
     buf_put_u8(&undo->key, (uint8_t)kept.reason);
     struct kept_messages *known = map_find(undo->by_reason, buf_bytes(&undo->key));
     if (known != NULL) {
@@ -255,11 +255,11 @@ static void note_returned(struct undone_channel *channel, struct sender *sender,
 {
     uint64_t seq = message->decoded.number;
     struct range *seqs = &channel->returned_seqs;
-    if (channel->returned == 0)
+    if (channel->returned_count == 0)
         *seqs = (struct range){seq, seq};
     else
         *seqs = (struct range){MIN(seqs->start, seq), MAX(seqs->end, seq)};
-    channel->returned++;
+    channel->returned_count++;
 
     /* The user row will need the sender's lowest seq, and the log index of the sender's newest message. */
     struct row_user_channel *row = &sender->returned;
@@ -311,13 +311,13 @@ static enum err judge_message(struct msg_merge *merge, struct undone_channel *ch
 
     /* If the message was edited after this source, the text at hand is the replaced one. */
     if (ranges_has(&channel->later.edited, seq)) {
-        count_kept(undo, channel, (struct msg_kept){.count = 1, .reason = MSG_KEPT_EDITED}, /* cause */ 0);
+        count_kept(undo, channel, (struct msg_kept){.count = 1, .reason = MSG_KEPT_EDITED}, /* cause_index */ 0);
         return OK;
     }
 
     err = find_target(merge, channel, message, ret, why);
     if (err == OK && *ret == NULL)
-        count_kept(undo, channel, (struct msg_kept){.count = 1, .reason = MSG_KEPT_NAME_USED}, /* cause */ 0);
+        count_kept(undo, channel, (struct msg_kept){.count = 1, .reason = MSG_KEPT_NAME_USED}, /* cause_index */ 0);
     else if (err == OK)
         note_returned(channel, sender, *ret, message);
     return err;
@@ -372,7 +372,7 @@ enum err undo_end_source(struct msg_merge *merge, struct backup_scope scope, boo
 
     /* Search the delete log for undone records after the first source. If that is a differential backup, later sources
      * add older records and jobs, and lower complete_after. Then search again. */
-    bool has_more_records = undo->surveys == 0 || undo->surveyed_after != merge->complete_after;
+    bool has_more_records = undo->survey_count == 0 || undo->surveyed_after != merge->complete_after;
     enum err err = has_more_records ? undo_survey(merge, why) : OK;
 
     /* A full source from before the first undone delete makes older sources unnecessary. */
@@ -418,16 +418,16 @@ static void report_channel(struct msg_merge *merge, struct undone_channel *chann
     const struct msg_merge_options *options = &merge->options;
 
     /* `judged` has the seqs that were found in a source. No usable source has had the other deleted messages. */
-    uint64_t judged = ranges_size(&channel->judged);
-    if (judged < channel->deleted) {
-        const struct msg_kept unseen = {.count = channel->deleted - judged,
+    uint64_t judged_count = ranges_size(&channel->judged);
+    if (judged_count < channel->deleted_count) {
+        const struct msg_kept unseen = {.count = channel->deleted_count - judged_count,
                                         .reason = merge->undo->has_short_log ? MSG_KEPT_SHORT_LOG : MSG_KEPT_NO_SOURCE};
-        count_kept(merge->undo, channel, unseen, /* cause */ 0);
+        count_kept(merge->undo, channel, unseen, /* cause_index */ 0);
     }
 
-    merge->result.undone += channel->deleted;
-    merge->result.returned += channel->returned;
-    if (channel->returned > 0)
+    merge->result.undone += channel->deleted_count;
+    merge->result.returned += channel->returned_count;
+    if (channel->returned_count > 0)
         options->on_returned(channel->name, channel->returned_seqs, options->arg);
     for (struct kept_messages *at = channel->kept; at != NULL; at = at->next) {
         at->kept.channel = channel->name;

@@ -142,14 +142,14 @@ static enum err find_named_requests(struct msg_merge *merge, struct split_reques
     while (err == OK && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         if (record->origin.previous_index != 0) {
-            uint64_t *first = arena_alloc(&split->arena, sizeof(*first));
-            *first = first_part_of(split, record->origin.previous_index);
-            map_put_u64(split->first_of, record->log_index, first);
+            uint64_t *first_index = arena_alloc(&split->arena, sizeof(*first_index));
+            *first_index = first_part_of(split, record->origin.previous_index);
+            map_put_u64(split->first_of, record->log_index, first_index);
         }
 
-        if (ranges_has(&merge->undo->named, record->log_index)) {
-            uint64_t first = first_part_of(split, record->log_index);
-            ranges_add(ret, first, first);
+        if (ranges_has(&merge->undo->named_indexes, record->log_index)) {
+            uint64_t first_index = first_part_of(split, record->log_index);
+            ranges_add(ret, first_index, first_index);
             err = check_named_record(merge, record, &scratch, why);
             arena_clear(&scratch);
         }
@@ -190,7 +190,7 @@ static void note_undone(struct msg_merge *merge, const struct row_delete_record 
     undo->first_index = MIN(undo->first_index, record->log_index);
 
     struct undone_channel *channel = find_or_add_channel(merge, record);
-    channel->deleted += record->deleted_count;
+    channel->deleted_count += record->deleted_count;
 
     /* The last record of a forgotten channel covers all seqs that the channel had used. */
     if (record->trace.is_last && record->ranges_count > 0) {
@@ -226,9 +226,9 @@ enum err undo_survey(struct msg_merge *merge, struct why *why)
 
     /* Later sources can add records and jobs. Note this search, so that other code can tell when it must be repeated,
      * and when lists that were made from the last one are out of date. */
-    undo->surveys++;
+    undo->survey_count++;
     undo->surveyed_after = merge->complete_after;
-    if (undo->named.count == 0 && undo->wanted->jobs_count == 0)
+    if (undo->named_indexes.count == 0 && undo->wanted->jobs_count == 0)
         return OK;
 
     struct split_requests split = {.first_of = map_new()};
@@ -236,7 +236,7 @@ enum err undo_survey(struct msg_merge *merge, struct why *why)
     arena_init(&split.arena);
 
     enum err err = for_each_job(merge, check_named_job, why);
-    if (err == OK && undo->named.count > 0)
+    if (err == OK && undo->named_indexes.count > 0)
         err = find_named_requests(merge, &split, &requests, why);
     if (err == OK)
         err = find_undone_records(merge, &split, &requests, why);
@@ -257,7 +257,7 @@ static enum err check_all_found(struct msg_merge *merge, struct why *why)
 
     /* Take the lowest named log index that is not among the undone records. */
     struct ranges unknown = {0};
-    ranges_add_all(&unknown, undo->named.items, undo->named.count);
+    ranges_add_all(&unknown, undo->named_indexes.items, undo->named_indexes.count);
     ranges_subtract(&unknown, &undo->records);
     bool has_unknown = unknown.count > 0;
     uint64_t index = has_unknown ? unknown.items[0].start : 0;

@@ -313,12 +313,12 @@ static enum err add_jobs(struct msg_merge *merge, struct job_range range, struct
 static enum err read_jobs(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
-    if (undo->jobs_survey == undo->surveys)
+    if (undo->jobs_survey == undo->survey_count)
         return OK;
 
     arena_clear(&undo->jobs_arena);
     undo->jobs = (struct job_rows){0};
-    undo->jobs_survey = undo->surveys;
+    undo->jobs_survey = undo->survey_count;
 
     enum err err = add_jobs(merge, jobs_changed_after(undo->first_index), why);
     if (err == OK)
@@ -340,8 +340,8 @@ enum err undo_find_job(struct msg_merge *merge, const struct undone_channel *cha
     /* There can be thousands of jobs, and most senders have none. So find out once for each sender whether any job
      * may select it. The answer holds until the next undo_survey, after which there may be more jobs. */
     const struct job_rows *jobs = &undo->jobs;
-    if (sender->survey != undo->surveys) {
-        sender->survey = undo->surveys;
+    if (sender->survey != undo->survey_count) {
+        sender->survey = undo->survey_count;
         sender->may_be_selected = false;
         for (uint32_t i = 0; !sender->may_be_selected && i < jobs->count; i++)
             sender->may_be_selected = selects_sender_in_channel(&jobs->rows[i], channel, sender) != NO;

@@ -51,9 +51,9 @@ struct kept_messages {
  * name. */
 struct undone_channel {
     struct undone_channel *next;
-    uint64_t number;     /* row_channel.number */
-    struct channel name; /* its id is empty until a record or a source has shown it */
-    uint64_t deleted;    /* the messages that the undone records have removed */
+    uint64_t number;        /* row_channel.number */
+    struct channel name;    /* its id is empty until a record or a source has shown it */
+    uint64_t deleted_count; /* the messages that the undone records have removed */
     /* The undone record that has forgotten the channel; index 0: none. */
     struct {
         uint64_t index, last_seq, time_ms;
@@ -66,7 +66,7 @@ struct undone_channel {
     uint64_t latest_ms;               /* a message with a later time would be out of order there */
 
     struct ranges judged; /* owned; the seqs that have returned or are in `kept` */
-    uint64_t returned;
+    uint64_t returned_count;
     struct range returned_seqs; /* the first and the last */
     struct kept_messages *kept, **last_kept;
 };
@@ -77,7 +77,7 @@ struct sender {
     struct bytes name;
     struct channel channel;
     struct row_user_channel row;      /* in the deciding source; log_index UINT64_MAX: it has none */
-    uint32_t survey;                  /* the value of undo.surveys for which may_be_selected is valid */
+    uint32_t survey;                  /* the value of undo.survey_count for which may_be_selected is valid */
     bool may_be_selected;             /* some job may select this user in this channel */
     struct row_user_channel returned; /* covers the messages that have returned; first_seq 0: none has */
 };
@@ -87,11 +87,11 @@ struct undo {
 
     /* What the operator has named. */
     const struct msg_undo *wanted; /* borrowed */
-    struct ranges named;           /* owned; the log indexes of the deletes in this slot */
-    struct map *named_jobs;        /* owned; by id. The values mean nothing */
+    struct ranges named_indexes;   /* owned; the log indexes of the deletes in this slot */
+    struct map *named_jobs;        /* owned; id -> one of its copies in wanted->jobs */
 
     /* The results of undo_survey, which searches the delete log for the undone records. */
-    uint32_t surveys;        /* how often it has run */
+    uint32_t survey_count;   /* how often it has run */
     uint64_t surveyed_after; /* msg_merge.complete_after at the last time */
     struct ranges records;   /* owned; the log indexes of all undone records that are written */
     uint64_t first_index;    /* nothing is undone below this log index; UINT64_MAX: nothing in this slot is */
@@ -101,7 +101,7 @@ struct undo {
     /* The other jobs that are held, or had not ended by first_index, in their own arena. */
     struct arena jobs_arena; /* owned */
     struct job_rows jobs;
-    uint32_t jobs_survey; /* the value of `surveys` for which they were read */
+    uint32_t jobs_survey; /* the value of survey_count for which they were read */
 
     struct sender *senders;
     struct map *by_sender; /* owned; the channel's number and the user's name -> struct sender */

@@ -91,25 +91,26 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
 
     /* A full install sends all messages, the channel row and the deleted ranges. No row has the number of ranges, so
      * estimate it by the number of deletes (delete_version). A range counts as much as the channel row. */
-    uint64_t deleted_ranges = MIN(row->delete_version, row->deleted_count);
+    uint64_t ranges_count = MIN(row->delete_version, row->deleted_count);
     add_rows(&ret->full_bytes, &ret->full_rows, view->last_seq - row->deleted_count,
              MESSAGE_OVERHEAD_BYTES + channel.id.len);
     ret->full_bytes += view->totals.bytes - row->deleted_bytes;
-    add_rows(&ret->full_bytes, &ret->full_rows, 1 + deleted_ranges, CHANNEL_ROW_BYTES + channel.id.len);
+    add_rows(&ret->full_bytes, &ret->full_rows, 1 + ranges_count, CHANNEL_ROW_BYTES + channel.id.len);
     if (!ret->delta_possible)
         return OK;
 
     /* A delta sends the messages that were stored after the base, and the channel row if the channel has changed. */
-    uint64_t first, below, count = 0, bytes = 0;
-    err = source_find_suffix(estimate->source, view_rows(view), estimate->base, MSG_SEQ_MAX, &first, &below, why);
-    if (err == OK && first != 0)
-        err = measure_messages_from(estimate, first, &count, &bytes, why);
+    uint64_t first_new_seq, last_old_seq, count = 0, bytes = 0;
+    err = source_find_suffix(estimate->source, view_rows(view), estimate->base, MSG_SEQ_MAX, &first_new_seq,
+                             &last_old_seq, why);
+    if (err == OK && first_new_seq != 0)
+        err = measure_messages_from(estimate, first_new_seq, &count, &bytes, why);
     if (err != OK)
         return err;
 
     ret->delta_bytes += bytes;
     add_rows(&ret->delta_bytes, &ret->delta_rows, count, MESSAGE_OVERHEAD_BYTES + channel.id.len);
-    if (first != 0 || row->log_index > estimate->base)
+    if (first_new_seq != 0 || row->log_index > estimate->base)
         add_rows(&ret->delta_bytes, &ret->delta_rows, 1, CHANNEL_ROW_BYTES + channel.id.len);
     return OK;
 }
@@ -121,15 +122,15 @@ static enum err add_channels(struct estimate *estimate, struct why *why)
     struct install_cursor after = {0}; /* used only to hold a copy of the last channel's name */
 
     /* Open a new iterator after every CHANNELS_PER_ITERATOR channels, so that none stays open for long. */
-    uint32_t seen;
+    uint32_t channels_read;
     enum err err = OK;
     do {
         struct store_iter *iter = store_iter_channels(source->store, source->snapshot, source->slot, CHANNEL_TYPE_ANY,
                                                       BYTES_NONE, cursor_channel(&after));
-        seen = 0;
-        while (err == OK && seen < CHANNELS_PER_ITERATOR && store_iter_next(iter)) {
+        channels_read = 0;
+        while (err == OK && channels_read < CHANNELS_PER_ITERATOR && store_iter_next(iter)) {
             struct channel channel = store_iter_channel(iter);
-            seen++;
+            channels_read++;
             cursor_set_channel(&after, channel);
             err = add_channel(estimate, channel, store_iter_channel_row(iter), why);
         }
@@ -137,7 +138,7 @@ static enum err add_channels(struct estimate *estimate, struct why *why)
         enum err iter_err = store_iter_done(iter);
         if (err == OK && iter_err != OK)
             err = source_fault(source, iter_err, "channels", why);
-    } while (err == OK && seen == CHANNELS_PER_ITERATOR);
+    } while (err == OK && channels_read == CHANNELS_PER_ITERATOR);
     return err;
 }
 

@@ -77,9 +77,9 @@ struct delta_changes {
     uint8_t channel_type;
     uint32_t id_len;
     uint8_t id[CHANNEL_ID_MAX_BYTES];
-    uint64_t first;   /* seq of the first message row above the base; 0: none */
-    uint64_t below;   /* seq of the last message row at or below the base; 0: none */
-    uint64_t max_end; /* the highest seq deleted since the base */
+    uint64_t first_new_seq;   /* seq of the first message row above the base; 0: none */
+    uint64_t last_old_seq;    /* seq of the last message row at or below the base; 0: none */
+    uint64_t max_deleted_seq; /* the highest seq deleted since the base */
     /* owned; the first seqs of the ranges deleted since the base, ascending. Only those above window_after are
      * loaded */
     uint64_t *starts;
@@ -96,7 +96,7 @@ struct msg_source {
     struct row_applied applied;
     struct slot_state state;
     uint64_t first_base;        /* the lowest base from which a delta is possible */
-    uint64_t last_job_change;   /* the highest changed_index of an ended job, if it is above first_base; else 0 */
+    uint64_t job_changed_index; /* the highest changed_index of an ended job, if it is above first_base; else 0 */
     enum msg_install_kind kind; /* 0: not started */
     uint64_t base;
     struct delta_changes changes;
@@ -125,11 +125,13 @@ MUST_USE enum err source_add_messages(struct chunk_writer *writer, struct why *w
 MUST_USE enum err source_add_records(struct chunk_writer *writer, struct why *why);
 MUST_USE enum err source_add_changes(struct chunk_writer *writer, struct why *why);
 MUST_USE enum err source_add_changed_users(struct chunk_writer *writer, struct why *why);
-/* Finds where the messages of a channel that were stored after the log index `base` begin. *ret_first is the seq of the
- * first of them, and *ret_below that of the last message stored up to `base`. Each is 0 if there is no such message.
- * last_seq: the channel's last seq if the caller knows it, which saves the costliest read; otherwise MSG_SEQ_MAX. */
+/* Finds where the messages of a channel that were stored after the log index `base` begin. *ret_first_new_seq is the
+ * seq of the first of them, and *ret_last_old_seq that of the last message stored up to `base`. Each is 0 if there is
+ * no such message. last_seq: the channel's last seq if the caller knows it, which saves the costliest read; otherwise
+ * MSG_SEQ_MAX. */
 MUST_USE enum err source_find_suffix(struct msg_source *source, struct channel_rows rows, uint64_t base,
-                                     uint64_t last_seq, uint64_t *ret_first, uint64_t *ret_below, struct why *why);
+                                     uint64_t last_seq, uint64_t *ret_first_new_seq, uint64_t *ret_last_old_seq,
+                                     struct why *why);
 /* Describes in *why that the source could not read `what`. Returns err, but ERR_CORRUPT in place of ERR_NOT_FOUND. */
 enum err source_fault(const struct msg_source *source, enum err err, const char *what, struct why *why);
 

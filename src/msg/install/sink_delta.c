@@ -266,7 +266,7 @@ static enum err merge_dedup(struct msg_sink *sink, const struct store_row *row, 
  * totals_before: the running totals at seq from - 1. The caller removes the rows later, for all gaps at once: this
  * extends *to_remove, which is zero at first, over them. */
 static enum err subtract_gap(struct msg_sink *sink, struct channel channel, uint64_t from, uint64_t to,
-                             struct totals before, uint64_t *first, uint64_t *last, struct why *why)
+                             struct totals totals_before, struct range *to_remove, struct why *why)
 {
     uint64_t seq;
     struct row_message row;
@@ -280,10 +280,10 @@ static enum err subtract_gap(struct msg_sink *sink, struct channel channel, uint
         return sink_fault(sink, err, "messages", why);
 
     /* `row` is the last message in the gap, so its running totals minus totals_before cover all of them. */
-    sink_digest_sub(sink, hash128_sub(row.totals.digest, before.digest));
-    if (*first == 0)
-        *first = from;
-    *last = seq;
+    sink_digest_sub(sink, hash128_sub(row.totals.digest, totals_before.digest));
+    if (to_remove->start == 0)
+        to_remove->start = from;
+    to_remove->end = seq;
     return OK;
 }
 
@@ -309,8 +309,9 @@ static enum err remove_inside_range(struct msg_sink *sink, struct channel channe
 {
     struct store_iter *iter = store_iter_deleted(sink->store, NULL, sink->slot, channel, received->start, received->end,
                                                  /* descending */ false);
-    uint64_t next = received->start, first = 0, last = 0; /* [first, last]: the messages to remove */
-    struct totals before = received->before_start; /* the running totals before `next`, the first seq not handled yet */
+    uint64_t next_seq = received->start;                  /* the first seq that is not handled yet */
+    struct totals totals_before = received->before_start; /* the running totals before that seq */
+    struct range to_remove = {0};                         /* spans the messages in all gaps; zero: there are none */
     uint32_t count = 0;
     enum err err = OK;
 
@@ -324,11 +325,11 @@ static enum err remove_inside_range(struct msg_sink *sink, struct channel channe
             break;
         }
 
-        err = subtract_gap(sink, channel, next, existing->start - 1, before, &first, &last, why);
+        err = subtract_gap(sink, channel, next_seq, existing->start - 1, totals_before, &to_remove, why);
         sink_digest_sub(sink, row_deleted_hash(sink->slot, channel, existing));
         store_remove_deleted(sink->batch, sink->slot, channel, &existing->start, /* count */ 1);
-        next = existing->end + 1;
-        before = existing->at_end;
+        next_seq = existing->end + 1;
+        totals_before = existing->at_end;
         count++;
     }
     enum err iter_err = store_iter_done(iter);
@@ -337,22 +338,22 @@ static enum err remove_inside_range(struct msg_sink *sink, struct channel channe
 
     /* If the limit was reached, the part that is done ends with the last replaced range. Otherwise handle the gap
      * after that range too, which completes `received`. */
-    *ret_end = next - 1;
-    *ret_at_end = before;
+    *ret_end = next_seq - 1;
+    *ret_at_end = totals_before;
     if (err == OK && count < DELETED_RANGES_PER_STEP) {
-        err = subtract_gap(sink, channel, next, received->end, before, &first, &last, why);
+        err = subtract_gap(sink, channel, next_seq, received->end, totals_before, &to_remove, why);
         *ret_end = received->end;
         *ret_at_end = received->at_end;
     }
-    if (err != OK || last == 0)
+    if (err != OK || to_remove.end == 0)
         return err;
 
     /* No message outside the received range is removed. */
-    assert_in_tests(first >= received->start);
-    assert_in_tests(last <= *ret_end);
+    assert_in_tests(to_remove.start >= received->start);
+    assert_in_tests(to_remove.end <= *ret_end);
 
-    store_remove_messages(sink->batch, sink->slot, channel, first, last);
-    return remove_edits(sink, channel, first, last, why);
+    store_remove_messages(sink->batch, sink->slot, channel, to_remove.start, to_remove.end);
+    return remove_edits(sink, channel, to_remove.start, to_remove.end, why);
 }
 
 /* Stores a received deleted range in place of the existing ranges and messages inside it. */
@@ -479,31 +480,33 @@ static uint64_t changed_index(const struct row_message *row)
 static enum err merge_message(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                               struct why *why)
 {
+    uint64_t seq = row->number;
+
     /* A deleted message never returns, whatever the source sends. */
-    bool deleted = false;
-    enum err err = load_channel(sink, row->channel, row->number, why);
+    bool is_deleted = false;
+    enum err err = load_channel(sink, row->channel, seq, why);
     if (err == OK)
-        err = check_deleted(sink, row->number, &deleted, why);
-    if (err != OK || deleted)
+        err = check_deleted(sink, seq, &is_deleted, why);
+    if (err != OK || is_deleted)
         return err;
 
     /* Only a seq up to the receiver's last one can have a row already. The later version stays. */
-    if (row->number <= sink->channel.last_seq) {
+    if (seq <= sink->channel.last_seq) {
         struct row_message existing;
-        err = store_get_message(sink->store, NULL, sink->slot, row->channel, row->number, &sink->value, &existing);
+        err = store_get_message(sink->store, NULL, sink->slot, row->channel, seq, &sink->value, &existing);
         if (err == OK) {
             if (changed_index(&existing) >= changed_index(&row->message))
                 return OK;
-            sink_digest_sub(sink, row_message_hash(sink->slot, row->channel, row->number, &existing));
+            sink_digest_sub(sink, row_message_hash(sink->slot, row->channel, seq, &existing));
         } else if (err != ERR_NOT_FOUND) {
             return sink_fault(sink, err, "messages", why);
         }
     }
 
-    sink_digest_add(sink, row_message_hash(sink->slot, row->channel, row->number, &row->message));
+    sink_digest_add(sink, row_message_hash(sink->slot, row->channel, seq, &row->message));
     if (row->message.edit.log_index != 0)
-        store_put_edit(sink->batch, sink->slot, row->channel, row->number, &row->message.edit);
-    store_put_ttl(sink->batch, sink->slot, row->channel, row->number, &row->message);
+        store_put_edit(sink->batch, sink->slot, row->channel, seq, &row->message.edit);
+    store_put_ttl(sink->batch, sink->slot, row->channel, seq, &row->message);
     store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
     return OK;
 }

@@ -40,14 +40,14 @@ enum err source_fault(const struct msg_source *source, enum err err, const char 
 }
 
 /* The visitor of find_first_base. The index of ended jobs ascends by the log index of their last change
- * (entry->number), so the last call leaves the highest one in *last_change. */
-static bool note_last_job_change(void *last_change, const struct job_entry *entry)
+ * (entry->number), so the last call leaves the highest one in *changed_index. */
+static bool note_last_job_change(void *changed_index, const struct job_entry *entry)
 {
-    *(uint64_t *)last_change = entry->number;
+    *(uint64_t *)changed_index = entry->number;
     return true;
 }
 
-/* Sets first_base, the lowest base from which a delta is possible, and last_job_change. */
+/* Sets first_base, the lowest base from which a delta is possible, and job_changed_index. */
 static enum err find_first_base(struct msg_source *source, struct why *why)
 {
     /* A delta needs the delete records since the base. And it cannot report that a channel was removed together with
@@ -57,7 +57,7 @@ static enum err find_first_base(struct msg_source *source, struct why *why)
      * that whole index. So find the log index at which an ended job has last changed. */
     const struct job_range ended = jobs_changed_after(source->first_base);
     enum err err = store_visit_jobs(source->store, source->snapshot, source->slot, ended, note_last_job_change,
-                                    &source->last_job_change);
+                                    &source->job_changed_index);
     return err == OK ? OK : source_fault(source, err, "delete jobs", why);
 }
 
@@ -224,35 +224,38 @@ static enum err skip_to_next_channel(struct chunk_writer *writer, struct channel
 
 /* Called when the iterator over the messages has met damage right after the cursor. The rows of deleted messages stay
  * in the tables for a while, so the damage may be in those. That is so if the next seq is deleted, or the channel has
- * no more messages. This then moves the cursor on; otherwise it fails. *ret_found: there may be more messages to
+ * no more messages. This then moves the cursor on; otherwise it fails. *ret_has_more: there may be more messages to
  * read. */
-static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_found, struct why *why)
+static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_has_more, struct why *why)
 {
     struct msg_source *source = writer->source;
     struct channel channel = {0};
-    uint64_t seq;
+    uint64_t cursor_seq;
     struct row_deleted deleted_range;
     struct row_message row;
-    if (!store_message_key_parse(bytes_of(writer->at.key, writer->at.key_len), &channel, &seq))
-        return skip_to_next_channel(writer, channel, ret_found, why); /* no row was sent yet: go to the first channel */
+
+    /* If no row was sent yet, go to the first channel. */
+    if (!store_message_key_parse(bytes_of(writer->at.key, writer->at.key_len), &channel, &cursor_seq))
+        return skip_to_next_channel(writer, channel, ret_has_more, why);
 
     /* Skip the rest of a deleted range that contains the next seq. */
-    enum err err =
-        store_find_deleted_before(source->store, source->snapshot, source->slot, channel, seq + 1, &deleted_range);
+    enum err err = store_find_deleted_before(source->store, source->snapshot, source->slot, channel, cursor_seq + 1,
+                                             &deleted_range);
     if (err != OK && err != ERR_NOT_FOUND)
         return source_fault(source, err, "deleted ranges", why);
-    if (err == OK && deleted_range.end > seq) {
+    if (err == OK && deleted_range.end > cursor_seq) {
         move_cursor_to(writer, channel, deleted_range.end);
-        *ret_found = true;
+        *ret_has_more = true;
         return OK;
     }
 
     /* The next seq is not deleted. If it has no row, the channel has ended. Otherwise the damage hides a message. */
-    err = store_get_message(source->store, source->snapshot, source->slot, channel, seq + 1, &source->value, &row);
+    err =
+        store_get_message(source->store, source->snapshot, source->slot, channel, cursor_seq + 1, &source->value, &row);
     if (err == ERR_NOT_FOUND)
-        return skip_to_next_channel(writer, channel, ret_found, why);
-    return why_set(why, err == OK ? ERR_CORRUPT : err, "message %" PRIu64 " of channel %u/%.*s is damaged", seq + 1,
-                   channel.type, (int)channel.id.len, (const char *)channel.id.data);
+        return skip_to_next_channel(writer, channel, ret_has_more, why);
+    return why_set(why, err == OK ? ERR_CORRUPT : err, "message %" PRIu64 " of channel %u/%.*s is damaged",
+                   cursor_seq + 1, channel.type, (int)channel.id.len, (const char *)channel.id.data);
 }
 
 enum err source_add_messages(struct chunk_writer *writer, struct why *why)

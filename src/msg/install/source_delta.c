@@ -62,11 +62,11 @@ static void assert_delta_is_possible(const struct msg_source *source)
 enum err source_add_records(struct chunk_writer *writer, struct why *why)
 {
     struct msg_source *source = writer->source;
-    uint64_t after = MAX(writer->at.number, source->base);
+    uint64_t after_index = MAX(writer->at.number, source->base);
     assert_delta_is_possible(source);
 
-    struct store_iter *iter =
-        store_iter_delete_log(source->store, source->snapshot, source->slot, /* channel */ NULL, after + 1, UINT64_MAX);
+    struct store_iter *iter = store_iter_delete_log(source->store, source->snapshot, source->slot, /* channel */ NULL,
+                                                    after_index + 1, UINT64_MAX);
     while (store_iter_next(iter)) {
         struct store_row row = {.family = STORE_DELETE_LOG,
                                 .slot = source->slot,
@@ -109,9 +109,9 @@ static enum err probe_message(struct msg_source *source, struct channel_rows row
 }
 
 enum err source_find_suffix(struct msg_source *source, struct channel_rows rows, uint64_t base, uint64_t last_seq,
-                            uint64_t *ret_first, uint64_t *ret_below, struct why *why)
+                            uint64_t *ret_first_new_seq, uint64_t *ret_last_old_seq, struct why *why)
 {
-    uint64_t seq, high = 0, low = 0, below = 0, step = 1;
+    uint64_t seq, high = 0, low = 0, last_old_seq = 0, step = 1;
     bool is_above = false;
     enum err err = probe_message(source, rows, base, last_seq, &high, &is_above, why);
     if (err != OK)
@@ -119,8 +119,8 @@ enum err source_find_suffix(struct msg_source *source, struct channel_rows rows,
 
     /* If even the last message is not above the base, the channel has no new messages. */
     if (!is_above) {
-        *ret_first = 0;
-        *ret_below = high;
+        *ret_first_new_seq = 0;
+        *ret_last_old_seq = high;
         return OK;
     }
 
@@ -143,13 +143,13 @@ enum err source_find_suffix(struct msg_source *source, struct channel_rows rows,
         } else {
             is_doubling = false;
             low = probe_seq;
-            below = seq;
+            last_old_seq = seq;
         }
     }
 
-    assert_in_tests(below < high);
-    *ret_first = high;
-    *ret_below = below;
+    assert_in_tests(last_old_seq < high);
+    *ret_first_new_seq = high;
+    *ret_last_old_seq = last_old_seq;
     return OK;
 }
 
@@ -160,16 +160,16 @@ static void sort_and_trim_window(struct delta_changes *changes)
     if (changes->starts_count > 1)
         qsort(changes->starts, changes->starts_count, sizeof(uint64_t), compare_u64s);
 
-    uint32_t kept = 0;
+    uint32_t kept_count = 0;
     for (uint32_t i = 0; i < changes->starts_count; i++)
-        if (kept == 0 || changes->starts[i] != changes->starts[kept - 1])
-            changes->starts[kept++] = changes->starts[i];
+        if (kept_count == 0 || changes->starts[i] != changes->starts[kept_count - 1])
+            changes->starts[kept_count++] = changes->starts[i];
 
-    if (kept > CHANGES_WINDOW) {
-        kept = CHANGES_WINDOW;
+    if (kept_count > CHANGES_WINDOW) {
+        kept_count = CHANGES_WINDOW;
         changes->has_more_starts = true;
     }
-    changes->starts_count = kept;
+    changes->starts_count = kept_count;
 }
 
 /* Adds a seq to changes->starts, unless an earlier window has covered it. The array has room for two windows, so
@@ -187,12 +187,12 @@ static void add_start(struct delta_changes *changes, uint64_t start)
 
 /* Adds to changes->starts the deleted ranges that the delete log cannot show: holes and skipped seqs have no record.
  * They are always added at the end of a channel, so those that the receiver lacks lie above its last message
- * (changes->below). This takes all deleted ranges from there on. */
+ * (changes->last_old_seq). This takes all deleted ranges from there on. */
 static enum err add_starts_of_holes(struct msg_source *source, struct channel_rows rows, struct why *why)
 {
     struct delta_changes *changes = &source->changes;
-    struct store_iter *iter =
-        rows_iter_deleted(rows, MAX(changes->below, changes->window_after) + 1, MSG_SEQ_MAX, /* descending */ false);
+    struct store_iter *iter = rows_iter_deleted(rows, MAX(changes->last_old_seq, changes->window_after) + 1,
+                                                MSG_SEQ_MAX, /* descending */ false);
 
     /* Read one more than fits into the window, so that sort_and_trim_window notices that more follow. */
     for (uint32_t count = 0; count <= CHANGES_WINDOW && store_iter_next(iter); count++)
@@ -202,8 +202,8 @@ static enum err add_starts_of_holes(struct msg_source *source, struct channel_ro
 }
 
 /* Fills changes->starts with the start seq of each range that was deleted since the base. Keeps only the lowest
- * CHANGES_WINDOW starts above the seq `after`. Also raises changes->max_end to the highest seq deleted since the
- * base. */
+ * CHANGES_WINDOW starts above the seq `after`. Also raises changes->max_deleted_seq to the highest seq deleted since
+ * the base. */
 static enum err load_window(struct msg_source *source, struct channel_rows rows, uint64_t after, struct why *why)
 {
     struct delta_changes *changes = &source->changes;
@@ -223,8 +223,8 @@ static enum err load_window(struct msg_source *source, struct channel_rows rows,
             continue;
         for (uint32_t i = 0; i < record->ranges_count; i++) {
             add_start(changes, record->ranges[i].start);
-            if (record->ranges[i].end > changes->max_end)
-                changes->max_end = record->ranges[i].end;
+            if (record->ranges[i].end > changes->max_deleted_seq)
+                changes->max_deleted_seq = record->ranges[i].end;
         }
     }
 
@@ -244,14 +244,14 @@ static enum err load_changes(struct msg_source *source, struct channel channel, 
         return OK;
 
     changes->is_loaded = false;
-    changes->max_end = 0;
+    changes->max_deleted_seq = 0;
     changes->starts_count = 0;
     changes->has_more_starts = false;
     changes->window_after = 0;
     changes->has_deleted_ranges = row->deleted_count > 0;
 
-    enum err err = source_find_suffix(source, rows_of(source, channel, row), source->base, MSG_SEQ_MAX, &changes->first,
-                                      &changes->below, why);
+    enum err err = source_find_suffix(source, rows_of(source, channel, row), source->base, MSG_SEQ_MAX,
+                                      &changes->first_new_seq, &changes->last_old_seq, why);
 
     /* Each delete writes the channel row. If that is not above the base, the receiver has all deleted ranges. */
     if (err == OK && row->log_index > source->base)
@@ -270,7 +270,7 @@ static enum err load_changes(struct msg_source *source, struct channel channel, 
  * row. But that row outlives a deleted message, so a scan is needed if a delete has reached beyond the old messages. */
 static bool needs_dedup_scan(const struct delta_changes *changes)
 {
-    return changes->max_end > changes->below;
+    return changes->max_deleted_seq > changes->last_old_seq;
 }
 
 /* ---- parts of a channel ---------------------------------------------------------------------------- */
@@ -332,9 +332,9 @@ static enum err add_dedup_row(struct chunk_writer *writer, struct channel channe
 
     /* The row is in the last generation that began before the message was stored. The id of a generation is the log
      * index at which it began. */
-    uint64_t index = message_id_log_index(row->message_id);
+    uint64_t stored_index = message_id_log_index(row->message_id);
     uint32_t i = source->state.generations_count;
-    while (i > 0 && source->state.generations[i - 1].id >= index)
+    while (i > 0 && source->state.generations[i - 1].id >= stored_index)
         i--;
     if (row->body.client_msg_no.len == 0 || i == 0)
         return OK; /* the message has no dedup row, or its generation was dropped */
@@ -349,8 +349,10 @@ static enum err add_dedup_row(struct chunk_writer *writer, struct channel channe
     if (err != OK && err != ERR_NOT_FOUND)
         return source_fault(source, err, "dedup rows", why);
 
-    if (err == OK &&
-        message_id_of(source->slot, dedup_row.dedup.log_index, dedup_row.dedup.position) == row->message_id)
+    /* An import can store two messages with the same client_msg_no. The row then belongs to the first. */
+    bool is_of_this_message = err == OK && message_id_of(source->slot, dedup_row.dedup.log_index,
+                                                         dedup_row.dedup.position) == row->message_id;
+    if (is_of_this_message)
         (void)source_add_row(writer, &dedup_row);
     return OK;
 }
@@ -377,7 +379,7 @@ static enum err add_edited_messages(struct chunk_writer *writer, struct channel 
 {
     struct msg_source *source = writer->source;
     struct store_iter *iter = store_iter_edits(source->store, source->snapshot, source->slot, channel,
-                                               writer->at.number + 1, source->changes.below);
+                                               writer->at.number + 1, source->changes.last_old_seq);
     enum err err = OK;
     while (err == OK && !writer->is_full && store_iter_next(iter)) {
         struct store_row row = {
@@ -402,10 +404,10 @@ static enum err add_messages(struct chunk_writer *writer, struct channel channel
 {
     struct msg_source *source = writer->source;
     const struct delta_changes *changes = &source->changes;
-    if (changes->first == 0)
+    if (changes->first_new_seq == 0)
         return OK;
 
-    uint64_t from = writer->at.number >= changes->first ? writer->at.number + 1 : changes->first;
+    uint64_t from = writer->at.number >= changes->first_new_seq ? writer->at.number + 1 : changes->first_new_seq;
     struct store_iter *iter = store_iter_messages(source->store, source->snapshot, source->slot, channel, from,
                                                   MSG_SEQ_MAX, /* descending */ false);
     enum err err = OK;
@@ -447,7 +449,7 @@ static bool receiver_needs(const struct msg_source *source, const struct store_r
     /* The end of a job or a DROP_SENDERS command may have removed user rows, and nothing says which. The receiver then
      * removes all of its own, and needs all that are left. */
     bool may_have_removed_rows =
-        source->last_job_change > source->base || source->state.senders_dropped_index > source->base;
+        source->job_changed_index > source->base || source->state.senders_dropped_index > source->base;
     return may_have_removed_rows || user_row_changed_index(&row->user_channel) > source->base;
 }
 
@@ -462,10 +464,10 @@ static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range ra
     struct store_raw *raw = store_raw_open(source->store, source->snapshot, &range);
 
     enum err err = OK;
-    uint32_t seen = 0;
-    while (seen < ROWS_PER_ITERATOR && store_raw_next(raw)) {
+    uint32_t rows_read = 0;
+    while (rows_read < ROWS_PER_ITERATOR && store_raw_next(raw)) {
         struct store_row row;
-        seen++;
+        rows_read++;
         err = store_row_decode(range.family, store_raw_key(raw), store_raw_value(raw), /* extra */ NULL, &row);
         if (err != OK)
             break;
@@ -475,7 +477,7 @@ static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range ra
         cursor_set_key(&writer->at, store_raw_key(raw));
     }
 
-    *ret_more = seen == ROWS_PER_ITERATOR;
+    *ret_more = rows_read == ROWS_PER_ITERATOR;
     enum err iter_err = store_raw_done(raw);
     err = err == OK ? iter_err : err;
     return err == OK ? OK : source_fault(source, err, what, why);
@@ -601,23 +603,23 @@ static enum err add_next_channels(struct chunk_writer *writer, struct install_cu
                                                   BYTES_NONE, cursor_channel(after));
 
     enum err err = OK;
-    uint32_t seen = 0;
-    while (err == OK && !writer->is_full && seen < CHANNELS_PER_ITERATOR && store_iter_next(iter)) {
+    uint32_t channels_read = 0;
+    while (err == OK && !writer->is_full && channels_read < CHANNELS_PER_ITERATOR && store_iter_next(iter)) {
         struct channel channel = store_iter_channel(iter);
         const struct row_channel *row = store_iter_channel_row(iter);
-        bool changed = false;
-        seen++;
+        bool has_changed = false;
+        channels_read++;
         cursor_set_channel(after, channel);
 
-        err = check_changed(source, channel, row, &changed, why);
-        if (err == OK && changed) {
+        err = check_changed(source, channel, row, &has_changed, why);
+        if (err == OK && has_changed) {
             cursor_set_channel(&writer->at, channel);
             enter_part(&writer->at, PART_DELETED_RANGES);
             err = add_channel(writer, row, why);
         }
     }
 
-    *ret_more = seen == CHANNELS_PER_ITERATOR;
+    *ret_more = channels_read == CHANNELS_PER_ITERATOR;
     enum err iter_err = store_iter_done(iter);
     if (err == OK && iter_err != OK)
         return source_fault(source, iter_err, "channels", why);

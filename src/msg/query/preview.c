@@ -130,7 +130,7 @@ static enum err count_deleted(const struct preview *preview, uint64_t *ret_count
     if (preview->count == 1) {
         struct range range = preview->ranges[0];
         uint64_t visible;
-        enum err err = view_count(preview->view, range, &visible, /* steps */ &(uint64_t){0}, why);
+        enum err err = view_count(preview->view, range, &visible, /* ranges_read */ &(uint64_t){0}, why);
         *ret_count = range.end - range.start + 1 - visible;
         return err;
     }

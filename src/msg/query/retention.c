@@ -670,7 +670,8 @@ static enum err count_rule_in_channel(struct view *view, const struct msg_rules_
         return err;
 
     uint64_t count;
-    err = view_count(view, (struct range){view->first_seq, plan.through_seq}, &count, /* steps */ &(uint64_t){0}, why);
+    err = view_count(view, (struct range){view->first_seq, plan.through_seq}, &count, /* ranges_read */ &(uint64_t){0},
+                     why);
     if (holds_covering(&ret->rules.holds, view->channel) != NULL) {
         ret->held_messages += count;
     } else {
@@ -785,8 +786,8 @@ static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, s
     if (err == OK)
         err = make_plan(&plan, why);
     if (err == OK && place.from_ms == 0 && deletes_something(&plan))
-        err = view_count(view, (struct range){view->first_seq, plan.through_seq}, &messages, /* steps */ &(uint64_t){0},
-                         why);
+        err = view_count(view, (struct range){view->first_seq, plan.through_seq}, &messages,
+                         /* ranges_read */ &(uint64_t){0}, why);
 
     /* Add the messages with an expired ttl among those that the limits keep. */
     struct ttl_count ttls = {.lift = lift, .through_seq = plan.through_seq, .why = why};
