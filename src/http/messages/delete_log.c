@@ -604,7 +604,10 @@ static enum err read_cursor(struct request *req, struct list_state *state, struc
 {
     struct bytes text;
     struct cursor cursor;
-    state->scope = cursor_scope_of_selection("deletes", &state->channels);
+    if (state->has_channel)
+        state->scope = cursor_scope("deletes", req->channel, BYTES_NONE);
+    else
+        state->scope = cursor_scope_of_selection("deletes", &state->channels);
 
     /* A list of one slot has a scope of its own. Adding 1 sets slot 0 apart from the list of all slots. */
     if (state->is_one_slot)

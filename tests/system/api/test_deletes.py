@@ -431,6 +431,9 @@ def test_log(daemon):
     rest = client.get(f"{path}/deletes?limit=2&cursor={page['next_cursor']}", expect=200).json
     equal([r["delete_id"] for r in rest["deletes"]], ids[2:])
     client.get(f"/v1/deletes?cursor={page['next_cursor']}", expect=400)
+    # A channel of another type with the same id is in the same slot. The cursor would skip some of its records.
+    client.get(f"/v1/channels/3/delete-log/deletes?cursor={page['next_cursor']}", expect=400)
+    client.get(f"/v1/deletes?slot={slot}&cursor={page['next_cursor']}", expect=400)
     text = client.get(f"{path}/deletes", {"Accept": "text/csv"}, expect=200).body.decode()
     rows = text.split("\r\n")
     equal((len(rows), rows[0].split(",")[0]), (5, "delete_id"))
