@@ -8,7 +8,7 @@
 
 # This node and its data.
 node:
-  # Name of this node in cluster.members. Empty: the first label of the host name. A node that is alone needs no name, and may change it.
+  # Name of this node in cluster.members. If empty, it is the host name up to the first dot. In a cluster of one node, the name is optional and can be changed.
   # Must be a string. Applied by a restart.
   #name: ""
   # Data directory of this node. It is created if it does not exist.
@@ -23,7 +23,7 @@ node:
   # Maximum total size of client writes in progress.
   # Must be a size like 8MiB or a number of bytes, from 8MiB to 64GiB. Applied by a reload (SIGHUP).
   #queue_max_bytes: 64MiB
-  # How long a stopping node waits for requests in progress. 15 s later it exits, even if a disk hangs.
+  # How long a stopping node waits for requests in progress. If it still runs 15 s after that, for example because a disk hangs, it exits anyway.
   # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 0ms to 1h. Applied by a reload (SIGHUP).
   #stop_timeout: 10s
 
@@ -32,22 +32,22 @@ http:
   # Address and port for clients. Use [::1]:5001 for IPv6, and 0.0.0.0:5001 for all interfaces.
   # Must be a string. Applied by a restart.
   #listen: "127.0.0.1:5001"
-  # Separate address and port for requests that need the role admin. If set, http.listen refuses them.
+  # Separate address and port for administrative requests: those that need an access token with the role admin. If it is set, http.listen refuses these requests.
   # Must be a string. Applied by a restart.
   #admin_listen: ""
-  # Host and port at which clients reach this node. Backups and rolling-restart use it. Empty: http.listen. If that is 0.0.0.0 or [::]: the host of this node in cluster.members, with the port of http.listen.
+  # Host and port at which clients reach this node. Tools that connect to each node use it, such as 'lethectl backup'. If empty, it is http.listen, with 0.0.0.0 or [::] replaced by the host of this node in cluster.members.
   # Must be a string. Applied by a restart.
   #advertise: ""
-  # Number of threads that serve client connections. Unless it is set, a larger machine gets one for every two processors and 256 MiB, up to 32.
+  # Number of threads that serve client connections. On a larger machine, the default rises to half the number of processors, up to 32, if there are 256 MiB of memory for each thread.
   # Must be a whole number, from 1 to 128 threads. Applied by a restart.
   #threads: 2
-  # Maximum number of client connections. One client address can have three quarters of them. At the limit, a new connection closes the one that was idle for the longest time. If none is idle, the new one gets 503 busy. Unless it is set, it is at most 4 for each MiB of the machine or container.
+  # Maximum number of client connections. One client address can have three quarters of them. At the limit, a new connection closes the one that was idle for the longest time. If none is idle, the new one gets 503 busy. On a small machine or container, the default is lowered to 4 for each MiB of memory.
   # Must be a whole number, from 1 to 64000 connections. Applied by a reload (SIGHUP).
   #max_connections: 16000
   # Maximum number of connections from one address (IPv6: from one /64 network). At the limit, a new connection closes an idle one of that address, or else gets 503 busy. 0: only the limit of http.max_connections.
   # Must be a whole number, from 0 to 64000 connections. Applied by a reload (SIGHUP).
   #max_connections_per_address: 0
-  # Maximum memory for request bodies, and for replies until clients have read them. Further requests get 503 busy. Unless it is set, it is at most an eighth of the memory of the machine or container.
+  # Maximum memory for request bodies, and for replies until clients have read them. Further requests get 503 busy. On a small machine or container, the default is lowered to an eighth of the memory.
   # Must be a size like 8MiB or a number of bytes, from 8MiB to 1TiB. Applied by a reload (SIGHUP).
   #max_inflight_bytes: 512MiB
   # Maximum size of a request body. Larger requests get 413.
@@ -59,7 +59,7 @@ http:
   # Time limit for processing a request.
   # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 10ms to 1h. Applied by a reload (SIGHUP).
   #request_timeout: 10s
-  # Origins whose web pages may send requests, such as https://app.example.org; * allows all. Without tokens, the node also accepts these names in the Host header.
+  # Origins whose web pages may send requests, such as https://app.example.org; * allows all. A node without access tokens refuses unknown names in the Host header; it accepts the host names of these origins.
   # Must be a list. Applied by a restart.
   #cors_origins: []
 
@@ -77,37 +77,37 @@ cluster:
   # Name of the cluster, the same on all nodes.
   # Must be a string. Cannot be changed later.
   #name: "lethe"
-  # Address and port at which this node listens for the other nodes. Empty: its address in cluster.members. If that has a host name: all interfaces, with the same port.
+  # Address and port at which this node listens for the other nodes. If empty, the node uses its address in cluster.members. If that is a host name and not an IP address, the node listens at its port on all interfaces.
   # Must be a string. Applied by a restart.
   #listen: ""
   # Host and port at which the other nodes reach this node. Empty: its address in cluster.members.
   # Must be a string. Applied by a restart.
   #advertise: ""
-  # This node and the other nodes of the cluster, as [NAME@]HOST:PORT. NAME defaults to the first label of HOST. All nodes can have the same list. If a node ran alone until now, it adds the other nodes to its cluster. To change the nodes later, use 'lethectl node'. Empty: a cluster of one node.
+  # This node and the other nodes of the cluster, as [NAME@]HOST:PORT. NAME defaults to HOST up to the first dot. All nodes can have the same list. A cluster of one node grows when you list more nodes here. To change the nodes of a larger cluster, use 'lethectl node'. Empty: a cluster of one node.
   # Must be a list. Applied by a restart.
   #members: []
-  # Replace a node automatically if it returns with an empty data directory, and every slot has a majority without it. The value on the leader of slot 0 counts.
+  # Let a node that has lost its data directory rejoin automatically, as a new member that copies its data from the others. For that, a majority of the replicas of each slot must be up. Set the same value on all nodes, because any of them may make this decision.
   # Must be true or false. Applied by a reload (SIGHUP).
   #auto_replace: true
   # Number of replicas of each slot with which a new or restored cluster begins. To change it later, use 'lethectl replica set-count'. A cluster with fewer nodes has one replica per node.
   # Must be a whole number, from 1 to 7 replicas. Cannot be changed later.
   #replica_count: 3
-  # Number of slots. Each channel belongs to one slot, and each slot is a Raft group.
+  # Number of slots (shards) into which the channels are divided.
   # Must be a whole number, from 1 to 4096 slots. Cannot be changed later.
   #slot_count: 64
-  # Length of a Raft tick. The leader sends a heartbeat every 3 ticks. Without one, an election starts after 15 to 29 ticks.
+  # Unit of time for detecting a failed leader. A leader sends a heartbeat every 3 ticks. After 15 to 29 ticks without a heartbeat, the other replicas elect a new leader. Raise it on a slow network.
   # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 10ms to 10s. Applied by a restart.
   #tick: 100ms
-  # Number of log entries by which a replica may lag before the metric replica_lag_count includes it.
+  # Number of Raft log entries by which a replica may be behind its leader before the metric replica_lag_count counts it.
   # Must be a whole number, from 1 to 1000000000 entries. Applied by a reload (SIGHUP).
   #replica_lag_threshold: 1000
-  # Spread leaderships evenly over the nodes automatically.
+  # Move leaders automatically, so that each node leads about the same number of slots.
   # Must be true or false. Applied by a reload (SIGHUP).
   #balance: true
-  # Maximum rate at which this node sends data to replicas that cannot catch up from the log. 0: it follows the size of the store, and is at least 32 MiB.
+  # Maximum rate at which this node copies slots to replicas that are new, or too far behind to catch up from the Raft log. With 0, the rate grows with the amount of stored data, and is at least 32 MiB per second.
   # Must be a size like 8MiB or a number of bytes, from 0 to 1TiB. Applied by a reload (SIGHUP).
   #catchup_bytes_per_second: 0
-  # Interval between consistency checks of the slots that this node leads. 0s: no checks.
+  # How often the slots that this node leads are checked. A check reads all data of each replica, to find one that is damaged or differs. 0s: no checks.
   # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 0ms to 3650d. Applied by a reload (SIGHUP).
   #check_interval: 1d
 
@@ -126,9 +126,9 @@ cluster:
     # Must be a string. Applied by a restart.
     #revoked: ""
 
-  # When applied entries are removed from the Raft log of each slot. An entry is kept as long as any of the minimums requires it, or until a purge or the size of the log files makes it go earlier.
+  # The Raft log of each slot keeps old entries, so that a node that was down can catch up from them. An entry stays while any of the three minimums below requires it. It is removed earlier if the log grows too large, or if deleted messages must be removed from the log's files.
   raft_log_retention:
-    # Minimum number of applied entries to keep, so that a node that was down can catch up from the log.
+    # Minimum number of entries to keep after they are applied, that is, carried out on the stored data.
     # Must be a whole number, from 0 to 1000000000 entries. Applied by a reload (SIGHUP).
     #keep_applied_logs: 100000
     # Minimum time to keep entries.
@@ -141,42 +141,42 @@ cluster:
     # Must be a size like 8MiB or a number of bytes, from 1MiB to 1TiB. Applied by a reload (SIGHUP).
     #max_bytes: 64MiB
 
-# Records of deletes.
+# The delete log has a record of each delete, expiry and edit. It is the audit trail, and tells a replica that was down which deletes it has missed.
 delete_log:
-  # Time to keep a record. If a replica has not applied it, it is kept longer.
+  # How long a record is kept. It stays longer while a replica has not carried out its delete.
   # Must be a whole number, from 0 to 36500 days. Applied by a reload (SIGHUP).
   #retention_days: 30
-  # Number of newest records that a slot keeps completely. Of older ones, only requested deletes stay, and replicas that missed one need a full copy.
+  # Number of records in a slot above which the oldest records of expiries and edits are removed early. The records of deletes that clients have requested stay. A replica that has missed a removed record needs a full copy of the slot.
   # Must be a whole number, from 1 to 1000000000 records. Applied by a reload (SIGHUP).
   #max_records: 1000000
 
-# Deleted messages in files.
+# A deleted message is unreadable at once, but its bytes stay on the disk until the node rewrites the files that contain them. That is called a purge.
 erasure:
-  # Maximum time until deleted messages are removed from the data files of a node, which begins after half of this time.
+  # Maximum time from a delete to the end of its purge. The purge starts after half of this time, so that it has the other half to finish. A shorter time causes more disk writes.
   # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 1s to 3650d. Applied by a reload (SIGHUP).
   #deadline: 1d
 
-# Detection of repeated messages.
+# A sender can give a message an id, the client_msg_no, so that a retry does not store the message twice.
 dedup:
-  # How long a repeated client_msg_no returns the first result instead of storing the message again.
+  # How long a client_msg_no is remembered. Within this time, a retry gets the result of the first send. A later retry stores the message again.
   # Must be a time like 250ms, 10s, 5m, 2h or 7d, from 1h to 365d. Applied by a reload (SIGHUP).
   #window: 1d
 
 # Memory and disk space.
 storage:
-  # Memory for all caches, indexes, filters and new data, however much is stored. At least 8MiB. Connections and requests need more. 0: a quarter of the memory of the machine, or of the limit of the container.
+  # Total memory for the caches and write buffers of this node. It does not include the memory for connections and requests. 0 means a quarter of the memory of the machine or container. Any other value must be at least 8MiB.
   # Must be a size like 8MiB or a number of bytes, from 0 to 1TiB. Applied by a restart.
   #memory_bytes: 0
-  # Which thread does short writes while the disk is fast. loop: the node loop, which saves CPU time. thread: the disk thread, so that the loop works meanwhile. auto: loop with up to four processors.
+  # Which thread does small writes to a fast disk. With 'loop', the node's event loop does them, which saves waking another thread. With 'thread', a separate thread does them, so that the event loop can work meanwhile. 'auto' chooses 'loop' on machines with up to four processors.
   # Must be one of auto|loop|thread. Applied by a restart.
   #disk_jobs: auto
-  # With less free disk space, new messages are refused with 507. Reads and deletes continue.
+  # If the free disk space falls below this size, new messages are refused with 507. Reads and deletes continue.
   # Must be a size like 8MiB or a number of bytes, from 0 to 1TiB. Applied by a reload (SIGHUP).
   #soft_free_bytes: 512MiB
-  # With less free disk space, the node deletes its ballast file, so that deletes still work. It then also refuses new messages from other nodes. At most half of soft_free_bytes.
+  # If the free disk space falls below this size, the node also refuses the new messages that other nodes replicate to it. It releases its reserved space (ballast_bytes), so that deletes still work. At most half of soft_free_bytes.
   # Must be a size like 8MiB or a number of bytes, from 0 to 1TiB. Applied by a reload (SIGHUP).
   #hard_free_bytes: 64MiB
-  # Size of the ballast file, which reserves disk space. The node deletes it when the disk is full. 0: none.
+  # Size of a file that only reserves disk space. The node removes it when the disk is full, because deleting messages needs space too. 0: none.
   # Must be a size like 8MiB or a number of bytes, from 0 to 64GiB. Applied by a restart.
   #ballast_bytes: 64MiB
 
@@ -185,13 +185,13 @@ auth:
   # File with access tokens, one per line, as made by 'lethed token'. It is read again when it changes. Empty: no authentication.
   # Must be a string. Applied by a restart.
   #tokens_file: ""
-  # Allow other machines to connect without tokens (clients) and without TLS (nodes). Only for trusted networks.
+  # Allow clients on other machines to connect without access tokens, and nodes on other machines without TLS. Only for trusted networks.
   # Must be true or false. Applied by a restart.
   #allow_insecure: false
 
 # Log messages on stderr.
 log:
-  # Lowest level that is logged. Audit messages are always logged, unless log.modules sets their level.
+  # Lowest level that is logged. It does not apply to audit messages, which record who did what; only log.modules sets their level.
   # Must be one of error|warn|info|debug. Applied by a reload (SIGHUP).
   #level: info
   # Levels of single modules as MODULE=LEVEL, such as net=debug.
@@ -200,7 +200,7 @@ log:
   # Format of log messages.
   # Must be one of text|json. Applied by a reload (SIGHUP).
   #format: text
-  # Log every request with its token, path, status, size and duration, up to 1,000 per second.
+  # Log each request with its path, status, size, duration and the name of its token. At most 1,000 requests per second are logged.
   # Must be true or false. Applied by a reload (SIGHUP).
   #access: false
   # Also write audit messages for admin requests that change nothing. Changes and refused requests always have one.

@@ -45,7 +45,7 @@ struct config_list {
 #define CONFIG_TABLE(NODE, HTTP, MAIN) \
     /* field, key, type, default, min, max, unit, change, help */ \
     NODE(name, "node.name", TEXT, "", 0, 63, "", RESTART, \
-      "Name of this node in cluster.members. Empty: the first label of the host name. A node that is alone needs no name, and may change it.") \
+      "Name of this node in cluster.members. If empty, it is the host name up to the first dot. In a cluster of one node, the name is optional and can be changed.") \
     NODE(data_dir, "node.data_dir", TEXT, "lethe-data", 1, 4096, "", RESTART, \
       "Data directory of this node. It is created if it does not exist.") \
     NODE(zone, "node.zone", TEXT, "", 0, 64, "", RESTART, \
@@ -55,21 +55,21 @@ struct config_list {
     NODE(submit_max_bytes, "node.queue_max_bytes", SIZE, 64 * CONFIG_MIB, 8 * CONFIG_MIB, 64 * CONFIG_GIB, "", RELOAD, \
       "Maximum total size of client writes in progress.") \
     MAIN(node_stop_timeout_ms, "node.stop_timeout", TIME, 10000, 0, CONFIG_HOUR_MS, "", RELOAD, \
-      "How long a stopping node waits for requests in progress. 15 s later it exits, even if a disk hangs.") \
+      "How long a stopping node waits for requests in progress. If it still runs 15 s after that, for example because a disk hangs, it exits anyway.") \
     HTTP(listen, "http.listen", TEXT, "127.0.0.1:5001", 1, 255, "", RESTART, \
       "Address and port for clients. Use [::1]:5001 for IPv6, and 0.0.0.0:5001 for all interfaces.") \
     HTTP(admin_listen, "http.admin_listen", TEXT, "", 0, 255, "", RESTART, \
-      "Separate address and port for requests that need the role admin. If set, http.listen refuses them.") \
+      "Separate address and port for administrative requests: those that need an access token with the role admin. If it is set, http.listen refuses these requests.") \
     MAIN(http_advertise, "http.advertise", TEXT, "", 0, 255, "", RESTART, \
-      "Host and port at which clients reach this node. Backups and rolling-restart use it. Empty: http.listen. If that is 0.0.0.0 or [::]: the host of this node in cluster.members, with the port of http.listen.") \
+      "Host and port at which clients reach this node. Tools that connect to each node use it, such as 'lethectl backup'. If empty, it is http.listen, with 0.0.0.0 or [::] replaced by the host of this node in cluster.members.") \
     HTTP(threads, "http.threads", NUMBER, 2, 1, 128, "threads", RESTART, \
-      "Number of threads that serve client connections. Unless it is set, a larger machine gets one for every two processors and 256 MiB, up to 32.") \
+      "Number of threads that serve client connections. On a larger machine, the default rises to half the number of processors, up to 32, if there are 256 MiB of memory for each thread.") \
     HTTP(max_connections, "http.max_connections", NUMBER, 16000, 1, 64000, "connections", RELOAD, \
-      "Maximum number of client connections. One client address can have three quarters of them. At the limit, a new connection closes the one that was idle for the longest time. If none is idle, the new one gets 503 busy. Unless it is set, it is at most 4 for each MiB of the machine or container.") \
+      "Maximum number of client connections. One client address can have three quarters of them. At the limit, a new connection closes the one that was idle for the longest time. If none is idle, the new one gets 503 busy. On a small machine or container, the default is lowered to 4 for each MiB of memory.") \
     HTTP(max_connections_per_address, "http.max_connections_per_address", NUMBER, 0, 0, 64000, "connections", RELOAD, \
       "Maximum number of connections from one address (IPv6: from one /64 network). At the limit, a new connection closes an idle one of that address, or else gets 503 busy. 0: only the limit of http.max_connections.") \
     HTTP(max_inflight_bytes, "http.max_inflight_bytes", SIZE, 512 * CONFIG_MIB, 8 * CONFIG_MIB, 1024 * CONFIG_GIB, "", RELOAD, \
-      "Maximum memory for request bodies, and for replies until clients have read them. Further requests get 503 busy. Unless it is set, it is at most an eighth of the memory of the machine or container.") \
+      "Maximum memory for request bodies, and for replies until clients have read them. Further requests get 503 busy. On a small machine or container, the default is lowered to an eighth of the memory.") \
     HTTP(max_body_bytes, "http.max_body_bytes", SIZE, 8 * CONFIG_MIB, CONFIG_KIB, 8 * CONFIG_MIB, "", RELOAD, \
       "Maximum size of a request body. Larger requests get 413.") \
     HTTP(max_message_bytes, "http.max_message_bytes", SIZE, CONFIG_MIB, 1, 4 * CONFIG_MIB, "", RELOAD, \
@@ -77,7 +77,7 @@ struct config_list {
     HTTP(request_timeout_ms, "http.request_timeout", TIME, 10000, 10, CONFIG_HOUR_MS, "", RELOAD, \
       "Time limit for processing a request.") \
     HTTP(cors_origins, "http.cors_origins", LIST, {0}, 0, 16, "", RESTART, \
-      "Origins whose web pages may send requests, such as https://app.example.org; * allows all. Without tokens, the node also accepts these names in the Host header.") \
+      "Origins whose web pages may send requests, such as https://app.example.org; * allows all. A node without access tokens refuses unknown names in the Host header; it accepts the host names of these origins.") \
     HTTP(tls_certificate, "http.tls.certificate", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the certificate of this node and its chain. It is read again when it changes. Empty: HTTP without TLS.") \
     HTTP(tls_key, "http.tls.key", TEXT, "", 0, 4096, "", RESTART, \
@@ -85,28 +85,28 @@ struct config_list {
     NODE(cluster_id, "cluster.name", TEXT, "lethe", 1, 64, "", CREATION, \
       "Name of the cluster, the same on all nodes.") \
     MAIN(cluster_listen, "cluster.listen", TEXT, "", 0, 255, "", RESTART, \
-      "Address and port at which this node listens for the other nodes. Empty: its address in cluster.members. If that has a host name: all interfaces, with the same port.") \
+      "Address and port at which this node listens for the other nodes. If empty, the node uses its address in cluster.members. If that is a host name and not an IP address, the node listens at its port on all interfaces.") \
     MAIN(cluster_advertise, "cluster.advertise", TEXT, "", 0, 255, "", RESTART, \
       "Host and port at which the other nodes reach this node. Empty: its address in cluster.members.") \
     MAIN(cluster_members, "cluster.members", LIST, {0}, 0, 64, "", RESTART, \
-      "This node and the other nodes of the cluster, as [NAME@]HOST:PORT. NAME defaults to the first label of HOST. All nodes can have the same list. If a node ran alone until now, it adds the other nodes to its cluster. To change the nodes later, use 'lethectl node'. Empty: a cluster of one node.") \
+      "This node and the other nodes of the cluster, as [NAME@]HOST:PORT. NAME defaults to HOST up to the first dot. All nodes can have the same list. A cluster of one node grows when you list more nodes here. To change the nodes of a larger cluster, use 'lethectl node'. Empty: a cluster of one node.") \
     NODE(auto_replace, "cluster.auto_replace", BOOL, true, 0, 1, "", RELOAD, \
-      "Replace a node automatically if it returns with an empty data directory, and every slot has a majority without it. The value on the leader of slot 0 counts.") \
+      "Let a node that has lost its data directory rejoin automatically, as a new member that copies its data from the others. For that, a majority of the replicas of each slot must be up. Set the same value on all nodes, because any of them may make this decision.") \
     NODE(replica_count, "cluster.replica_count", NUMBER, 3, 1, 7, "replicas", CREATION, \
       "Number of replicas of each slot with which a new or restored cluster begins. To change it later, use 'lethectl replica set-count'. A cluster with fewer nodes has one replica per node.") \
     NODE(slot_count, "cluster.slot_count", NUMBER, 64, 1, 4096, "slots", CREATION, \
-      "Number of slots. Each channel belongs to one slot, and each slot is a Raft group.") \
+      "Number of slots (shards) into which the channels are divided.") \
     NODE(tick_ms, "cluster.tick", TIME, 100, 10, 10000, "", RESTART, \
-      "Length of a Raft tick. The leader sends a heartbeat every 3 ticks. Without one, an election starts after 15 to 29 ticks.") \
+      "Unit of time for detecting a failed leader. A leader sends a heartbeat every 3 ticks. After 15 to 29 ticks without a heartbeat, the other replicas elect a new leader. Raise it on a slow network.") \
     NODE(replica_lag_threshold, "cluster.replica_lag_threshold", NUMBER, 1000, 1, 1000000000, "entries", RELOAD, \
-      "Number of log entries by which a replica may lag before the metric replica_lag_count includes it.") \
+      "Number of Raft log entries by which a replica may be behind its leader before the metric replica_lag_count counts it.") \
     NODE(balance, "cluster.balance", BOOL, true, 0, 1, "", RELOAD, \
-      "Spread leaderships evenly over the nodes automatically.") \
+      "Move leaders automatically, so that each node leads about the same number of slots.") \
     NODE(catchup_bytes_per_s, "cluster.catchup_bytes_per_second", SIZE, 0, 0, 1024 * CONFIG_GIB, "", RELOAD, \
-      "Maximum rate at which this node sends data to replicas that cannot catch up from the log. " \
-      "0: it follows the size of the store, and is at least 32 MiB.") \
+      "Maximum rate at which this node copies slots to replicas that are new, or too far behind to catch up from the Raft log. " \
+      "With 0, the rate grows with the amount of stored data, and is at least 32 MiB per second.") \
     NODE(check_interval_ms, "cluster.check_interval", TIME, 24 * CONFIG_HOUR_MS, 0, 87600 * CONFIG_HOUR_MS, "", RELOAD, \
-      "Interval between consistency checks of the slots that this node leads. 0s: no checks.") \
+      "How often the slots that this node leads are checked. A check reads all data of each replica, to find one that is damaged or differs. 0s: no checks.") \
     NODE(cluster_tls_authority, "cluster.tls.authority", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with the CA certificates that sign the certificates of the nodes.") \
     NODE(cluster_tls_certificate, "cluster.tls.certificate", TEXT, "", 0, 4096, "", RESTART, \
@@ -116,7 +116,7 @@ struct config_list {
     NODE(cluster_tls_revoked, "cluster.tls.revoked", TEXT, "", 0, 4096, "", RESTART, \
       "PEM file with certificate revocation lists. It is read again when it changes, and connections to revoked nodes are closed. Empty: none.") \
     NODE(log_keep_applied, "cluster.raft_log_retention.keep_applied_logs", NUMBER, 100000, 0, 1000000000, "entries", RELOAD, \
-      "Minimum number of applied entries to keep, so that a node that was down can catch up from the log.") \
+      "Minimum number of entries to keep after they are applied, that is, carried out on the stored data.") \
     NODE(log_keep_hours, "cluster.raft_log_retention.keep_hours", NUMBER, 48, 0, 87600, "hours", RELOAD, \
       "Minimum time to keep entries.") \
     NODE(log_min_keep, "cluster.raft_log_retention.min_keep_logs", NUMBER, 10000, 0, 1000000000, "entries", RELOAD, \
@@ -124,35 +124,35 @@ struct config_list {
     NODE(log_max_bytes, "cluster.raft_log_retention.max_bytes", SIZE, 64 * CONFIG_MIB, CONFIG_MIB, 1024 * CONFIG_GIB, "", RELOAD, \
       "Maximum size of the log of a slot. It takes precedence over the minimums.") \
     NODE(delete_log_retention_ms, "delete_log.retention_days", DAYS, 30 * CONFIG_DAY_MS, 0, 36500 * CONFIG_DAY_MS, "days", RELOAD, \
-      "Time to keep a record. If a replica has not applied it, it is kept longer.") \
+      "How long a record is kept. It stays longer while a replica has not carried out its delete.") \
     NODE(delete_log_max_records, "delete_log.max_records", NUMBER, 1000000, 1, 1000000000, "records", RELOAD, \
-      "Number of newest records that a slot keeps completely. Of older ones, only requested deletes stay, and replicas that missed one need a full copy.") \
+      "Number of records in a slot above which the oldest records of expiries and edits are removed early. The records of deletes that clients have requested stay. A replica that has missed a removed record needs a full copy of the slot.") \
     NODE(erase_deadline_ms, "erasure.deadline", TIME, 24 * CONFIG_HOUR_MS, 1000, 87600 * CONFIG_HOUR_MS, "", RELOAD, \
-      "Maximum time until deleted messages are removed from the data files of a node, which begins after half of this time.") \
+      "Maximum time from a delete to the end of its purge. The purge starts after half of this time, so that it has the other half to finish. A shorter time causes more disk writes.") \
     NODE(dedup_window_ms, "dedup.window", TIME, 24 * CONFIG_HOUR_MS, CONFIG_HOUR_MS, 365 * CONFIG_DAY_MS, "", RELOAD, \
-      "How long a repeated client_msg_no returns the first result instead of storing the message again.") \
+      "How long a client_msg_no is remembered. Within this time, a retry gets the result of the first send. A later retry stores the message again.") \
     NODE(memory_bytes, "storage.memory_bytes", SIZE, 0, 0, 1024 * CONFIG_GIB, "", RESTART, \
-      "Memory for all caches, indexes, filters and new data, however much is stored. At least 8MiB. Connections and requests need more. 0: a quarter of the memory of the machine, or of the limit of the container.") \
+      "Total memory for the caches and write buffers of this node. It does not include the memory for connections and requests. 0 means a quarter of the memory of the machine or container. Any other value must be at least 8MiB.") \
     NODE(disk_jobs, "storage.disk_jobs", CHOICE, "auto", 0, 0, "auto|loop|thread", RESTART, \
-      "Which thread does short writes while the disk is fast. loop: the node loop, which saves CPU time. thread: the disk thread, so that the loop works meanwhile. auto: loop with up to four processors.") \
+      "Which thread does small writes to a fast disk. With 'loop', the node's event loop does them, which saves waking another thread. With 'thread', a separate thread does them, so that the event loop can work meanwhile. 'auto' chooses 'loop' on machines with up to four processors.") \
     NODE(disk_soft_free_bytes, "storage.soft_free_bytes", SIZE, 512 * CONFIG_MIB, 0, 1024 * CONFIG_GIB, "", RELOAD, \
-      "With less free disk space, new messages are refused with 507. Reads and deletes continue.") \
+      "If the free disk space falls below this size, new messages are refused with 507. Reads and deletes continue.") \
     NODE(disk_hard_free_bytes, "storage.hard_free_bytes", SIZE, 64 * CONFIG_MIB, 0, 1024 * CONFIG_GIB, "", RELOAD, \
-      "With less free disk space, the node deletes its ballast file, so that deletes still work. It then also refuses new messages from other nodes. At most half of soft_free_bytes.") \
+      "If the free disk space falls below this size, the node also refuses the new messages that other nodes replicate to it. It releases its reserved space (ballast_bytes), so that deletes still work. At most half of soft_free_bytes.") \
     NODE(disk_ballast_bytes, "storage.ballast_bytes", SIZE, 64 * CONFIG_MIB, 0, 64 * CONFIG_GIB, "", RESTART, \
-      "Size of the ballast file, which reserves disk space. The node deletes it when the disk is full. 0: none.") \
+      "Size of a file that only reserves disk space. The node removes it when the disk is full, because deleting messages needs space too. 0: none.") \
     HTTP(tokens_file, "auth.tokens_file", TEXT, "", 0, 4096, "", RESTART, \
       "File with access tokens, one per line, as made by 'lethed token'. It is read again when it changes. Empty: no authentication.") \
     MAIN(auth_allow_insecure, "auth.allow_insecure", BOOL, false, 0, 1, "", RESTART, \
-      "Allow other machines to connect without tokens (clients) and without TLS (nodes). Only for trusted networks.") \
+      "Allow clients on other machines to connect without access tokens, and nodes on other machines without TLS. Only for trusted networks.") \
     MAIN(log_level, "log.level", CHOICE, "info", 0, 0, "error|warn|info|debug", RELOAD, \
-      "Lowest level that is logged. Audit messages are always logged, unless log.modules sets their level.") \
+      "Lowest level that is logged. It does not apply to audit messages, which record who did what; only log.modules sets their level.") \
     MAIN(log_modules, "log.modules", LIST, {0}, 0, 16, "", RELOAD, \
       "Levels of single modules as MODULE=LEVEL, such as net=debug.") \
     MAIN(log_format, "log.format", CHOICE, "text", 0, 0, "text|json", RELOAD, \
       "Format of log messages.") \
     HTTP(log_access, "log.access", BOOL, false, 0, 1, "", RELOAD, \
-      "Log every request with its token, path, status, size and duration, up to 1,000 per second.") \
+      "Log each request with its path, status, size, duration and the name of its token. At most 1,000 requests per second are logged.") \
     HTTP(audit_reads, "log.audit_reads", BOOL, false, 0, 1, "", RELOAD, \
       "Also write audit messages for admin requests that change nothing. Changes and refused requests always have one.") \
     HTTP(metrics_prefix, "metrics.prefix", TEXT, "lethe_", 1, 63, "", RESTART, \
@@ -165,10 +165,10 @@ struct config_list {
     X("http.tls", "TLS for clients (1.2 and 1.3).") \
     X("cluster", "The other nodes, and the distribution of data.") \
     X("cluster.tls", "Mutual TLS between nodes. Needs authority, certificate and key, on all nodes.") \
-    X("cluster.raft_log_retention", "When applied entries are removed from the Raft log of each slot. An entry is kept as long as any of the minimums requires it, or until a purge or the size of the log files makes it go earlier.") \
-    X("delete_log", "Records of deletes.") \
-    X("erasure", "Deleted messages in files.") \
-    X("dedup", "Detection of repeated messages.") \
+    X("cluster.raft_log_retention", "The Raft log of each slot keeps old entries, so that a node that was down can catch up from them. An entry stays while any of the three minimums below requires it. It is removed earlier if the log grows too large, or if deleted messages must be removed from the log's files.") \
+    X("delete_log", "The delete log has a record of each delete, expiry and edit. It is the audit trail, and tells a replica that was down which deletes it has missed.") \
+    X("erasure", "A deleted message is unreadable at once, but its bytes stay on the disk until the node rewrites the files that contain them. That is called a purge.") \
+    X("dedup", "A sender can give a message an id, the client_msg_no, so that a retry does not store the message twice.") \
     X("storage", "Memory and disk space.") \
     X("auth", "Access control.") \
     X("log", "Log messages on stderr.") \

@@ -17,7 +17,7 @@ const struct ctl_flag_text ctl_flag_texts[] = {
     {"get", "limit", "show at most N messages (default without a range: 50)"},
     {"tail", "limit", "begin with at most N stored messages (default: 10; with --after-seq, all)"},
     {"changes", "follow", "continue with new changes"},
-    {"import", "yes", "also set retention limits and rules that delete messages now"},
+    {"import", "yes", "import the file's retention settings even if they delete messages at once"},
     {"export", "all", "export all channels, or those of --channel-type and --channel-prefix"},
     {"export", "start-seq", "start at this seq in each channel"},
     {"export", "end-seq", "end at this seq in each channel"},
@@ -132,12 +132,12 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("follow", 'f', SWITCH, &flags->is_following, NULL, "continue with new messages"),
         FLAG("zone", 0, TEXT, &flags->zone, "ZONE", "failure domain of the node, such as a rack"),
         FLAG("keys", 0, TEXT, &flags->keys, "FILE", "file with the keys to trust, from 'key list'"),
-        FLAG("salt", 0, TEXT, &flags->salt, "SALT", "salt of the job, to check its names (default: the content of FILE.salt)"),
+        FLAG("salt", 0, TEXT, &flags->salt, "SALT", "salt of the erasure, needed to check whom it was for (default: the content of FILE.salt)"),
         FLAG("verbose", 0, SWITCH, &flags->is_verbose, NULL, "also show the key and the slots of each node"),
         FLAG("data-dir", 0, LIST, &flags->data_dirs, "DIR,...", "directories to search: the data directories of the nodes"),
         FLAG("no-wait", 0, SWITCH, &flags->is_no_wait, NULL, "start the job, and do not wait for its end"),
         FLAG("through-index", 0, NUMBER, &flags->through_index, "INDEX", "remove only entries up to this log index; needs --slot", .min = 1, .is_given = &flags->has_through_index),
-        FLAG("force-floor", 0, SWITCH, &flags->is_forced, NULL, "remove records of any age; replicas that missed them need a full copy"),
+        FLAG("force-floor", 0, SWITCH, &flags->is_forced, NULL, "also remove newer records; a replica that missed their deletes then needs a full copy"),
     };
     /* clang-format on */
     static_assert(sizeof(rows) <= sizeof(table->rows), "struct ctl_flag_table is too small");

@@ -11,7 +11,8 @@
 
 const struct ctl_exit_row ctl_exit_rows[] = {
     {CTL_OK, "done", "done"},
-    {CTL_REFUSED, "refused", "a server refused the request, the cluster is not healthy, or a certificate is false"},
+    {CTL_REFUSED, "refused",
+     "a server refused the request, the cluster is not healthy, or a certificate of erasure is invalid"},
     {CTL_USAGE, "usage", "the command line is wrong; nothing was sent"},
     {CTL_UNREACHABLE, "unreachable", "no server could be reached; nothing was changed"},
     {CTL_UNKNOWN, "unknown", "it is unknown whether a write was applied; check before you repeat it"},

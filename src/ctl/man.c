@@ -98,7 +98,7 @@ int ctl_help_man(const struct ctl_flag_table *table)
                ".TH LETHECTL 1 \"\" \"Lethe %s\" \"Lethe\"\n.SH NAME\nlethectl \\- operate a "
                "Lethe cluster\n.SH SYNOPSIS\n.B lethectl\n\\fICOMMAND\\fR [\\fIARGUMENT\\fR ...] "
                "[\\fIFLAG\\fR ...]\n.SH DESCRIPTION\n"
-               "Sends commands to a cluster over its HTTP API. If a server cannot be reached or "
+               "lethectl talks to a cluster over its HTTP API. If a server cannot be reached or "
                "replies 503, the next one is tried. A write is not repeated if it may have been "
                "applied.\nA channel is \\fITYPE\\fR/\\fIID\\fR, for example 2/room\\-1. "
                "Destructive commands ask for confirmation; without a terminal they need "

@@ -14,28 +14,28 @@
     X(range_deletes_total, "message_delete_range_total", \
       "Delete operations in message_delete_total that covered more than one message.") \
     X(deleted_messages_total, "messages_deleted_total", "Messages deleted on this node.") \
-    X(appended_messages_total, "messages_appended_total", "Messages appended by this node as leader.") \
+    X(appended_messages_total, "messages_appended_total", "New messages stored by this node as leader.") \
     X(duplicates_total, "duplicates_total", \
-      "Sends that were answered with an earlier message, because the client_msg_no was the same.") \
-    X(proposals_refused_total, "proposals_refused_total", "Commands refused before they were written.") \
-    X(outcome_unknown_total, "outcome_unknown_total", "Commands that timed out before their outcome was known.") \
+      "Messages not stored again, because the sender's id for them (client_msg_no) showed a retry.") \
+    X(proposals_refused_total, "proposals_refused_total", "Writes refused before they reached the Raft log.") \
+    X(outcome_unknown_total, "outcome_unknown_total", "Writes that timed out before their outcome was known.") \
     X(reads_total, "reads_total", "Reads started on this node.") \
     X(reads_forwarded_total, "reads_forwarded_total", "Reads that another node carried out for this one.") \
     X(reads_for_others_total, "reads_for_others_total", "Reads that this node carried out for other nodes.") \
     X(apply_pauses_total, "apply_pauses_total", \
-      "Times a slot stopped applying entries until their rows were read from the disk. Other slots continue.") \
+      "Times one slot waited because a write needed data from the disk. The other slots continued.") \
     X(apply_stalls_total, "apply_stalls_total", \
-      "Entries for whose rows all slots had to wait, because the rows did not stay in the cache.") \
+      "Times all slots waited because a write needed data that had not stayed in the cache.") \
     X(packets_dropped_total, "packets_dropped_total", \
-      "Packets not sent: a link was down, a queue was full, or log entries could not be read.") \
+      "Raft packets not sent to other nodes: a connection was down, a queue was full, or entries could not be read.") \
     X(leader_changes_total, "leader_changes_total", "Leader changes seen by this node.") \
     X(catchup_failed_total, "catchup_failed_total", "Catch-ups that this node started as leader and that failed.") \
     X(catchup_sent_bytes_total, "catchup_sent_bytes_total", "Bytes sent in catch-ups.") \
     X(catchup_received_bytes_total, "catchup_received_bytes_total", "Bytes received in catch-ups.") \
-    X(refused_chunks_total, "refused_chunks_total", "Catch-up chunks that were refused.") \
+    X(refused_chunks_total, "refused_chunks_total", "Pieces of catch-up data that were refused.") \
     X(full_syncs_total, "replica_full_sync_total", "Full copies of a slot received by this node.") \
     X(recoveries_total, "replica_recovery_total", \
-      "Deltas and full copies of a slot received by this node. For catch-ups from the Raft log, see catchup_total.") \
+      "Catch-ups in which this node received the changed data of a slot, or a full copy.") \
     X(purges_total, "erasure_purges_total", \
       "Passes that removed the bytes of deleted messages from the files of this node.")
 
@@ -59,25 +59,25 @@
       "Blocks that lookups found in the block cache, estimated from a sample.") \
     X(block_misses_total, "rocksdb_block_cache_misses_total", \
       "Blocks that lookups read from files, estimated from a sample.") \
-    X(channel_hits_total, "channel_cache_hits_total", "Times a command found its channel in memory.") \
-    X(channel_misses_total, "channel_cache_misses_total", "Times a command had to read the rows of its channel.")
+    X(channel_hits_total, "channel_cache_hits_total", "Times a write found its channel in the cache.") \
+    X(channel_misses_total, "channel_cache_misses_total", "Times a write had to read its channel from RocksDB.")
 
 /* Current values, which stats.c collects. /metrics leaves out those that are NODE_UNKNOWN. */
 #define NODE_GAUGES(X) \
-    X(channel_cache_bytes, "channel_cache_bytes", "Memory used by the cache of channels, with the hashes of client_msg_no.") \
+    X(channel_cache_bytes, "channel_cache_bytes", "Memory used by the cache of channels.") \
     X(channel_cache_limit_bytes, "channel_cache_limit_bytes", \
       "The part of storage.memory_bytes for the cache of channels.") \
-    X(submit_queue_depth, "submit_queue_depth", "Calls waiting for the node's event loop.") \
-    X(open_calls, "open_calls", "Calls in progress.") \
+    X(submit_queue_depth, "submit_queue_depth", "Operations waiting for the node's event loop.") \
+    X(open_calls, "open_calls", "Reads, writes and other operations in progress in the node.") \
     X(log_max_bytes, "raft_log_limit_bytes", \
       "Size above which the Raft log of a slot is compacted: cluster.raft_log_retention.max_bytes.") \
     X(tail_bytes, "raft_tail_bytes", "Size of the log entries kept in memory.") \
     X(peer_queued_bytes, "peer_queued_bytes", "Bytes waiting to be sent to other nodes.") \
-    X(unapplied_entries, "unapplied_entries", "Log entries that are not applied yet, committed or not.") \
+    X(unapplied_entries, "unapplied_entries", "Entries in the Raft logs of this node that it has not applied yet.") \
     X(slots_full, "slots_full", \
-      "Slots led by this node that refuse appends because its disk is full, or no majority has space.") \
+      "Slots led by this node that refuse new messages, because this node or too many replicas lack disk space.") \
     X(unpurged_since_s, "erasure_oldest_pending_timestamp_seconds", \
-      "Time of the oldest delete or refused send whose bytes may still be in files of this node; 0: none.") \
+      "Since when deleted or refused messages have waited for a purge on this node; 0 if none waits.") \
     X(unpurged_deletes, "erasure_pending_deletes", "Deletes whose messages may still be in files of this node.") \
     X(unpurged_messages, "erasure_pending_messages", "Deleted messages that may still be in files of this node.") \
     X(unpurged_bytes, "erasure_pending_bytes", \
@@ -88,7 +88,7 @@
       "Time at which the last complete backup of the cluster ended, in seconds since 1970; 0: there was none.") \
     X(last_full_backup_s, "last_full_backup_timestamp_seconds", \
       "Time at which the last full backup of the cluster ended, in seconds since 1970; 0: there was none.") \
-    X(disk_soft_free_bytes, "disk_soft_free_bytes", "Free space below which appends are refused.")
+    X(disk_soft_free_bytes, "disk_soft_free_bytes", "Free space below which new messages are refused.")
 
 /* Gauges that are copied from the fields of the same name in struct store_stats. */
 #define NODE_STORE_GAUGES(X) \
@@ -116,8 +116,8 @@
 
 /* Histograms of durations, filled by stat_observe. */
 #define NODE_HISTOGRAMS(X) \
-    X(fsync, "fsync_seconds", "Duration of synced writes.") \
-    X(commit, "commit_seconds", "Time from a proposal to its commit.")
+    X(fsync, "fsync_seconds", "Duration of writes to the disk, including their fsync.") \
+    X(commit, "commit_seconds", "Time until a majority of the replicas has a new write on disk.")
 /* clang-format on */
 
 enum { NODE_HISTOGRAM_BUCKETS = 24 };

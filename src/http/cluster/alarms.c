@@ -58,7 +58,7 @@ static json_t *overdue_json(node_id node, const char *work, const struct node_ov
 void metrics_write_overdue(struct buf *out, const char *prefix, const struct node_metrics *metrics)
 {
     metrics_head(out, prefix, "background_overdue_seconds", "gauge",
-                 "By how much the oldest item of this kind of background work is late; 0: none is.");
+                 "How late this kind of background work is, such as purges; 0 if it is on time.");
     for (int work = 0; work < NODE_WORKS; work++) {
         const struct node_overdue *item = &metrics->overdue[work];
         buf_printf(out, "%sbackground_overdue_seconds{work=\"%s\",blocked_by=\"%s\"} %" PRIu64 "\n", prefix,

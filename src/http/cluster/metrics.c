@@ -143,7 +143,7 @@ static void write_certificates(struct request *req, const char *prefix, uint64_t
     if (http_expiry_s == 0 && peers_expiry_s == 0)
         return;
 
-    metrics_head(&req->out, prefix, name, "gauge", "Expiry time of the certificate, in seconds since 1970.");
+    metrics_head(&req->out, prefix, name, "gauge", "When the TLS certificate expires, in seconds since 1970.");
     if (http_expiry_s != 0)
         buf_printf(&req->out, "%s%s{use=\"http\"} %" PRIu64 "\n", prefix, name, http_expiry_s);
     if (peers_expiry_s != 0)
@@ -175,7 +175,8 @@ void metrics_run(struct request *req)
     write_comparisons(out, prefix, metrics);
 
     metrics_write(out, prefix, "http_connections", "gauge", "Open client connections.", req->http->connections_count);
-    metrics_write(out, prefix, "http_readers", "gauge", "Syncs that wait, and streams.", req->http->readers_count);
+    metrics_write(out, prefix, "http_readers", "gauge", "Requests that wait for changes, or stream them.",
+                  req->http->readers_count);
     metrics_write(out, prefix, "http_inflight_bytes", "gauge", "Size of the request bodies and replies in memory.",
                   req->http->inflight_bytes);
     metrics_write(out, prefix, "http_connections_refused_total", "counter",

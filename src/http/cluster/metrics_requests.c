@@ -82,9 +82,8 @@ void metrics_write_requests(struct request *req, const char *prefix)
             write_route(&stats->routes[i], req->http->labels[i], prefix, buf);
     write_errors(stats, prefix, buf);
 
-    metrics_head(
-        buf, prefix, "http_request_seconds", "histogram",
-        "Duration of sends, reads and deletes, until the client has read the reply. Syncs that wait are left out.");
+    metrics_head(buf, prefix, "http_request_seconds", "histogram",
+                 "Duration of sends, reads and deletes, until the client has read the reply. Long polls are left out.");
     for (int i = STATS_SEND; i < STATS_OPERATIONS; i++) /* STATS_OTHER is not measured */
         write_latency(&stats->latencies[i], operation_names[i], prefix, buf);
 

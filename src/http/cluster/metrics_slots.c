@@ -199,14 +199,14 @@ static void write_node_gauges(struct request *req, const char *prefix, struct su
                    cluster->peers[i].up || cluster->peers[i].self);
 
     metrics_head(out, prefix, "deletes_pending", "gauge",
-                 "Deletes in slots led by this node that a replica has not confirmed as applied, at most 1000.");
+                 "Deletes in slots led by this node that a replica has not reported as applied. Counts up to 1000.");
     for (uint32_t i = 0; i < sums->pending_count; i++)
         if (!sums->pending[i].is_unknown)
             buf_printf(out, "%sdeletes_pending{replica=\"%" PRIu64 "\"} %" PRIu64 "\n", prefix, sums->pending[i].node,
                        sums->pending[i].count);
 
     metrics_head(out, prefix, "deletes_pending_oldest_seconds", "gauge",
-                 "Age of the oldest of these deletes; 0 if there is none.");
+                 "Age of the oldest delete that deletes_pending counts; 0 if there is none.");
     for (uint32_t i = 0; i < sums->pending_count; i++) {
         uint64_t oldest_ms = sums->pending[i].oldest_ms;
         uint64_t age_ms = oldest_ms == 0 || oldest_ms > now_ms ? 0 : now_ms - oldest_ms;
@@ -226,12 +226,13 @@ static void write_slot_totals(struct buf *out, const char *prefix, const struct 
     write_gauge(out, prefix, "slots_at_risk",
                 "Slots led by this node that would lose their majority with one more node down.", sums->at_risk);
     write_gauge(out, prefix, "slots_amnesia",
-                "Slots in which this node must not vote, because it has lost part of its log.", sums->amnesia);
+                "Slots in which this node must not vote for a leader, because it has lost part of its Raft log.",
+                sums->amnesia);
     write_gauge(out, prefix, "slots_quarantined",
                 "Slots that this node does not serve, because its replica differs from the majority.",
                 sums->quarantined);
     write_gauge(out, prefix, "slots_undecided",
-                "Slots led by this node whose replicas differ without a majority. Appends to them "
+                "Slots led by this node whose replicas differ, while no majority is equal. New messages "
                 "are refused.",
                 sums->undecided);
 }
