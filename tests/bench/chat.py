@@ -22,7 +22,7 @@ BATCH, STEP, CLIENTS, MEASURED = 1000, 1000000, 32, 10000
 WARM_UP = {"send": 0.5, "recent": 2, "page": 2, "delete": 0.5}  # requests before the measured ones, relative to these
 KINDS = {
     "send": "single send",
-    "recent": "newest page of a room",
+    "recent": "page of a room's newest messages",
     "page": "page of old history",
     "delete": "delete of one message",
 }
@@ -263,12 +263,12 @@ def nodes_text(count):
 
 def table(run, is_quiet):
     rows = [
-        ("batch", "cpu_us", "CPU time for a message in a batch, us"),
-        ("batch", "written_bytes", "bytes written for it"),
-        ("batch", "table_bytes", "bytes on disk for it, in tables and indexes of one node"),
-        ("batch", "log_mib", "logs of one node, MiB"),
+        ("batch", "cpu_us", "CPU time for a message in a batch, µs"),
+        ("batch", "written_bytes", "bytes written for a message in a batch"),
+        ("batch", "table_bytes", "bytes that a message takes on one node, with indexes"),
+        ("batch", "log_mib", "write-ahead and replication logs of one node, MiB"),
     ]
-    rows += [(kind, "cpu_us", f"CPU time for a {title}, us") for kind, title in KINDS.items()]
+    rows += [(kind, "cpu_us", f"CPU time for a {title}, µs") for kind, title in KINDS.items()]
     if is_quiet:
         rows += [("batch", "per_second", "messages per second in batches")]
         rows += [(kind, "per_second", f"{title}: per second") for kind, title in KINDS.items()]
@@ -294,7 +294,8 @@ def result_lines(report):
     sizes = " and ".join(f"{size:,}" for size in sorted({run["messages"] for run in runs}))
     lines = [
         "**A chat, [compared with PostgreSQL](#a-chat-compared-with-postgresql).** The table divides the cost in Lethe",
-        f"by that in PostgreSQL, so below 1 Lethe is cheaper. It covers stores of {sizes} messages.",
+        f"by that in PostgreSQL, so below 1 Lethe is cheaper. The stores have {sizes} messages.",
+        "A cell shows a range if the result depends on the size of the store.",
         "",
         f"| Lethe / PostgreSQL | {' | '.join(map(nodes_text, counts))} |",
         "|---" + "|--:" * len(counts) + "|",
@@ -312,24 +313,27 @@ def result_lines(report):
 
 
 METHOD = f"""\
-Both systems get the same messages of `lethe-bench chat`. There are 200,000 rooms with five writers each, and a
-thousandth of the rooms gets a tenth of the messages. A message has a payload of about 70 bytes, and a `client_msg_no`
-of 32 hex digits. Both systems keep a record of each delete. For each size of the store:
+Both systems get the same messages, those of the load generator `lethe-bench chat`. There are 200,000 rooms with five
+writers each. Some rooms are busy: a thousandth of them gets a tenth of the messages. A message has about 70 bytes of
+text, and an id of 32 hex digits by which a retry is recognized. Both systems keep a record of each delete.
+
+For each size of the store, the benchmark has two steps:
 
 1. Four clients fill the store with batches of 1,000 messages over all rooms.
 2. {CLIENTS} clients send single messages, read pages of up to 50 messages, and delete: up to {MEASURED:,} requests of
-   each kind. Before them, twice as many reads or half as many writes warm the system up, and background work ends.
+   each kind. Each measurement begins after a warm-up, when the system has finished its background work.
 
-PostgreSQL gets prepared statements over lasting connections, with one round trip for each request. Its schema,
+PostgreSQL gets prepared statements over persistent connections, with one round trip for each request. Its schema,
 statements and settings are in `tests/bench/postgresql`. With three nodes, it has two standbys, of which one must have
 synced each commit. Its clients ask the primary, and those of Lethe ask any node. Each node has {MEMORY[:-3]} GiB for
 its caches, and the machine has more memory than the files need.
 
-CPU time and bytes written are sums over all processes of all nodes, until compactions and autovacuum have ended.
+CPU time and bytes written are sums over all processes of all nodes. They include the background work that follows the
+requests: the merging of data files in Lethe, and autovacuum in PostgreSQL.
 
-- For batches, they are averages from the empty store on, and include a last flush or checkpoint.
-- The other rows lack work that a system defers for longer, such as removing deleted messages from its files. They
-  include the pages that PostgreSQL writes to make room in its buffers, although batches changed those pages.
+- The figures for batches are averages over the whole filling of the store, until all data is in the data files.
+- The figures for single requests leave out work that comes much later, such as removing deleted bytes from the files.
+- In PostgreSQL, a single request may have to write out a buffer that a batch has changed. That counts for the request.
 """
 
 

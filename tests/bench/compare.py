@@ -357,17 +357,14 @@ ROWS = (
     ("put-1k-256", "one message of 1 KiB per request, 256 clients"),
     (
         "bulk",
-        (
-            "bulk writes, in messages/s: batches of 100 (JSON), 16 clients; others: 100 messages in progress on 16"
-            " connections"
-        ),
+        ("bulk writes, 16 clients (the rate counts messages)"),
     ),
     ("bulk-ndjson", "bulk writes as NDJSON"),
     ("point", "read of one message, linearizable, 64 clients"),
     ("point-local", "read of one message from the local replica"),
     ("page", "read of 100 messages, linearizable, 64 clients"),
     ("page-local", "read of 100 messages from the local replica"),
-    ("delete-10k", "delete of 10,000 messages, 1 client, in deletes/s"),
+    ("delete-10k", "delete of 10,000 messages, 1 client (the rate counts requests)"),
 )
 
 
@@ -407,11 +404,21 @@ def medians(runs):
     return result
 
 
-def cell(value, best):
-    if value is None:
-        return "–"
-    text = f"{value['per_second']:,.0f} ({value['p50_ms']:.1f}/{value['p99_ms']:.1f})"
-    return f"**{text}**" if best else text
+def workload_table(got, names, key, digits, choose_best):
+    """A table of one figure, with a row for each workload and a column for each system. The best of a row is bold."""
+
+    def cell(value, best):
+        text = f"{value:,.{digits}f}"
+        return f"**{text}**" if value == best else text
+
+    lines = ["| workload | " + " | ".join(names) + " |", "|---" + "|--:" * len(names) + "|"]
+    for row, title in ROWS:
+        values = {name: got[name][row][key] for name in names if row in got[name]}
+        if values:
+            best = choose_best(values.values())
+            cells = [cell(values[name], best) if name in values else "–" for name in names]
+            lines.append(f"| {title} | {' | '.join(cells)} |")
+    return lines
 
 
 def summary_lines(report):
@@ -430,7 +437,7 @@ def summary_lines(report):
             rounds = [one["per_second"] for one in report["runs"]["lethe"][row]]
             lines.append(f"| {title} | {min(rounds):,.0f} | {max(rounds):,.0f} |")
     ahead = [
-        f"- {name}, {got[name][row]['per_second'] / own[row]['per_second']:.1f} times: {title}"
+        f"- {name} is {got[name][row]['per_second'] / own[row]['per_second']:.1f} times as fast for: {title}"
         for row, title in ROWS
         for name in got
         if name != "lethe" and row in own and row in got[name] and got[name][row]["per_second"] > own[row]["per_second"]
@@ -458,8 +465,8 @@ def rates_result_lines(report):
         return lines
 
     lines += [
-        "The table divides the rate of Lethe by that of the other system, so above 1 Lethe is faster. It covers 1 to",
-        "256 clients.",
+        "The table divides the rate of Lethe by that of the other system, so above 1 Lethe is faster. Each range",
+        "covers the workloads with 1 to 256 clients.",
         "",
         "| system | Lethe / system | a successful reply of that system means |",
         "|---|--:|---|",
@@ -470,21 +477,27 @@ def rates_result_lines(report):
     return lines + [""]
 
 
+ABOUT_WORKLOADS = """\
+The systems do not all do the same work:
+
+- NATS and Redis promise less with a reply, as the last column shows.
+- Lethe gets HTTP and JSON from `lethe-bench`. The others get their own protocols from `tests/bench/peers`.
+- In *bulk writes*, Lethe gets batches of 100 messages, as one JSON document or as one line for each message (NDJSON).
+  The other systems get single messages, of which each connection has 100 in progress.
+- A *linearizable* read sees every write that was acknowledged before it. A read from the *local replica* returns what
+  one node has, which may be older.
+
+In the next three tables, the best result of each row is bold. A dash means that the workload was not measured."""
+
+
 def rates_lines(report):
     got = report["medians"]
     names = [system.name for system in SYSTEMS if system.name in got]
     lines = [
         "## Few channels, compared with etcd, RabbitMQ, NATS and Redis",
         "",
-        "This comparison runs three nodes of a system and the load generator on one machine, one",
-        (
-            f"system at a time. The results are medians of {report['rounds']} rounds of {report['seconds']} s:"
-            " operations per second, and latencies"
-        ),
-        (
-            "(p50/p99) in ms. The best result of each row is bold. Do not compare rates of different machines; compare"
-            " ratios."
-        ),
+        "This comparison runs three nodes of a system and the load generator on one machine, one system at a time.",
+        f"The results are medians of {report['rounds']} rounds of {report['seconds']} seconds.",
         "",
         (
             f"Machine: {report['machine']}. Command: `{report['command']}`. CPU time used by other virtual machines,"
@@ -500,13 +513,12 @@ def rates_lines(report):
                 f"| {system.name} | {report['versions'][system.name]} | {report['settings'][system.name]} |"
                 f" {system.durability} |"
             )
-    lines += ["", "| workload | " + " | ".join(names) + " |", "|---" * (len(names) + 1) + "|"]
-    for row, title in ROWS:
-        values = [got[name].get(row) for name in names]
-        if not any(values):
-            continue
-        best = max(v["per_second"] for v in values if v)
-        lines.append(f"| {title} | " + " | ".join(cell(v, v and v["per_second"] == best) for v in values) + " |")
+
+    lines += ["", ABOUT_WORKLOADS]
+    lines += ["", "Operations per second:", "", *workload_table(got, names, "per_second", 0, max)]
+    lines += ["", "Median latency (p50), in ms:", "", *workload_table(got, names, "p50_ms", 1, min)]
+    lines += ["", "99th percentile of the latency (p99), in ms:", "", *workload_table(got, names, "p99_ms", 1, min)]
+
     lines += [
         "",
         "Rate of Lethe relative to the other systems:",
@@ -530,20 +542,6 @@ def rates_lines(report):
         + ", ".join(f"{name} {report['memory_mib'][name]:.0f} MiB" for name in names)
         + ".",
         "",
-        (
-            "Differences: NATS replies before data is synced to disk. Redis has no consensus, and its replicas need not"
-            " have the"
-        ),
-        (
-            "data on disk. The other systems are accessed with their own protocols (etcd with its JSON gateway), and"
-            " Lethe with"
-        ),
-        (
-            "HTTP and JSON. The load generators are `tests/bench/peers` and `lethe-bench`. In bulk writes, the other"
-            " systems get"
-        ),
-        "single messages, 100 in progress per connection, and Lethe gets batches.",
-        "",
     ]
     return lines
 
@@ -566,15 +564,24 @@ def stored_results(page):
 
 
 INTRODUCTION = """\
-This page shows what Lethe costs in CPU time and disk writes, and how fast it is beside other systems. The results come
-first. The later sections have the methods, the machine and all figures. Rates depend on the machine, so compare ratios.
+This page shows what Lethe costs in CPU time and disk writes, and how its speed compares with other systems. The results
+come first, and the later sections have the methods and the details. Your machine will give other rates, so look at the
+ratios.
+
+A *node* is one server. A *send* stores one message in a *channel*, such as a chat room, and a *batch* stores many
+messages with one request. A *page* is a read of consecutive messages.
 """
 HOW_TO_REPEAT = """\
 ## Measure it yourself
 
-`make bench-compare` generates this page. It measures the rates; with `ARGS=--chat` the chat, and with `ARGS=--erasures`
-the erasures. The figures are stored in `tests/bench/results/benchmarks.json`, and `ARGS=--page` writes the page from
-them without measuring. To leave the page and its figures as they are, add `--output FILE` to `ARGS`.
+Each of these commands measures one section, and writes this page anew:
+
+- `make bench-compare ARGS=--chat`: the comparison with PostgreSQL.
+- `make bench-compare ARGS=--erasures`: the erasures.
+- `make bench-compare`: the comparison with etcd, RabbitMQ, NATS and Redis.
+
+To write to another file instead, add `--output FILE` to `ARGS`. All figures are stored in
+`tests/bench/results/benchmarks.json`, and `ARGS=--page` writes the page from them without measuring.
 """
 
 

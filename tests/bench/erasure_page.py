@@ -36,10 +36,6 @@ def routine_ratio(run):
     return PURGES_IN_DEADLINE * extra_mb(run, "routine") / (1000 * run["routine"]["before"]["gb"])
 
 
-def cost(run, name):
-    return f"{mb_of_erasure(run, name):,.0f}; {run[name]['wait_s']:.1f}"
-
-
 def quiet_p99_ms(run, name):
     """The p99 of the same workload without erasures and purges. The first phase of the real chat can still be slow from
     the new rule, which would flatter all others. So the best of its quiet phases counts."""
@@ -47,92 +43,123 @@ def quiet_p99_ms(run, name):
     return min(run[quiet]["p99_ms"] for quiet in names if quiet in run or quiet == names[0])
 
 
-def p99(run, name):
-    return f"{run[name]['p99_ms']:.1f} ({run[name]['p99_ms'] / quiet_p99_ms(run, name):.1f} x)"
+def p99_ratio(run, name):
+    return run[name]["p99_ms"] / quiet_p99_ms(run, name)
 
 
-def loads(run, *names):
-    return "; ".join(f"{run[name]['load']:.1f}" for name in names if name in run)
+# ---- tables: each maps the title of a row to a function that makes the cell for a run ---------------
+def figure(name, key, digits=1):
+    return lambda run: f"{run[name][key]:,.{digits}f}"
 
 
-def rates(run, name):
-    return "; ".join(f"{run[name]['per_s'][kind]:,.0f}" for kind in ("sends", "expiries", "deletes", "edits"))
+def cost_rows(title, name):
+    return {
+        f"{title}: MB written": lambda run: f"{mb_of_erasure(run, name):,.0f}",
+        f"{title}: seconds until the certificate": figure(name, "wait_s"),
+    }
 
 
-def files(run, name, kind):
-    return f"{run[name]['before'][kind]:,}; {run[name]['after'][kind]:,}"
+def p99_row(title, name):
+    return {f"p99 of sends {title}, ms": lambda run: f"{run[name]['p99_ms']:.1f} ({p99_ratio(run, name):.1f} x)"}
 
 
-def stretch_s(run):
-    return f"{run['chat_none']['seconds']:.0f}"
+def rate_rows(title, name):
+    return {
+        f"{kind} per second {title}": lambda run, kind=kind: f"{run[name]['per_s'][kind]:,.0f}"
+        for kind in ("sends", "expiries")
+    }
 
 
-# ---- tables: each has a function for the cells of each row -----------------------------------------
+def file_rows(name):
+    return {
+        f"{title} {moment} the purge": lambda run, moment=moment, kind=kind: f"{run[name][moment][kind]:,}"
+        for kind, title in (("tables", "data files"), ("open_files", "open files and sockets"))
+        for moment in ("before", "after")
+    }
+
+
+def load_row(*names):
+    def highest(run):
+        loads = [run[name]["load"] for name in names if name in run]
+        if not loads:
+            raise NotMeasured(names)
+        return f"{max(loads):.1f}"
+
+    return {"highest load average of the machine": highest}
+
+
 RATIOS = {
-    "bytes written to erase a user: in the real chat / beside sends alone": lambda run: (
+    "bytes written to erase a user in the real chat, relative to sends alone": lambda run: (
         f"{mb_of_erasure(run, 'chat_user') / mb_of_erasure(run, 'user'):.1f} x"
     ),
-    "time until its certificate: during a routine purge / outside one": lambda run: (
+    "wait for a certificate during a routine purge, relative to other times": lambda run: (
         f"{run['routine_user']['wait_s'] / run['chat_user']['wait_s']:.1f} x"
     ),
-    "p99 of sends in the real chat: with erasures / without": lambda run: (
-        f"{run['chat_user']['p99_ms'] / quiet_p99_ms(run, 'chat_user'):.1f} x"
-    ),
-    "bytes of the routine purges within one `erasure.deadline` / the tables": lambda run: f"{routine_ratio(run):.1f} x",
+    "p99 of sends in the real chat, relative to no erasures": lambda run: f"{p99_ratio(run, 'chat_user'):.1f} x",
+    "bytes written by a day's routine purges, relative to the store's size": lambda run: f"{routine_ratio(run):.1f} x",
 }
 PLAIN = {
-    "to erase a message: MB written; seconds until the certificate": lambda run: cost(run, "message"),
-    "to erase a user": lambda run: cost(run, "user"),
-    "MB written for the first two erasures after a bulk load or a start, together": lambda run: (
-        f"{extra_mb(run, 'first'):,.0f}"
-    ),
-    "p99 of sends without erasures, ms": lambda run: f"{run['none']['p99_ms']:.1f}",
-    "while messages are erased": lambda run: p99(run, "message"),
-    "while users are erased": lambda run: p99(run, "user"),
-    "load average of the machine in these phases": lambda run: loads(run, "none", "message", "user"),
+    **cost_rows("erasing a message", "message"),
+    **cost_rows("erasing a user", "user"),
+    "the first two erasures after filling the store: MB written by both": lambda run: f"{extra_mb(run, 'first'):,.0f}",
+    "p99 of sends without erasures, ms": figure("none", "p99_ms"),
+    **p99_row("while messages are erased", "message"),
+    **p99_row("while users are erased", "user"),
+    **load_row("none", "message", "user"),
 }
 REAL_CHAT = {
-    "measured in a second without erasures: sends; expiries; deletes; edits": lambda run: rates(run, "chat_none"),
-    "the same while users are erased": lambda run: rates(run, "chat_user"),
-    "to erase a user: MB written; seconds until the certificate": lambda run: cost(run, "chat_user"),
-    "a rare erasure: the first after a stretch without any purge": lambda run: (
-        f"{cost(run, 'chat_rare')} (after {stretch_s(run)} s)"
-    ),
-    "a rare erasure that also forgets the user's rooms": lambda run: cost(run, "chat_forget"),
+    **cost_rows("erasing a user", "chat_user"),
+    **cost_rows("the first erasure after a pause", "chat_rare"),
+    "length of that pause, seconds": figure("chat_none", "seconds", 0),
+    **cost_rows("erasing a user and the names of their rooms, after a pause", "chat_forget"),
     "p99 of sends without erasures, ms": lambda run: f"{quiet_p99_ms(run, 'chat_user'):.1f}",
-    "while users are erased": lambda run: p99(run, "chat_user"),
-    "load average of the machine in these phases": lambda run: (
-        f"{run['chat_none']['load']:.1f}; {run['chat_user']['load']:.1f}"
-    ),
+    **p99_row("while users are erased", "chat_user"),
+    **rate_rows("without erasures", "chat_none"),
+    **rate_rows("while users are erased", "chat_user"),
+    **load_row("chat_none", "chat_user"),
 }
 ROUTINE = {
-    "deletes that were pending": lambda run: f"{run['routine']['pending_deletes']:,.0f}",
-    "MB of tables; MB written": lambda run: (
-        f"{1000 * run['routine']['before']['gb']:,.0f}; {extra_mb(run, 'routine'):,.0f}"
-    ),
-    "duration, seconds": lambda run: f"{run['routine']['purge_s']:.0f}",
-    "p99 of sends, ms": lambda run: p99(run, "routine"),
-    "tables: before; after": lambda run: files(run, "routine", "tables"),
-    "open files and sockets: before; after": lambda run: files(run, "routine", "open_files"),
+    "deletes that waited for the purge": figure("routine", "pending_deletes", 0),
+    "size of the data files, MB": lambda run: f"{1000 * run['routine']['before']['gb']:,.0f}",
+    "MB written": lambda run: f"{extra_mb(run, 'routine'):,.0f}",
+    "duration of the purge, seconds": figure("routine", "purge_s", 0),
+    **p99_row("during the purge", "routine"),
+    **file_rows("routine"),
 }
-ROUTINE_BESIDE_ERASURES = {
-    "duration, seconds": lambda run: f"{run['routine_user']['purge_s']:.0f}",
-    "users erased meanwhile": lambda run: f"{run['routine_user']['erasures']}",
-    "seconds until a certificate: average; longest": lambda run: (
-        f"{run['routine_user']['wait_s']:.1f}; {run['routine_user']['longest_wait_s']:.1f}"
-    ),
-    "p99 of sends, ms": lambda run: p99(run, "routine_user"),
-    "measured in a second: sends; expiries; deletes; edits": lambda run: rates(run, "routine_user"),
-    "tables: before; after": lambda run: files(run, "routine_user", "tables"),
-    "open files and sockets: before; after": lambda run: files(run, "routine_user", "open_files"),
+ROUTINE_WITH_ERASURES = {
+    "duration of the purge, seconds": figure("routine_user", "purge_s", 0),
+    "users erased during the purge": figure("routine_user", "erasures", 0),
+    "average wait for a certificate, seconds": figure("routine_user", "wait_s"),
+    "longest wait for a certificate, seconds": figure("routine_user", "longest_wait_s"),
+    **p99_row("during the purge", "routine_user"),
+    **rate_rows("during the purge", "routine_user"),
+    **file_rows("routine_user"),
 }
+
+ABOUT_PLAIN = "**Sends alone.** In this workload, the node gets only the sends and the erasures."
+ABOUT_REAL_CHAT = f"""\
+**The real chat.** This workload adds ordinary deletes, whose bytes are still in the files when an erasure begins:
+
+- Old messages of all rooms expire as fast as new ones arrive.
+- For each 100 sends, one message is deleted and one is edited. Half of these messages are {RECENT_S} seconds old, and
+  the others are chosen at random from the history of their room.
+- Each erased user has deleted one message and edited another before, and some of their messages have expired.
+
+An erasure also rewrites the data that has arrived since the previous one. So the table shows separately what the first
+erasure after a pause costs."""
+ABOUT_ROUTINE = """\
+**A routine purge.** The real chat goes on, without erasures. To start a routine purge, the benchmark lowers the option
+`erasure.deadline`, the time within which deleted bytes must leave the files."""
+ABOUT_ROUTINE_WITH_ERASURES = "**Both at once.** Users are erased while a routine purge runs."
+ABOUT_RATIOS = f"""\
+**Ratios.** These follow from the tables above. By default, a node runs {PURGES_IN_DEADLINE} routine purges a day."""
 
 
 def title_of(run):
     return f"{run['gb']:.1f} GB" + (f", {run['blocked']:,} blocked users" if run.get("blocked") else "")
 
 
-def table(title, rows, runs):
+def table(introduction, rows, runs):
     """Has a column for each run. Rows that no run has measured are left out, and so is a table without rows."""
 
     def cell(compute, run):
@@ -148,7 +175,8 @@ def table(title, rows, runs):
             lines.append(f"| {row} | {' | '.join(cells)} |")
     if not lines:
         return []
-    return [f"| {title} | {' | '.join(map(title_of, runs))} |", "|---" + "|--:" * len(runs) + "|", *lines, ""]
+    header = f"| size of the store | {' | '.join(map(title_of, runs))} |"
+    return [introduction, "", header, "|---" + "|--:" * len(runs) + "|", *lines, ""]
 
 
 def runs_of(report):
@@ -159,11 +187,11 @@ def tables(report):
     """The tables of the stores of all sizes."""
     runs = runs_of(report)
     return [
-        *table("ratios", RATIOS, runs),
-        *table("the real chat", REAL_CHAT, runs),
-        *table("a routine purge in the real chat", ROUTINE, runs),
-        *table("a routine purge beside erasures", ROUTINE_BESIDE_ERASURES, runs),
-        *table("sends alone", PLAIN, runs),
+        *table(ABOUT_PLAIN, PLAIN, runs),
+        *table(ABOUT_REAL_CHAT, REAL_CHAT, runs),
+        *table(ABOUT_ROUTINE, ROUTINE, runs),
+        *table(ABOUT_ROUTINE_WITH_ERASURES, ROUTINE_WITH_ERASURES, runs),
+        *table(ABOUT_RATIOS, RATIOS, runs),
     ]
 
 
@@ -181,7 +209,7 @@ def origin_lines(runs):
     titles = {}
     for run in runs:
         titles.setdefault(origin_text(run["origin"]), []).append(title_of(run))
-    return [line for text, names in titles.items() for line in (f"{' and '.join(names)}: {text}", "")]
+    return [line for text, names in titles.items() for line in (f"Run with {' and '.join(names)}. {text}", "")]
 
 
 def result_lines(report):
@@ -193,23 +221,28 @@ def result_lines(report):
     run, items = runs[-1], []
     if "chat_user" in run:
         items.append(
-            f"- Erasing a user of {ROOMS_OF_USER} rooms writes {mb_of_erasure(run, 'chat_user'):,.0f} MB, if a user is"
-            f" erased every {PERIOD_S} seconds. The certificate of erasure is ready after"
+            f"- Erasing all messages of a user, in {ROOMS_OF_USER} rooms, writes"
+            f" {mb_of_erasure(run, 'chat_user'):,.0f} MB if a user is erased every {PERIOD_S} seconds.\n"
+            "  The *certificate of erasure*, the signed statement that the bytes are gone, is ready after"
             f" {run['chat_user']['wait_s']:.1f} seconds."
         )
     if "chat_rare" in run:
-        items.append(f"- The first erasure after a pause writes {mb_of_erasure(run, 'chat_rare'):,.0f} MB.")
+        items.append(
+            f"- After {run['chat_none']['seconds']:.0f} seconds without an erasure, the next one writes"
+            f" {mb_of_erasure(run, 'chat_rare'):,.0f} MB."
+        )
     if "routine" in run:
         items.append(
-            f"- The routine purges, which remove all other deleted messages, write {routine_ratio(run):.1f} times the"
-            " size of the store in each `erasure.deadline` (a day by default)."
+            "- The bytes of other deleted or expired messages are removed later, by *routine purges*. By default,\n"
+            f"  these write {routine_ratio(run):.1f} times the size of the store each day."
         )
     if not items:
         return []
 
     return [
-        f"**[Erasures](#erasures-beside-sends).** On a node with {run['gb']:.1f} GB, beside {RATE:,} sends a second and"
-        " a retention rule:",
+        "**[Erasures](#erasures-during-sends).** An *erasure* deletes messages, and at once rewrites the files that",
+        f"contain their bytes. These figures are from a node that stores {run['gb']:.1f} GB, and gets {RATE:,} sends",
+        "a second while old messages expire:",
         "",
         *items,
         "",
@@ -217,35 +250,31 @@ def result_lines(report):
 
 
 INTRODUCTION = f"""\
-An *erasure* deletes messages and at once removes their bytes from the *tables*, the data files of a node. The *routine
-purge* does that later for all other deletes. This benchmark measures how much both write, and how they delay sends.
+To remove the bytes of deleted messages, a node must rewrite data files. An erasure does that at once, and the routine
+purge does it later for all other deletes. This benchmark measures how much both write, and how they delay sends.
 
-One node gets {RATE:,} sends of the chat in each second, in {ROOMS:,} rooms. Every {PERIOD_S} seconds, a user with old
-messages in {ROOMS_OF_USER} rooms is erased, and the benchmark waits for the certificate of erasure. Large payloads that
-do not compress give the store its size, which is at the top of each column.
+One node gets {RATE:,} sends a second, in {ROOMS:,} rooms. Every {PERIOD_S} seconds, the benchmark erases a user who has
+old messages in {ROOMS_OF_USER} rooms, and waits for the certificate of erasure. Beforehand, it fills the store with
+large messages that do not compress.
 
-The bytes are those passed to `write`, less those that the same workload writes without erasures and purges. They
-include the flushes and compactions of the sends, which would otherwise come later. Where a row names several figures,
-semicolons separate them. A factor in parentheses compares the p99 latency of sends with that without erasures.
+In the tables:
+
+- *MB written* is what the node passes to `write`, minus what it writes for the same workload without erasures and
+  purges. It includes some work for the sends, which the node would otherwise do later.
+- *p99 of sends* is the time within which 99 % of the sends get their reply. The factor in parentheses compares it with
+  the same workload without erasures and purges.
+- The *load average* shows how busy the machine was. Above the number of cores, times are less reliable.
 """
-ABOUT_REAL_CHAT = f"""\
-There are two workloads: *sends alone*, and the *real chat*. In the real chat, a retention rule lets old messages of all
-rooms expire as fast as users send. For each 100 sends, one message is deleted and one is edited. Half of these are
-{RECENT_S} seconds old, and the others have any age. Each erased user has deleted one message and edited another, and
-some of their messages have expired.
-
-The benchmark starts a routine purge by lowering `erasure.deadline`. A node runs {PURGES_IN_DEADLINE} of them within
-each deadline, so the ratio of the bytes counts the measured one {PURGES_IN_DEADLINE} times.
-"""
+ABOUT_BLOCKED = """\
+An erasure can also *block* its user: Lethe then keeps the name, and refuses new messages from that user. This table
+shows whether many such names make later erasures more costly. The workload is sends alone."""
 
 
 def blocked_lines(result):
     return [
         "### Blocked users",
         "",
-        "The same erasures, in a store without blocked users and in one with many:",
-        "",
-        *table("sends alone", PLAIN, result["runs"]),
+        *table(ABOUT_BLOCKED, PLAIN, result["runs"]),
         origin_text(result["origin"]),
         "",
     ]
@@ -256,8 +285,9 @@ def bulk_lines(result):
     return [
         "### A bulk load after erasures",
         "",
-        f"Just after erasures, a bulk load of {result['gb']:g} GB wrote {written:.2f} times the bytes, and took",
-        f"{cpu:.2f} times the CPU time, of the same load in a copy of the store without erasures.",
+        "While erasures are frequent, a node arranges its files to make them cheap. Does a bulk load suffer from that?",
+        f"The benchmark loads {result['gb']:g} GB into a store just after erasures, and into a copy that had none.",
+        f"After erasures, the load wrote {written:.2f} times the bytes, and took {cpu:.2f} times the CPU time.",
         "",
         origin_text(result["origin"]),
         "",
@@ -288,10 +318,7 @@ def postgresql_lines(result):
 
 def page_lines(report):
     runs = runs_of(report)
-    lines = ["## Erasures beside sends", "", INTRODUCTION]
-    if any("chat_none" in run for run in runs):
-        lines.append(ABOUT_REAL_CHAT)
-    lines += tables(report) + origin_lines(runs)
+    lines = ["## Erasures during sends", "", INTRODUCTION, *tables(report), *origin_lines(runs)]
     for name, lines_of in (("blocked", blocked_lines), ("bulk", bulk_lines), ("postgresql", postgresql_lines)):
         if name in report:
             lines += lines_of(report[name])

@@ -192,55 +192,63 @@ def payload(run):
 
 PARTS = {  # function, title, name of x, key and name of y
     "nodes": (nodes, "What do more nodes give?", "nodes", None, "capacity, relative to three nodes"),
-    "messages": (messages, "Messages: a chat on one node", "messages", "cpu_us", "CPU time for a message, us"),
-    "slots": (slots, "Slots: writes of 64 clients in 256 channels", "slots", "per_s", "writes per second"),
+    "messages": (messages, "Messages: a chat on one node", "messages", "cpu_us", "CPU time for a message, µs"),
+    "slots": (slots, "Slots: sends of 64 clients in 256 channels", "slots", "per_s", "sends per second"),
     "channels": (
         channels,
-        "Channels: writes of 64 clients, and pages of up to 100 messages",
+        "Channels: sends of 64 clients, and pages of up to 100 messages",
         "channels",
         "per_s",
-        "writes per second",
+        "sends per second",
     ),
-    "clients": (clients, "Clients: writes of 128 B", "clients", "per_s", "writes per second"),
-    "payload": (payload, "Payload: writes of 16 clients", "bytes", "mib_per_s", "MiB of payload per second"),
+    "clients": (clients, "Clients: sends of 128 bytes", "clients", "per_s", "sends per second"),
+    "payload": (payload, "Payload: sends of 16 clients", "bytes", "mib_per_s", "MiB of payload per second"),
 }
-NOTES = {  # of the parts that count costs
-    "messages": (
-        f"Batches of 1,000 fill one node with `storage.memory_bytes: {MEMORY_MIB}MiB`. CPU time, bytes written and"
-        " reads are for one message, on\naverage since the row above, with flushes and compactions. At each size, 16"
-        " clients then read pages of up to 50 messages. Peak\nmemory is that of the process since the row above. All"
-        " tables fit into the cache of the operating system.\n[performance.md](performance.md#a-chat) shows what the"
-        " time, the memory and the bytes are used for."
+ABOUT_MESSAGES = f"""\
+One node with {MEMORY_MIB} MiB for caches (`storage.memory_bytes`) is filled with the messages of
+[a chat](benchmarks.md#a-chat-compared-with-postgresql), 1,000 in each request. At each size, 16 clients then read pages
+of up to 50 messages. All data files fit into the cache of the operating system.
+
+Each row covers the growth from the previous size to its own. The costs of a message include the background work of
+writing and merging data files. [Performance](performance.md#a-chat) shows where the time, memory and bytes go."""
+NOTES = {  # the text before the table of each part
+    "messages": ABOUT_MESSAGES,
+    "slots": "Each slot has its own leader and its own log of writes. This test shows what more slots cost.",
+    "channels": (
+        "This test spreads the sends over more and more channels, and then reads pages. With more channels, each has\n"
+        "fewer messages. So the pages get shorter, and their rates cannot be compared directly."
     ),
+    "clients": "Each client waits for its reply before it sends again. Sends that arrive together share one fsync.",
+    "payload": "The *payload* is the content of a message. Here the last column compares the MiB per second.",
 }
 NAMES = {
-    "per_s": "per second",
+    "per_s": "sends/s",
     "p50_ms": "p50 ms",
     "p99_ms": "p99 ms",
     "idle_percent": "processor time of an idle node, % of a core",
     "page_per_s": "pages/s",
-    "page_p50_ms": "p50 ms",
-    "page_p99_ms": "p99 ms",
+    "page_p50_ms": "p50 of pages, ms",
+    "page_p99_ms": "p99 of pages, ms",
     "memory_mib": "memory of the largest node, MiB",
     "mib_per_s": "MiB/s",
-    "cpu_us": "CPU us",
-    "written_bytes": "bytes written",
-    "reads": "reads of files",
-    "recent_us": "newest page, CPU us",
-    "old_us": "old page, CPU us",
-    "table_bytes": "bytes in tables",
-    "tables": "tables",
-    "log_mib": "logs, MiB",
-    "cache_mib": "block cache, MiB",
+    "cpu_us": "CPU µs per message",
+    "written_bytes": "bytes written per message",
+    "reads": "file reads per message",
+    "recent_us": "newest page, CPU µs",
+    "old_us": "old page, CPU µs",
+    "table_bytes": "bytes stored per message",
+    "tables": "data files",
+    "log_mib": "logs of recent writes, MiB",
+    "cache_mib": "cache of data files, MiB",
     "peak_mib": "peak memory, MiB",
     "send_leader": "sends to the leader",
     "page_leader": "pages from the leader",
     "send_any": "sends to any node",
     "page_any": "pages from any node",
-    "send_leader_us": "send to the leader, us",
-    "page_leader_us": "page from the leader, us",
-    "send_any_us": "send to any node, us",
-    "page_any_us": "page from any node, us",
+    "send_leader_us": "send to the leader, µs",
+    "page_leader_us": "page from the leader, µs",
+    "send_any_us": "send to any node, µs",
+    "page_any_us": "page from any node, µs",
 }
 CAPACITIES = ("send_leader", "page_leader", "send_any", "page_any")
 LINE_STYLES = (("#1769aa", "none"), ("#c2571a", "none"), ("#1769aa", "6 4"), ("#c2571a", "6 4"))  # colour, dashes
@@ -290,6 +298,46 @@ def plot(path, rows, title, x_name, y_keys, y_name):
         file.write("\n".join(out) + "\n")
 
 
+SIZING_TEXT = """\
+## Sizing up to 10 billion messages (computed)
+
+**This table is computed, not measured.** It shows which cluster a number of messages needs, with these assumptions:
+
+- A message takes {bytes_each:.0f} bytes, as in the largest store above. That is on the safe side: it includes a record
+  for recognizing retries, which is removed after a day by default.
+- Three nodes have a copy of each message.
+- A node has 32 GiB of memory and 2 TiB of SSD. Half of the disk stays free for logs, for merging data files, and for
+  taking over the slots of a lost node.
+- A node that replaces another one receives its data at the [default rate](reference/sizing.md#rates).
+
+| messages | one copy of all data, GiB | nodes | data on each node, GiB | hours to replace a node | slots |
+|--:|--:|--:|--:|--:|--:|
+{rows}
+
+A cluster that stays at three such nodes and 64 slots meets these limits as it grows:
+
+{limits}
+
+Heavy traffic can set a limit earlier. The nodes need the CPU time for each request that the sections above show. And
+sends cost more once the active channels, or the ids of recent messages, outgrow
+[their cache](reference/sizing.md#memory).
+
+### Choosing `cluster.slot_count`
+
+This option sets the number of slots. It cannot change later, so choose it for the largest size that you expect. Take
+the smallest power of two that meets both conditions:
+
+- **A slot has at most 8 GiB of data.** A slot is copied to another node as a whole, and Lethe allows an hour for that.
+  This size leaves a margin: copying two such slots at once takes {copy_minutes:.0f} minutes at the lowest default rate.
+- **There are at least 8 slots for each node.** A node leads whole slots, so with fewer the load is uneven.
+
+For example, 1,500 GiB on six nodes need 188 slots by the first condition, and 48 by the second. So choose 256.
+
+Do not take many more. Each slot keeps a log of up to 64 MiB, and the next section shows how slots affect the rate of
+sends.
+"""
+
+
 def sizing_lines(bytes_each):
     """What follows from the bytes in tables for each message."""
     gib = 2**30
@@ -301,83 +349,30 @@ def sizing_lines(bytes_each):
         16 * 2**20,
     )
     limits = [
-        (page_cache, "the tables outgrow memory: old pages, and the first send to a quiet room, wait for the disk"),
+        (page_cache, "the data outgrows the memory. Old pages, and the first send to a quiet room, wait for the disk"),
         (3600 * copy_rate, "replacing a node takes more than an hour"),
-        (64 * slot, "64 slots become too large"),
+        (64 * slot, "a slot has more than the 8 GiB that are recommended below"),
         (disk, "the disks of three nodes are half full"),
     ]
-    lines = [
-        "## Sizing up to 10 billion messages (computed)",
-        "",
-        (
-            f"**This table is computed, not measured.** It takes {bytes_each:.0f} bytes for a message, as in the"
-            " largest store above. That includes"
-        ),
-        (
-            "the rows for retries, which are removed after `dedup.window`. It assumes three replicas, and nodes"
-            " with 32 GiB of memory and"
-        ),
-        (
-            "2 TiB of SSD, half of which stays free for logs, compactions and the slots of a lost node. Copies run at"
-            " their"
-        ),
-        (
-            "[default rate](reference/sizing.md#rates). The last column is for three nodes and 64 slots. It names the"
-            " limit that is reached since the row above."
-        ),
-        "",
-        (
-            "| messages | tables of one replica, GiB | nodes | tables of a node, GiB | hours to replace a node |"
-            " `cluster.slot_count` | first limit |"
-        ),
-        "|--:|--:|--:|--:|--:|--:|---|",
-    ]
-    before = 0
+
+    rows = []
     for count in (10**8, 25 * 10**7, 10**9, 3 * 10**9, 10**10):
         total = count * bytes_each
         node_count = max(3, math.ceil(3 * total / disk))
         on_node = 3 * total / node_count
         slot_count = 2 ** math.ceil(math.log2(max(64, total / slot, 8 * node_count)))
-        met = [
-            f"from {size / bytes_each / 1e6:,.0f} million on, {text}" for size, text in limits if before < size <= total
-        ]
-        lines.append(
+        rows.append(
             f"| {count:,} | {total / gib:,.0f} | {node_count} | {on_node / gib:,.0f} |"
-            f" {min(12, on_node / copy_rate / 3600):.1f} | {slot_count} | {'; '.join(met) or 'none'} |"
+            f" {min(12, on_node / copy_rate / 3600):.1f} | {slot_count} |"
         )
-        before = total
-    return lines + [
-        "",
-        (
-            "Two limits depend on the traffic, and not on the size. A node needs the CPU time of the tables above. And"
-            " sends cost more when"
-        ),
-        (
-            "the active channels, or the hashes of one `dedup.window`, outgrow [their"
-            " cache](reference/sizing.md#memory)."
-        ),
-        "",
-        "### Choosing `cluster.slot_count`",
-        "",
-        (
-            "The number of slots cannot change later, so choose it for the largest size that you expect. Take the"
-            " smallest power of two that gives:"
-        ),
-        "",
-        (
-            "- at most 8 GiB of tables in a slot. A slot moves as a whole, and its copy must end within an hour. Two"
-            " copies of this size at once take"
-        ),
-        f"  {2 * slot / copy_rate / 60:.0f} minutes at the lowest default rate.",
-        "- at least 8 slots for each node. A node leads whole slots, so with fewer the load is uneven.",
-        "",
-        (
-            "Do not take many more. Each slot has a Raft log of up to 64 MiB, and writes share less work, as the next"
-            " table shows. More slots do not"
-        ),
-        "help a single busy channel: it always belongs to one slot.",
-        "",
-    ]
+
+    text = SIZING_TEXT.format(
+        bytes_each=bytes_each,
+        rows="\n".join(rows),
+        limits="\n".join(f"- Above {size / bytes_each / 1e6:,.0f} million messages, {what}." for size, what in limits),
+        copy_minutes=2 * slot / copy_rate / 60,
+    )
+    return text.split("\n")
 
 
 def with_spread(row, ends, key):
@@ -393,58 +388,73 @@ def with_spread(row, ends, key):
 NODES_TEXT = """\
 # Growth
 
-**What do more nodes give?** Nine nodes can serve {send_leader:.1f} times the sends and {page_leader:.1f} times the \
-pages of three, if each
-request goes to the leader of its channel. The clients for Python and TypeScript \
-[do that by themselves](reference/api.md#choose-a-node)
-when you give them the addresses of all nodes. With curl or behind a proxy, most requests are forwarded, and nine nodes
-serve {send_any:.1f} times the sends and {page_any:.1f} times the pages. The difference is small under full load, \
-because many forwarded
-requests then share one packet. More nodes do not speed up a single channel, which has one leader.
+This page shows how Lethe's capacity changes with more servers (*nodes*), more data and more clients. Use it to choose
+the size of a cluster.
+
+A *send* stores one message in a *channel*, such as a chat room. A *page* is a read of consecutive messages. The
+channels are divided among *slots* (shards), 64 by default. Three nodes have a copy of each slot, and one of them, its
+*leader*, handles the slot's writes.
+
+## What do more nodes give?
+
+**Nine nodes can serve {send_any:.1f} times as many sends as three nodes, and {page_any:.1f} times as many pages.**
+That is for clients that ask any node, as with curl or behind a proxy. The node forwards the request if necessary.
+
+The client libraries for Python and TypeScript [ask the leader directly](reference/api.md#choose-a-node), if you give
+them the addresses of all nodes. The factors are then {send_leader:.1f} for sends and {page_leader:.1f} for pages.
+
+More nodes do not speed up a single channel, because all its writes go through one leader.
 
 ![Capacity of three, five and nine nodes](images/growth-nodes.svg)
 
-**This capacity is computed from CPU time on one machine.** It was not measured on nine machines. A cluster is full \
-when its busiest
-node is, so the figure is the number of requests for each CPU second of that node. All nodes and the load generator \
-share the
-processors and their caches, which makes each request of a larger cluster more costly. The limits of real disks and \
-networks are not in it.
+**These capacities are computed from CPU time on one machine.** A cluster is at its limit when its busiest node is. So
+the benchmark counts how many requests the cluster serves for each CPU second of that node. Separate machines will
+differ in two ways: their nodes do not compete for processor caches, and their disks or network may set a lower limit.
 
-The load is `lethe-bench chat` in 1,024 equally busy rooms, with {clients} clients for each node. A page has the \
-newest 50 messages.
-The tables show the capacity, relative to three nodes whose clients ask any node, and the CPU time of the busiest node \
-for one request.
+The load is a chat in 1,024 equally busy rooms, with {clients} clients for each node. A page has the newest 50 messages.
+A cell shows the median of the rounds, and in parentheses the lowest and the highest value.
 
 {setting}
 
+Capacity, relative to three nodes whose clients ask any node:
+
 {capacities}
+
+CPU time of the busiest node, divided by the requests of the whole cluster:
 
 {costs}
 
-Three times the nodes do not give three times the capacity, for two reasons. Of 64 slots, the busiest of nine nodes \
-leads 8, where that of
-three leads 22: that allows 2.75 times. And a node with eight peers sends more packets, and smaller ones, than a node \
-with two.
+Do not expect three times the capacity from three times the nodes, for two reasons:
 
-**On the way to 100 nodes, the first limit is the number of slots.** This is on paper: nine is the largest cluster \
-that was measured.
-A node leads whole slots, and their number cannot change later. With the default of 64, the busiest of 16 nodes leads \
-4 slots, and so does
-the busiest of 21. So [choose more slots](#choosing-clusterslot_count) for a cluster that may outgrow nine nodes. \
-The next limit is fixed:
-a cluster has at most 64 nodes. Beyond that, divide the channels between several clusters.
+- 64 slots do not divide evenly. The busiest of three nodes leads 22, and the busiest of nine leads 8. So its share of
+  the work falls only by a factor of 2.75.
+- A node that talks to eight others sends more packets, and smaller ones, than a node that talks to two.
+
+**Beyond nine nodes, the first limit is the number of slots.** This is reasoning: no larger cluster was measured. With
+64 slots, 21 nodes are no better than 16, because in both cases the busiest node leads 4 slots. The number of slots
+cannot change later, so [choose more](#choosing-clusterslot_count) for a cluster that may outgrow nine nodes.
+
+A cluster has at most 64 nodes. If you need more, divide the channels between several clusters.
 
 ## The other measurements
 
-The rest of this page shows how Lethe behaves with more messages, slots, channels and clients, and with larger payloads.
-`python3 -m tests.bench.growth` generates the page, with all nodes and the load generator on one machine. The part \
-Messages plays
-[a chat](benchmarks.md#a-chat-compared-with-postgresql), and counts CPU time and bytes. The parts from Slots on \
-measure rates of
-three nodes; their last column compares each row with the best one. Do not compare results of different machines.
-A part with several rounds shows the median, and the lowest and highest value in parentheses.
+Each of the following tests varies one thing: the number of messages, slots, channels or clients, or the size of a
+message. The first test uses one node, and the others three. The nodes and the load generator share one machine, so
+compare the rows with each other, and expect other rates on your machines.
+
+*p50* is the median latency, and *p99* its 99th percentile. The column *relative to the best* divides a row's rate of
+sends by the highest in its table. `make bench-growth` repeats all tests, and writes this page.
 """
+
+
+def setting_text(part, is_timed):
+    """Says where and for how long a part was measured."""
+    rounds = "One round" if part["rounds"] == 1 else f"{part['rounds']} rounds"
+    if is_timed:
+        rounds += f" of {part['seconds']} seconds"
+    if part["quick"]:
+        rounds += ", with `--quick`"
+    return f"Machine: {part['machine']}. {rounds}."
 
 
 def nodes_lines(part, images):
@@ -462,7 +472,7 @@ def nodes_lines(part, images):
     text = NODES_TEXT.format(
         **part["rows"][-1][1],
         clients=CLIENTS_FOR_EACH_NODE,
-        setting=f"{part['machine']}; {part['seconds']} s each, {part['rounds']} round(s){', --quick' * part['quick']}.",
+        setting=setting_text(part, is_timed=True),
         capacities=table(CAPACITIES),
         costs=table([f"{key}_us" for key in CAPACITIES]),
     )
@@ -471,16 +481,15 @@ def nodes_lines(part, images):
 
 def part_lines(name, part, images):
     _, title, x_name, y_key, y_name = PARTS[name]
-    rows, is_rate = part["rows"], name not in NOTES
+    rows, is_rate = part["rows"], name != "messages"
     plot(os.path.join(images, f"growth-{name}.svg"), rows, title, x_name, [y_key], y_name)
     keys, best = list(rows[0][1]), max(row[y_key] for _, row in rows)
     lines = [
         f"## {title}",
         "",
-        *([] if is_rate else [NOTES[name], ""]),
-        f"{part['machine']}; "
-        + f"{part['seconds']} s each, " * is_rate
-        + f"{part['rounds']} round(s){', --quick' * part['quick']}.",
+        NOTES[name],
+        "",
+        setting_text(part, is_timed=is_rate),
         "",
         f"![{title}](images/growth-{name}.svg)",
         "",
