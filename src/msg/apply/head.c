@@ -112,16 +112,19 @@ static enum err head_read_error(const struct head *head, enum err err, const cha
 /* Fills head from the channel row. If there is none, head->exists stays false. */
 static enum err load_row(struct msg *msg, struct head *head, struct why *why)
 {
-    enum err err = store_get_channel(msg->store, msg->snapshot, head->slot, head->channel, &msg->value, &head->row);
+    /* The head gets the row only if it is valid, because head_free would else free bytes that it does not own. */
+    struct row_channel row;
+    enum err err = store_get_channel(msg->store, msg->snapshot, head->slot, head->channel, &msg->value, &row);
     if (err == ERR_NOT_FOUND) {
         head->row = (struct row_channel){0};
         return OK;
     }
     if (err != OK)
         return head_read_error(head, err, "row", why);
-    if (head->row.retention.len > MSG_RETENTION_BYTES)
+    if (row.retention.len > MSG_RETENTION_BYTES)
         return head_read_error(head, ERR_CORRUPT, "settings", why);
 
+    head->row = row;
     head->exists = true;
     head->row_hash = row_channel_hash(head->slot, head->channel, &head->row);
 
