@@ -276,10 +276,34 @@ START_TEST(a_torn_batch_shows_at_first_use)
 }
 END_TEST
 
+START_TEST(a_channel_row_with_oversized_settings_is_damage)
+{
+    struct rig rig = {0};
+    rig_open_memory(&rig);
+    uint32_t slot = rig_slot(channel_of("room"));
+    const struct row_channel row = {.retention = bytes_of_string("more bytes than any retention limits have"),
+                                    .skipped = bytes_of_string("\1\1")};
+    struct store_batch *batch = store_batch_new(rig.store);
+    store_put_channel(batch, slot, channel_of("room"), &row);
+    ck_assert_ok(store_write(rig.store, batch, true, why));
+    store_batch_free(batch);
+    rig_reopen(&rig);
+
+    struct message_body message = message_of("a", NULL);
+    struct command_part part = {.channel = channel_of("room"), .messages = &message, .messages_count = 1};
+    struct blob *blob = command_encode(&(struct command){.kind = COMMAND_APPEND, .append = {&part, 1}});
+    ck_assert_int_eq(msg_apply(rig.msg, slot, 1, 1, blob_bytes(blob), NULL, NULL), ERR_CORRUPT);
+
+    blob_unref(blob);
+    rig_close(&rig);
+}
+END_TEST
+
 Suite *suite_append(void)
 {
     return UNIT_SUITE("append", 20, seqs_and_ids_rise, all_fields_come_back, timestamp_is_the_commands_and_never_falls,
                       expected_last_seq_holds_or_nothing_is_stored, expected_delete_version_holds_or_nothing_is_stored,
                       atomic_batch_is_all_or_nothing, parts_of_one_command_stand_alone, unknown_command_stops,
-                      nothing_moves_the_applied_index_alone, a_torn_batch_shows_at_first_use);
+                      nothing_moves_the_applied_index_alone, a_torn_batch_shows_at_first_use,
+                      a_channel_row_with_oversized_settings_is_damage);
 }
