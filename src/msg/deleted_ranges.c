@@ -58,10 +58,12 @@ static enum err read_message(struct channel_rows rows, uint64_t seq, struct stor
 enum err rows_find_newest(struct channel_rows rows, struct store_value *value, struct found_message *ret)
 {
     uint64_t first_new_seq = rows.row->last_seq + 1;
-    /* Normally a reverse iterator finds the last message. But in RocksDB it also reads the row before the one that it
-     * returns, even beyond its bounds, and steps over all removed rows to get there. That is cheap only if the last
-     * message follows another message. So in a channel with deletes, first look for a second new message. If there is
-     * none, the first one is the last, if it exists. */
+    /* The new messages, from first_new_seq on, have no deleted seqs between them. Normally a reverse iterator finds the
+     * last one. But in RocksDB it also reads the row before the one that it returns, even beyond its bounds. If there
+     * are fewer than two new messages, it may have to step over any number of tombstones to reach that row.
+     *
+     * So in a channel with deletes, use the iterator only if a second new message exists. Otherwise the result can only
+     * be first_new_seq, which is read directly. */
     if (rows.row->deleted_count > 0) {
         enum err err = read_message(rows, first_new_seq + 1, value, ret);
         if (err == ERR_NOT_FOUND)

@@ -121,6 +121,7 @@ static void filter_add(struct msg *msg, struct hash128 hash)
     atomic_store(&set[0], hash.low);
 }
 
+/* Frees the cell that has this hash, if there is one. */
 static void filter_remove(struct msg *msg, struct hash128 hash)
 {
     if (msg->user_filter == NULL)
@@ -251,14 +252,15 @@ enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *hea
     if (find_known(msg, hash) != NULL)
         return OK;
 
-    /* The read below does not see a row that the open batch removes or marks as idle. */
+    /* If the open batch removes user rows or marks them as idle, the store still has their old state. Write that batch
+     * before reading. */
     enum err err = OK;
     if (msg->users_removed_batch_no == msg->batch_no)
         err = msg_apply_flush(msg, why);
     if (err != OK)
         return err;
 
-    /* An earlier lookup may have shown that the row does not exist (ahead.c). */
+    /* Read the row, unless the cache of absent rows (ahead.c) already knows that there is none. */
     struct row_user_channel row = {0};
     if (absent_has(msg, hash))
         err = ERR_NOT_FOUND;
@@ -294,7 +296,9 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
         known = add_known(msg, hash); /* user_look_up adds no known_user for a new channel */
     }
 
-    /* The row must be written if it is new, if it is idle, or if a job of the user has begun since its last write. */
+    /* The row must be written if it is new or idle. It must also be written if it is older than a running job of the
+     * user, because the end of that job would remove it despite this message. Without a job, job_index is 0, so every
+     * existing row is recent enough. */
     bool is_written_since_job = known->exists && known->row.log_index >= job_index;
     if (is_written_since_job && !known->row.is_idle)
         return;
@@ -304,6 +308,8 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
         slot_digest_sub(slot, row_user_channel_hash(slot->id, head->channel, from_uid, &known->row));
     else
         known->row = (struct row_user_channel){.first_seq = seq};
+
+    /* The row exists from now on, so it leaves the cache of absent rows (ahead.c). */
     absent_remove(msg, hash);
     assert_in_tests(!absent_has(msg, hash));
     known->exists = true;

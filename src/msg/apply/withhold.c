@@ -32,9 +32,12 @@ struct withholding {
     uint32_t stand_ins_count;
 };
 
-/* Returns a number that takes the place of the payload. Equal payloads of a command get the same number, and different
- * ones get different numbers. That matters because an append refuses two messages that have the same client_msg_no (the
- * sender's own id) and different payloads. Another result for a blocked sender would reveal the block. */
+/* Returns a number, as text, that takes the place of the payload. Equal payloads of a command get the same number: the
+ * payloads "a", "b", "a" become "0", "1", "0".
+ *
+ * One stand-in for all would not do. An append refuses two messages that have the same client_msg_no (the sender's own
+ * id) and different payloads. If their stand-ins were equal, a blocked sender would not get that error, and could tell
+ * from this that it is blocked. */
 static struct bytes stand_in_for(struct withholding *state, struct bytes payload)
 {
     if (state->stand_ins == NULL)
@@ -73,6 +76,9 @@ static void withhold_part(struct withholding *state, struct command_part *part)
     struct head *head = NULL;
     uint64_t seq_base = 0;
     bool has_head = false;
+
+    /* Only an import has originals. Whether it skips a message depends on what the channel already has, so read the
+     * channel's head, and seq_base, the seq after which the channel begins if it is new. */
     if (state->reader != NULL && part->originals != NULL)
         has_head = append_look_up_channel(state->reader, &state->slot, part->channel, &head, &seq_base, NULL) == OK;
 
@@ -104,9 +110,12 @@ static void withhold_part(struct withholding *state, struct command_part *part)
 bool withhold_payloads(struct msg *reader, struct blocks *blocks, uint32_t slot, struct command_append *append,
                        struct arena *arena)
 {
+    /* Without a reader the append is no import, so only a block could be a reason to withhold. */
     if (reader == NULL && blocks_is_empty(blocks))
         return false;
 
+    /* The test for skipped messages needs the slot's state. If that cannot be read, state.reader stays NULL, and only
+     * the payloads of blocked senders are withheld. */
     struct withholding state = {.blocks = blocks, .slot = slot_for_reading(slot), .arena = arena};
     if (reader != NULL && slot_read_state(reader->store, reader->snapshot, slot, &state.slot.state, NULL) == OK)
         state.reader = reader;

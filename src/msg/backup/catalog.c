@@ -58,6 +58,9 @@ struct listed_channel *catalog_add_channel(struct msg_catalog *catalog, struct c
 {
     struct name_key space;
     struct listed_channel *channel = arena_alloc(&catalog->arena, sizeof(*channel));
+
+    /* `existing` starts with the count and the hash of all seqs up to last_seq. The deleted ranges and the edits come
+     * later in the source, and correct it. */
     *channel = (struct listed_channel){.next = catalog->channels,
                                        .name = {name.type, arena_copy(&catalog->arena, name.id)},
                                        .row = *row,

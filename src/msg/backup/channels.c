@@ -188,6 +188,9 @@ static struct bytes encode_skipped(const struct listed_channel *channel, struct 
 {
     const struct ranges *lost = &channel->merged->missing;
     struct ranges skipped = {0};
+
+    /* The old ranges come from a source. Keep only the valid ones: those within the channel's seqs, which end where the
+     * margin starts. */
     for (uint32_t i = 0; i < skipped_count(channel->row.skipped); i++) {
         struct range range = skipped_at(channel->row.skipped, i);
         if (range.start >= 1 && range.start <= range.end && range.end < margin.start)
@@ -216,6 +219,9 @@ static enum err put_channel(struct msg_merge *merge, struct listed_channel *chan
 {
     uint32_t slot = merge->options.slot;
     uint64_t known_seq = channel->row.last_seq;
+
+    /* The slot's seq base is the seq after which new channels begin. Each restore, including this one, has added its
+     * options.seq_margin to it. Existing channels skip the same number of seqs. */
     uint64_t margin = merge->state.seq_base;
     uint64_t last_seq = known_seq == 0 ? 0 : known_seq + margin;
     if (last_seq > MSG_SEQ_MAX)

@@ -105,7 +105,8 @@ static void put_row(struct msg_merge *merge, const struct backup_row *row)
     if (decoded->family == STORE_DELETE_LOG) {
         store_put_delete_record(merge->batch, decoded->slot, &decoded->record); /* also writes its index rows */
         merge->state.delete_records++;
-        /* Records of deletes that a client has requested can outlive the floor. kept_count counts them. */
+        /* A record at or below the floor has normally expired. But that of a delete which a client has requested can be
+         * kept longer, and kept_count is the number of such records. */
         merge->state.floor.kept_count += decoded->number <= merge->state.floor.index;
     } else if (decoded->family == STORE_USERS && decoded->kind == STORE_USERS_JOB) {
         store_put_delete_job(merge->batch, decoded->slot, /* old */ NULL,
@@ -138,6 +139,9 @@ static enum err take_message(struct msg_merge *merge, const struct backup_row *r
     struct listed_channel *channel = catalog_find(merge->decider, row->decoded.channel);
     struct merged_channel *merged = channel == NULL ? NULL : merged_of(merge, channel);
     bool is_missing = merged != NULL && ranges_has(&merged->missing, seq);
+
+    /* The log index of the last edit identifies the version of a message. An older source may have a text that was
+     * replaced since, which must not return. */
     if (is_missing && listed_last_edit(channel, seq) == row->decoded.message.edit.log_index) {
         supply_message(merge, channel, row);
         return OK;
@@ -173,6 +177,9 @@ static void revoke_messages(struct msg_merge *merge, struct listed_channel *chan
         ranges_add_all(&gone, in_source->deleted.items, in_source->deleted.count);
     else if (message_id_log_index(channel->row.number) <= merge->source->scope.index)
         ranges_add(&gone, 1, channel->row.last_seq);
+
+    /* Revoke only what the decider still has: leave out the seqs that it has deleted too, and the ranges after its last
+     * seq. */
     ranges_subtract(&gone, &channel->deleted);
     for (size_t i = 0; i < gone.count && gone.items[i].start <= channel->row.last_seq; i++)
         ranges_add(&merged->revoked, gone.items[i].start, gone.items[i].end);
@@ -244,7 +251,9 @@ static enum err take_decider_row(struct msg_merge *merge, const struct backup_ro
 
 /* ---- the rows that a differential backup leaves out (read.c) ------------------------------------------ */
 
-/* Copies a dedup row of an older source, if the decider has left it out: it is old, and its message is unchanged. */
+/* Copies a dedup row of an older source, if the newer sources, which are differential backups, have left it out. They
+ * have already supplied the rows after the log index merge->complete_after, and the rows of all deleted or edited
+ * messages. So only an older row of an unchanged message is needed. */
 static enum err take_dedup_row(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct store_row *decoded = &row->decoded;
@@ -305,8 +314,11 @@ static enum err take_job(struct msg_merge *merge, const struct backup_row *row, 
     const struct row_delete_job *job = &row->decoded.delete_job;
     const struct floor floor = merge->state.floor;
 
-    /* A differential backup leaves out only jobs that have ended and not changed, and sometimes none at all. Any other
-     * job has come from a newer source, or no longer exists. */
+    /* If a newer source must have the job, then it was either copied from there or no longer exists. That is so in two
+     * cases:
+     * - The decider has all jobs, because the floor has passed its `since`.
+     * - A differential backup would include this job: it is still open, or has changed after complete_after, the log
+     *   index back to which the newer sources reach. */
     if (!backup_leaves_out_jobs(merge->decider->scope.since, floor) || backup_has_job(merge->complete_after, job))
         return OK;
     /* An ended job expires when the floor passes its last change, unless it still blocks a user. */
@@ -357,6 +369,9 @@ void msg_merge_begin_source(struct msg_merge *merge, struct backup_scope scope)
     assert(merge->source == NULL);
     assert(scope.slot == merge->options.slot);
     merge->source = msg_catalog_new(scope);
+
+    /* The first source becomes the decider. It has all rows that changed after its `since`, which is 0 unless it is a
+     * differential backup. Later sources must supply the older rows. */
     if (merge->decider == NULL) {
         merge->decider = merge->source;
         merge->complete_after = scope.since;
@@ -374,12 +389,17 @@ bool msg_merge_has_catalog(const struct msg_merge *merge)
     return merge->source->is_complete;
 }
 
-/* Ends a source other than the decider: notes what it knows as deleted, and which old rows it has supplied, and
- * frees its catalog. is_whole: it has given all its rows. has_catalog: it has given at least all rows but the
- * messages. */
+/* Ends a source other than the decider: notes what it knows as deleted, and which old rows it has supplied, and frees
+ * its catalog.
+ * - is_whole: it has given all its rows, and they have passed the final check.
+ * - has_catalog: it is whole, or has broken off only in its messages. */
 static void end_older_source(struct msg_merge *merge, bool is_whole, bool has_catalog)
 {
     const struct backup_scope *scope = &merge->source->scope;
+
+    /* revoke_messages takes a channel that the source lacks for a forgotten one, so it needs the source's entire
+     * catalog. is_complete says that the first message has arrived, which follows the catalog. A source without
+     * messages must be whole. */
     for (struct listed_channel *channel = merge->decider->channels; channel != NULL; channel = channel->next)
         if (channel->existing.count > 0 && (is_whole || merge->source->is_complete))
             revoke_messages(merge, channel);
@@ -398,6 +418,9 @@ enum err msg_merge_end_source(struct msg_merge *merge, const struct backup_count
 {
     assert(merge->source != NULL);
     const struct backup_scope scope = merge->source->scope;
+
+    /* A source that has broken off has no counts to check its rows against. Its catalog is still of use if it is
+     * complete, that is, if the break came only in the messages. */
     enum err err = counts == NULL ? OK : msg_catalog_end(merge->source, *counts, why);
     bool is_whole = counts != NULL && err == OK;
     bool broke_off_in_messages = counts == NULL && merge->source->is_complete;
@@ -470,6 +493,9 @@ enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct 
         return why_set(why, ERR_BAD_PARAMETER, "the margin would raise a seq of slot %u above the maximum", slot);
 
     merge->state.seq_base += merge->options.seq_margin;
+
+    /* A differential backup has left out the rows up to the log index complete_after. That is 0 by now if older sources
+     * have supplied them all. */
     merge->result.lacks_old_records |= merge->complete_after > 0;
 
     enum err err = merge->undo == NULL ? OK : undo_end(merge, why);

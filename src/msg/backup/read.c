@@ -129,6 +129,10 @@ static bool note_job(void *jobs, const struct job_entry *entry)
 static enum err find_jobs(struct msg_backup *backup, struct why *why)
 {
     struct msg_source *source = backup->source;
+
+    /* A restore takes the ended jobs that are left out here from an older backup. That is wrong if a job has changed
+     * after `since` and has then expired: the restore would bring back its old state, such as a block that was lifted.
+     * So if the floor (the log index up to which jobs expire) has passed `since`, include all jobs. */
     uint64_t since = backup_leaves_out_jobs(backup->since, source->state.floor) ? backup->since : 0;
     const struct job_range lists[] = {jobs_changed_after(since), jobs_all_of(JOB_INDEX_RUNNING),
                                       jobs_all_of(JOB_INDEX_HELD), jobs_all_of(JOB_INDEX_PARTIAL)};
@@ -345,9 +349,12 @@ static enum err close_ahead(struct msg_backup *backup)
     return err;
 }
 
-/* Moves backup->ahead over the messages of the channel in `rows`, and keeps the last one in last_key and last_value.
- * last_key is empty if there was none. Returns false if the channel has too many messages for that, or after an
- * error. */
+/* Looks for the last message of the channel in `rows` by stepping over its messages. The iterator backup->ahead serves
+ * one channel after the other: each call leaves it at the first message of a later channel, or closes it.
+ *
+ * On success, backup->last_key and last_value have the last message that was passed; last_key is empty if there was
+ * none. Returns false after an error, or if it gives up after STEPS_PER_SEARCH messages. The caller must then search
+ * for the message. */
 static bool step_over_messages(struct msg_backup *backup, struct channel_rows rows)
 {
     bool has_row = true;
@@ -455,6 +462,7 @@ static void note_change(struct msg_backup *backup, const struct backup_row *row)
         return;
 
     if (!row->is_edit) {
+        /* The row is a deleted range that starts at seq. MAX keeps the range valid even if the stored end is not. */
         ranges_add(&channel->deleted, seq, MAX(seq, row->decoded.deleted.end));
         return;
     }

@@ -65,6 +65,7 @@ static void note_job(struct spread *spread, const struct row_delete_job *row)
         map_put(spread->by_id, row->job, job);
     }
 
+    /* Prefer a row with the whole selection, which is needed to begin the job in a slot that lacks it. */
     if (is_new || (has_whole_selection(row) && !has_whole_selection(&job->row))) {
         job->row = *row;
         job_keep(&spread->arena, &job->row); /* copies the row's strings */

@@ -93,9 +93,11 @@ static void adopt_seqs(struct msg_merge *merge, const struct undone_channel *cha
     struct row_channel *row = &successor->row;
     uint64_t last_seq = channel->forgotten.last_seq;
     if (row->last_seq == 0) {
-        /* An import skips the messages up to the channel's import_position, so that repeating it brings no deleted
-         * message back. That position was lost with the channel, so count all times until the forgetting as
-         * imported. */
+        /* The successor is empty, so it takes over the last seq and time, with all seqs deleted.
+         *
+         * It also needs an import_position. An import skips the messages up to that position, so that repeating it
+         * brings no deleted message back. The old position was lost with the channel. Use that of the first message
+         * (count 1) at the time of the forgetting, which covers all earlier times. */
         row->last_seq = last_seq;
         row->last_timestamp_ms = MAX(old->row.last_timestamp_ms, channel->forgotten.time_ms);
         row->import_position = (struct import_position){.time_ms = channel->forgotten.time_ms, .count = 1};
@@ -147,8 +149,9 @@ static enum err check_forgotten_name(struct msg_merge *merge, const struct undon
 
     bool is_sealed =
         message->decoded.number <= name.sealed_seq || message->decoded.message.timestamp_ms < name.sealed_ms;
-    /* `name` has the last seq of the channel that was forgotten last under this name. If that differs from this
-     * channel's, the name was used and forgotten again. */
+    /* forgotten.index is 0 if the forgetting itself is not undone; then nothing returns. Otherwise compare the last
+     * seqs. `name` has that of the channel that was forgotten last under this name. If it differs from this channel's,
+     * the name was used and forgotten again. */
     bool is_last_use = channel->forgotten.index != 0 && name.last_seq == channel->forgotten.last_seq;
     *ret_may_return = is_last_use && !is_sealed;
     return merge_fault(merge, err, why);
@@ -173,12 +176,16 @@ static enum err find_target(struct msg_merge *merge, struct undone_channel *chan
     struct listed_channel *target = catalog_find(merge->decider, message->decoded.channel);
     enum err err = OK;
 
-    /* If the message's channel was forgotten, the message can return only into a successor. */
+    /* If no channel has the name now, or one with another number has it, the message's channel was forgotten. The
+     * message can then return only into a successor. */
     if (target == NULL || target->row.number != channel->number) {
         bool may_return = false;
         err = check_forgotten_name(merge, channel, message, &may_return, why);
         if (err == OK && may_return && channel->successor == NULL)
             err = prepare_successor(merge, channel, message->listed, why);
+
+        /* Times must ascend with seqs. The message gets a seq below the successor's own messages, so it must not be
+         * later than the first of them, whose time is latest_ms. */
         bool is_in_order = message->decoded.message.timestamp_ms <= channel->latest_ms;
         target = may_return && is_in_order ? channel->successor : NULL;
     }
@@ -336,7 +343,9 @@ enum err undo_admit(struct msg_merge *merge, const struct backup_row *message, s
     if (channel == NULL || ranges_has(&channel->judged, seq))
         return OK;
 
-    /* Unless the delete log is complete since this source, an unknown delete may cover the message too. */
+    /* All deletes since this source must be known, because any of them may cover the message too. Records can be
+     * missing up to the floor, where they have expired, and up to complete_after, where a differential backup has left
+     * them out. If the source is older than either, the message stays deleted, and the report says why. */
     bool has_short_log = merge->source->scope.index < MAX(merge->state.floor.index, merge->complete_after);
     undo->has_short_log |= has_short_log;
     if (has_short_log)
@@ -370,8 +379,9 @@ enum err undo_end_source(struct msg_merge *merge, struct backup_scope scope, boo
         undo->has_read_later = false;
     }
 
-    /* Search the delete log for undone records after the first source. If that is a differential backup, later sources
-     * add older records and jobs, and lower complete_after. Then search again. */
+    /* Search the delete log for undone records (undo_survey) after the first source. If that is a differential backup,
+     * it has only the records after the log index complete_after. A later source that adds the older ones lowers that
+     * index, so search again whenever it has changed. */
     bool has_more_records = undo->survey_count == 0 || undo->surveyed_after != merge->complete_after;
     enum err err = has_more_records ? undo_survey(merge, why) : OK;
 
@@ -438,8 +448,9 @@ static void report_channel(struct msg_merge *merge, struct undone_channel *chann
 enum err undo_end(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
-    /* undo_end_source searches the delete log again only when a source has lowered complete_after. A source that leaves
-     * a gap does not, but may still have supplied records. So if old records are still missing, search once more. */
+    /* complete_after > 0 means that the sources have left a gap in the delete log. For example, a differential backup
+     * has the records after 100, and the full backup only those up to 80. undo_end_source does not search the records
+     * below such a gap for undone ones, so do that now. */
     enum err err = merge->complete_after > 0 ? undo_survey(merge, why) : OK;
     if (err == OK)
         err = undo_remove(merge, why);

@@ -164,6 +164,9 @@ static enum err find_named_requests(struct msg_merge *merge, struct split_reques
 static struct undone_channel *find_or_add_channel(struct msg_merge *merge, const struct row_delete_record *record)
 {
     struct undo *undo = merge->undo;
+
+    /* The entries are found by the channel's number. If the channel was forgotten, the catalog lacks it, and the record
+     * itself has the number. */
     const struct listed_channel *listed = catalog_find(merge->decider, record->channel);
     uint64_t number = listed == NULL ? record->trace.number : listed->row.number;
     struct undone_channel *channel = map_find_u64(undo->by_number, number);
@@ -224,8 +227,9 @@ enum err undo_survey(struct msg_merge *merge, struct why *why)
     struct undo *undo = merge->undo;
     assert(store_batch_count(merge->batch) == 0); /* the reads below must see all rows */
 
-    /* Later sources can add records and jobs. Note this search, so that other code can tell when it must be repeated,
-     * and when lists that were made from the last one are out of date. */
+    /* Later sources can add records and jobs, so there can be several surveys. A new survey_count makes undo_find_job
+     * read the jobs again. surveyed_after says how far back the delete log is complete now; undo_end_source repeats the
+     * survey when that changes. */
     undo->survey_count++;
     undo->surveyed_after = merge->complete_after;
     if (undo->named_indexes.count == 0 && undo->wanted->jobs_count == 0)

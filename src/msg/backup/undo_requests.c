@@ -124,6 +124,8 @@ static void note_record(struct later_records *later, const struct row_delete_rec
         return;
     }
 
+    /* Both lists keep the first record for each seq. `removers` gets all records, and so tells which one has removed a
+     * message. `others` tells whether a delete that stays in force covers the message too. */
     for (uint32_t i = 0; i < record->ranges_count; i++) {
         const struct claim claim = {record->ranges[i], record->log_index, is_undone, record->origin.erases};
         claims_add(&later->removers, claim);
@@ -131,8 +133,9 @@ static void note_record(struct later_records *later, const struct row_delete_rec
             claims_add(&later->others, claim);
     }
 
-    /* A retention limit always asks for all older messages, although its range begins at the first one that was
-     * left. So it counts as a demand up to the end of that range. The ttl of single messages is no such limit. */
+    /* A retention limit asks for all older messages, but its record lists only those that were left. If an undone
+     * delete had removed 1 to 5, and the limit then 6 to 9, the limit wants 1 to 5 gone too. So it counts as a demand
+     * up to 9. The ttl (time to live) of single messages says nothing about older ones. */
     struct delete_demand demand = record->origin.demand;
     bool is_by_limit = delete_is_by_retention(&record->origin) &&
                        !bytes_is_equal(record->origin.reason, bytes_of_string(DELETE_REASON_TTL));

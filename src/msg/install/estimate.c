@@ -59,7 +59,8 @@ static enum err measure_messages_from(struct estimate *estimate, uint64_t first,
     if (err != OK)
         return source_fault(estimate->source, err, "messages", why);
 
-    /* The running totals before the first message are its own, minus its payload as it was before any edit. */
+    /* The bytes from `first` on are the channel's running total minus the total before `first`. The total in `row`
+     * includes that message itself, with the size that it had before any edit. */
     uint64_t count = view->last_seq - first + 1;
     uint64_t bytes = view->totals.bytes - (row.totals.bytes - row.body.payload.len + row.edit.excess.bytes);
 

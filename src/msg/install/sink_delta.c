@@ -90,8 +90,9 @@ static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct wh
         err = remove_old_records(sink, floor, floor_part(old, floor, part), why);
 
     struct arena arena;
-    /* Of the ended jobs that the floor passes, the source has removed some, and has written the others again to keep
-     * them. The delta brings the rows of those, so only jobs.removed matters here. */
+    /* jobs_find_expired divides the ended jobs that the floor passes as the source did: into those to remove
+     * (jobs.removed) and those to keep. The source has written the kept ones again, so they arrive later in this delta,
+     * and need nothing here. */
     struct expired_jobs jobs;
     arena_init(&arena);
     if (err == OK)
@@ -366,6 +367,9 @@ static enum err merge_deleted_range(struct msg_sink *sink, const struct store_ro
 
     /* The cached deleted ranges of the channel are about to become outdated. */
     sink_unload_channel(sink);
+
+    /* The received range can cover too many existing ones for one batch, so work in rounds. `replaced` is the first
+     * part of it that is cleared so far. Usually the first round clears all of it. */
     for (;;) {
         struct row_deleted replaced = *received;
         enum err err = remove_inside_range(sink, row->channel, received, &replaced.end, &replaced.at_end, why);
@@ -573,6 +577,8 @@ static enum err merge_user_row(struct msg_sink *sink, const struct store_row *ro
  * receiver has it already if an earlier delta was interrupted. */
 static enum err merge_proof(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
+    /* proofs_find returns the first proof that reaches at least to this log index. It is the same proof only if it ends
+     * exactly there. */
     struct row_proof existing;
     enum err err = proofs_find(sink->store, NULL, sink->slot, row->proof.scope, row->proof.purged, &existing);
     if (err == OK && existing.purged == row->proof.purged)
@@ -618,8 +624,10 @@ enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const st
 }
 
 /* ---- reading ahead ------------------------------------------------------------------------------------- */
-/* Reads into the store's cache the first deleted range of the row's channel from the row's seq on, and the last
- * message up to `seq`. The results are not used. */
+/* Warms the store's cache for merging `row`, which is a message or a deleted range. It makes the two searches in the
+ * row's channel that the merge will make, and discards their results:
+ * - for the first deleted range from row->number on, which is the seq of the message or the start of the range;
+ * - for the last message up to to_seq. */
 static enum err prefetch_channel(struct store *store, const struct store_row *row, uint64_t seq,
                                  struct store_value *value)
 {

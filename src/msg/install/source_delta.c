@@ -545,6 +545,8 @@ static enum err add_part(struct chunk_writer *writer, struct channel_rows rows, 
     case PART_DEDUP_ROW:
         return add_pending_dedup_row(writer, rows.channel, why);
     case PART_MESSAGES:
+
+        /* Each edit writes the channel row, so there are new edits only if that row is above the base. */
         if (row->edited_count > 0 && row->log_index > writer->source->base)
             err = add_edited_messages(writer, rows.channel, why);
         if (err == OK && !writer->is_full)
@@ -653,8 +655,9 @@ enum err source_add_changes(struct chunk_writer *writer, struct why *why)
     if (writer->at.id_len != 0 && writer->at.part != PART_END)
         err = continue_channel(writer, why);
 
-    /* `after` only holds the name of a channel. It passes every channel, while the real cursor moves only to those
-     * that have changed. */
+    /* Each call of add_next_channels examines a limited number of channels, and the next call must continue after them.
+     * writer->at cannot say where, because it moves only to channels that have changed: a long run of unchanged ones
+     * would be examined forever. So a second cursor holds the name of the last channel that was examined. */
     struct install_cursor after;
     after.id_len = 0;
     cursor_set_channel(&after, cursor_channel(&writer->at));

@@ -225,8 +225,8 @@ static enum err add_forgotten_seqs(struct changes_lookup *lookup, struct why *wh
         return err;
 
     struct msg snapshot_reader = {.store = view->store, .snapshot = view->snapshot};
-    /* Find the last seq of the forgotten channel, which forget_seq_base gives for a slot_base of 0. at->seq is not
-     * enough: a client can also hold later messages, which it has sent itself. */
+    /* Dropping the seqs up to at->seq is not enough: a client can also hold later messages, which it has sent itself.
+     * So find the last seq of the forgotten channel. forget_seq_base returns that seq plus slot_base, hence the 0. */
     uint64_t forgotten_last_seq = 0;
     err = forget_seq_base(&snapshot_reader, view->slot, view->channel, lookup->state.name_key, /* slot_base */ 0,
                           &forgotten_last_seq, why);
@@ -243,8 +243,8 @@ static enum err add_edited_message(struct changes_lookup *lookup, uint64_t seq, 
     struct view *view = &lookup->view;
     struct msg_change *change = lookup->change;
     struct row_message row;
-    /* A message after the reader's position will come in change->messages, in its current version. With `newest` that
-     * is not certain, because older messages may be left out. */
+    /* A message after the reader's position will come as a new message, in its current version, so its edit need not be
+     * sent. The exception is a query that asks only for the newest messages, which may leave this one out. */
     if (seq > lookup->at.seq && !lookup->query->newest)
         return OK;
 
@@ -278,9 +278,12 @@ static enum err add_edited_message(struct changes_lookup *lookup, uint64_t seq, 
 static enum err add_scanned_edit(struct changes_lookup *lookup, uint64_t seq, uint64_t edit_index)
 {
     const struct msg_position *at = &lookup->at;
-    /* After the scan, the reader continues in the delete log from scan_index, and so gets the later edits there. But
-     * with a through_index, it may stop before the record of this edit. It would then miss the earlier edits of the
-     * message too, because the scan sees only the last one. */
+    /* The scan began at the log index scan_index. Afterwards the reader continues in the delete log from there, so a
+     * later edit can normally wait for its record.
+     *
+     * It cannot if the query has a limit (through_index is not 0). Suppose that a message was edited at 40 and 90, the
+     * scan began at 50, and the limit is 70. The scan sees only the edit at 90, and the delete log from 50 to 70 has
+     * neither. The reader would keep the text from before 40, so the scan must send the message. */
     bool is_sent_after_scan = edit_index > at->scan_index && lookup->query->through_index == 0;
     bool is_needed = edit_index > at->index && !is_sent_after_scan;
     lookup->bytes += sizeof(struct range); /* the row that was read counts even if nothing is sent */
@@ -384,6 +387,7 @@ static enum err read_records(struct changes_lookup *lookup, struct why *why)
         if (lookup->change->more)
             break;
 
+        /* The range in the record of an edit is the seq of the edited message. */
         if (delete_is_edit(&row->origin) && row->ranges_count > 0)
             err = add_edited_message(lookup, row->ranges[0].start, row->log_index);
         else if (!record_is_note(row)) /* a note has deleted nothing */
@@ -414,15 +418,17 @@ static enum err add_unrecorded_deletes(struct changes_lookup *lookup, struct why
     if (!may_have_deletes_or_edits(lookup))
         return OK;
 
-    /* A reader below the floor needs a scan. A complete scan raises the reader's log index, so ask again afterwards
-     * whether deletes can be missing. */
+    /* If the reader's log index is below the floor, records that it needs may be gone, so scan the channel instead.
+     * Stop after that if the answer is full. Also stop if the scan has moved the reader's log index past the channel's
+     * last delete or edit. */
     enum err err = load_slot_state(lookup, why);
     if (err == OK && lookup->state.floor.index > lookup->at.index)
         err = scan_deleted_and_edited(lookup, why);
     if (err != OK || lookup->change->more || !may_have_deletes_or_edits(lookup))
         return err;
 
-    /* The delete log must supply what has happened during the scan. If it no longer can, the next query scans again. */
+    /* A scan can take many queries, and leaves the reader at the log index at which it began. If the floor has passed
+     * that index meanwhile, records may be missing again. Set `more`, so that the next query starts another scan. */
     if (lookup->state.floor.index > lookup->at.index) {
         lookup->change->more = true;
         return OK;
@@ -596,6 +602,8 @@ static enum err finish_answer(struct changes_lookup *lookup, const struct msg_re
 static enum err read_changes(struct changes_lookup *lookup, const struct msg_reader *reader, struct why *why)
 {
     enum err err = view_load_bounds(&lookup->view, why);
+
+    /* A reader that has given only a log index needs the matching seq. A new reader (history 0) starts at seq 0. */
     if (err == OK && reader->is_by_index && reader->position.history != 0)
         err = derive_seq_from_index(lookup, why);
 
