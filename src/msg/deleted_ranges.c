@@ -101,9 +101,9 @@ enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_v
     /* The channel row has copies of the longest and of the first deleted range, so passing them needs no read. */
     seq = MIN(seq, row->last_seq);
     bool is_in_longest = seq >= row->longest_deleted.start && seq <= row->longest_deleted.end;
-    if (is_in_longest && seq > 0)
+    if (is_in_longest && seq > 0) /* a channel without deletes has the range 0 to 0 here */
         seq = row->longest_deleted.start - 1;
-    if (seq <= row->first_deleted_end)
+    if (seq <= row->first_deleted_end) /* all seqs from 1 to there are deleted */
         return ERR_NOT_FOUND;
 
     err = read_message(rows, seq, value, ret);

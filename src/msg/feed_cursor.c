@@ -121,7 +121,7 @@ void feed_scan_fields(struct codec *codec, struct feed_scan *scan)
 void feed_cursor_encode(struct buf *buf, const struct feed_cursor *cursor)
 {
     struct codec codec = codec_writer(buf);
-    struct feed_cursor copy = *cursor;
+    struct feed_cursor copy = *cursor; /* the *_fields functions also decode, and so take no const pointer */
     size_t start = buf->len;
 
     buf_put_u8(buf, VERSION);

@@ -145,9 +145,12 @@ void users_clear_caches(struct msg *msg)
 
 void users_begin_entry(struct msg *msg)
 {
-    msg->handled_head = NULL;
-    if (msg->known_users == NULL || msg->users_batch_no == msg->batch_no)
-        return; /* keep known_users while it has rows that are not in the store yet */
+    msg->handled_head = NULL; /* this entry has handled no (channel, user) pair yet */
+
+    /* A read of the store would miss a user row that is still in the open batch, so known_users must keep it. */
+    bool batch_has_user_rows = msg->users_batch_no == msg->batch_no;
+    if (msg->known_users == NULL || batch_has_user_rows)
+        return;
 
     /* The store has all known rows. Keep only the hashes of those that a message need not write again. */
     for (const struct known_user *at = msg->last_known; at != NULL; at = at->next)

@@ -16,7 +16,7 @@
 
 #include "msg/backup/merging.h"
 
-/* Marks the seqs from after + 1 to end_seq as deleted, unless there are none: writes their deleted range, and updates
+/* Marks the seqs after after_seq up to end_seq as deleted, if there are any: writes their deleted range, and updates
  * the digest and channel->row. The range counts as having had no messages, so the running totals are the same at
  * both of its edges. */
 static void put_deleted_gap(struct msg_merge *merge, struct listed_channel *channel, uint64_t after_seq,
@@ -30,7 +30,8 @@ static void put_deleted_gap(struct msg_merge *merge, struct listed_channel *chan
 
     /* Deleted ranges must not touch, so extend the previous one if it ends here. Its old hash then leaves the
      * digest. */
-    if (after_seq > 0 && last_range->end == after_seq)
+    bool has_previous_range = last_range->end != 0;
+    if (has_previous_range && last_range->end == after_seq)
         merge_sub_hash(merge, row_deleted_hash(slot, channel->name, last_range));
     else
         *last_range =
@@ -278,7 +279,7 @@ static enum err finish_channel(struct msg_merge *merge, const struct store_snaps
 
 enum err channels_finish(struct msg_merge *merge, struct why *why)
 {
-    assert(merge->undo != NULL || merge->result.returned == 0);
+    assert(merge->undo != NULL || merge->result.returned == 0); /* only an undo brings deleted messages back */
 
     struct store_snapshot *snapshot = store_snapshot_new(merge->options.store);
     bool has_lost = false;

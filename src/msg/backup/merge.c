@@ -150,9 +150,10 @@ static enum err take_message(struct msg_merge *merge, const struct backup_row *r
     /* The slot does not need the message. But it may be a deleted one that the undo brings back. */
     if (merge->undo == NULL || merge->source == merge->decider)
         return OK;
-    enum err err = undo_admit(merge, row, &channel, why);
-    if (err == OK && channel != NULL) {
-        merged_of(merge, channel)->has_returned = true;
+    struct listed_channel *returns_to = NULL;
+    enum err err = undo_admit(merge, row, &returns_to, why);
+    if (err == OK && returns_to != NULL) {
+        merged_of(merge, returns_to)->has_returned = true;
         put_message(merge, row);
     }
     return err;
@@ -291,12 +292,14 @@ static bool is_same_channel(struct msg_merge *merge, struct channel name)
 static enum err take_record(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct store_row *decoded = &row->decoded;
-    if (decoded->number > merge->complete_after || floor_removes(merge->state.floor, &decoded->record))
+    /* Newer sources have supplied all records after the log index complete_after. */
+    uint64_t log_index = decoded->number;
+    if (log_index > merge->complete_after || floor_removes(merge->state.floor, &decoded->record))
         return OK;
 
     /* Copy the record only if no newer source has supplied it. */
     struct row_delete_record stored;
-    enum err err = store_get_delete_record(merge->options.store, /* snapshot */ NULL, decoded->slot, decoded->number,
+    enum err err = store_get_delete_record(merge->options.store, /* snapshot */ NULL, decoded->slot, log_index,
                                            &merge->value, &stored);
     if (err != ERR_NOT_FOUND)
         return merge_fault(merge, err, why);

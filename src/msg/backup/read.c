@@ -628,11 +628,11 @@ enum err msg_backup_next(struct msg_backup *backup, struct bytes *ret_rows, bool
 
         /* The section is complete. Move the cursor to the start of the next one. */
         backup->section++;
-        backup->sending = backup->changed;
+        backup->sending = backup->changed; /* for SECTION_MESSAGES, which starts at the first changed channel */
         writer->at.number = 0;
         writer->at.key_len = 0;
         if (backup->section == SECTION_USERS && backup->since != 0)
-            skip_to_user_rows(backup);
+            skip_to_user_rows(backup); /* SECTION_JOBS has already sent the jobs */
     }
     assert(backup->ahead == NULL); /* no iterator stays open between two calls */
 

@@ -269,7 +269,10 @@ static enum err check_all_found(struct msg_merge *merge, struct why *why)
 
     if (!has_unknown)
         return OK;
-    if (index > 0 && index <= merge->state.floor.index)
+
+    /* No record ever had the log index 0, so such an id is simply wrong. */
+    bool may_have_expired = index > 0 && index <= merge->state.floor.index;
+    if (may_have_expired)
         return why_set(why, ERR_NOT_FOUND,
                        "the delete log no longer has a record %u-%" PRIu64 ", so it cannot be undone", slot, index);
     return why_set(why, ERR_NOT_FOUND,

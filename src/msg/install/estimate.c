@@ -61,8 +61,10 @@ static enum err measure_messages_from(struct estimate *estimate, uint64_t first,
 
     /* The bytes from `first` on are the channel's running total minus the total before `first`. The total in `row`
      * includes that message itself, with the size that it had before any edit. */
+    uint64_t unedited_payload_bytes = row.body.payload.len - row.edit.excess.bytes;
+    uint64_t bytes_before_first = row.totals.bytes - unedited_payload_bytes;
+    uint64_t bytes = view->totals.bytes - bytes_before_first;
     uint64_t count = view->last_seq - first + 1;
-    uint64_t bytes = view->totals.bytes - (row.totals.bytes - row.body.payload.len + row.edit.excess.bytes);
 
     /* The totals include deleted messages, so subtract these. */
     if (view->row.deleted_count > 0) {

@@ -320,7 +320,7 @@ static enum err write_chunk(struct msg_sink *sink, const struct chunk_rows *rows
     enum err err = cursor_decode(rows->cursor, &cursor, why);
     if (err != OK)
         return bad_chunk_error(sink, "a damaged cursor", why);
-    if (sink->cursor.len != 0) {
+    if (sink->cursor.len != 0) { /* it is empty before the first chunk */
         err = cursor_decode(buf_bytes(&sink->cursor), &previous_cursor, why);
         if (err != OK)
             return err;

@@ -628,16 +628,19 @@ enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const st
  * row's channel that the merge will make, and discards their results:
  * - for the first deleted range from row->number on, which is the seq of the message or the start of the range;
  * - for the last message up to to_seq. */
-static enum err prefetch_channel(struct store *store, const struct store_row *row, uint64_t seq,
+static enum err prefetch_channel(struct store *store, const struct store_row *row, uint64_t to_seq,
                                  struct store_value *value)
 {
     struct store_iter *iter =
         store_iter_deleted(store, NULL, row->slot, row->channel, row->number, MSG_SEQ_MAX, /* descending */ false);
     (void)store_iter_next(iter);
     enum err err = store_iter_done(iter);
-    struct row_message existing;
-    return err == OK ? store_find_message_before(store, NULL, row->slot, row->channel, seq, value, &seq, &existing)
-                     : err;
+    if (err != OK)
+        return err;
+
+    uint64_t found_seq;
+    struct row_message found;
+    return store_find_message_before(store, NULL, row->slot, row->channel, to_seq, value, &found_seq, &found);
 }
 
 /* Reads into the store's cache what merging `row` needs because of edits. For an edited message, that is the version

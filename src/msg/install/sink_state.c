@@ -238,7 +238,7 @@ enum err msg_drop(struct msg *msg, uint32_t slot, struct bytes marker, struct st
 
     store_remove_slot_state(batch, slot);
     store_put_applied(batch, slot, &nothing_applied);
-    store_put_slot_value(batch, slot, STORE_SLOT_SINK, BYTES_NONE);
+    store_put_slot_value(batch, slot, STORE_SLOT_SINK, BYTES_NONE); /* removes the progress of any install */
     store_put_slot_value(batch, slot, STORE_SLOT_INSTALLING, marker);
     return OK;
 }

@@ -107,7 +107,7 @@ void msg_source_info(const struct msg_source *source, struct msg_source_info *re
 
 enum err msg_source_start(struct msg_source *source, enum msg_install_kind kind, uint64_t base, struct why *why)
 {
-    assert(source->kind == 0);
+    assert(source->kind == 0); /* a source is started only once */
     assert(kind == MSG_INSTALL_DELTA || kind == MSG_INSTALL_FULL);
     assert(kind == MSG_INSTALL_DELTA || base == 0);
     if (kind == MSG_INSTALL_DELTA && (base < source->first_base || base > source->applied.index)) {
@@ -346,7 +346,7 @@ static enum err read_cursor(const struct msg_source *source, struct bytes bytes,
 enum err msg_source_next(struct msg_source *source, struct bytes cursor, uint32_t max_rows, size_t max_bytes,
                          struct chunk_out *chunk, struct buf *ret_cursor, bool *ret_done, struct why *why)
 {
-    assert(source->kind != 0);
+    assert(source->kind != 0); /* msg_source_start was called */
     struct chunk_writer writer;
     enum err err = read_cursor(source, cursor, &writer.at, why);
     if (err != OK)

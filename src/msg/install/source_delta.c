@@ -652,18 +652,19 @@ enum err source_add_changes(struct chunk_writer *writer, struct why *why)
 {
     assert_delta_is_possible(writer->source);
     enum err err = OK;
-    if (writer->at.id_len != 0 && writer->at.part != PART_END)
+    bool cursor_has_channel = writer->at.id_len != 0;
+    bool last_chunk_ended_inside_channel = cursor_has_channel && writer->at.part != PART_END;
+    if (last_chunk_ended_inside_channel)
         err = continue_channel(writer, why);
 
     /* Each call of add_next_channels examines a limited number of channels, and the next call must continue after them.
      * writer->at cannot say where, because it moves only to channels that have changed: a long run of unchanged ones
      * would be examined forever. So a second cursor holds the name of the last channel that was examined. */
-    struct install_cursor after;
-    after.id_len = 0;
-    cursor_set_channel(&after, cursor_channel(&writer->at));
+    struct install_cursor last_examined;
+    cursor_set_channel(&last_examined, cursor_channel(&writer->at));
     bool more = true;
     while (err == OK && more && !writer->is_full)
-        err = add_next_channels(writer, &after, &more, why);
+        err = add_next_channels(writer, &last_examined, &more, why);
     return err;
 }
 

@@ -151,7 +151,10 @@ static enum err find_last_stored_by(struct view *view, uint64_t to, uint64_t ind
         if (err != OK && err != ERR_NOT_FOUND)
             return view_fault(view, err, "a message", probe_seq, why);
 
-        if (err == OK && message_id_log_index(message.message_id) > index) {
+        /* `message` is the last visible one up to probe_seq, and its id has the log index that stored it. If it is too
+         * new, so are all later ones. Otherwise it is the best result so far, and a better one lies above probe_seq. */
+        bool is_too_new = err == OK && message_id_log_index(message.message_id) > index;
+        if (is_too_new) {
             high = message.seq - 1;
         } else {
             *ret = err == OK ? message.seq : 0;
