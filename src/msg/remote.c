@@ -281,6 +281,7 @@ enum err msg_decode_queries(struct bytes bytes, struct arena *arena, const struc
     struct msg_query *queries = arena_zero(arena, count * sizeof(*queries));
     for (uint32_t i = 0; i < count && !codec.in.failed; i++) {
         bool is_known = query_fields(&codec, &queries[i]);
+        /* If the input has ended before the kind, the queries are malformed. That is reported below. */
         if (!is_known && !codec.in.failed)
             return why_set(why, ERR_NOT_SUPPORTED, "unknown kind of query: %u", queries[i].kind);
     }
@@ -515,6 +516,7 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
         return;
     case MSG_QUERY_CHANGES:
         changes_fields(codec, &answer->changes);
+        /* The query names at least one channel, so a successful answer cannot be empty. */
         codec_check(codec, answer->err != OK || answer->changes.count > 0);
         return;
     case MSG_QUERY_SELECTED:

@@ -80,6 +80,7 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
         if (count == capacity)
             channels = arena_grow(arena, channels, count, &capacity, sizeof(*channels));
         err = view_load_row(view, store_iter_channel(iter), store_iter_channel_row(iter), why);
+        /* If the last message is damaged, the query may accept the channel as it was before that message. */
         if (err == ERR_CORRUPT && query->takes_damaged)
             err = view_load_readable(view, why);
         if (err == OK) {

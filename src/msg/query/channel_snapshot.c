@@ -62,7 +62,9 @@ enum err view_load_row(struct view *view, struct channel channel, const struct r
 
 enum err view_load_readable(struct view *view, struct why *why)
 {
-    /* A binary search for the highest seq from which a backward search finds no damaged row. */
+    /* Asking the store for the last message at or before a seq fails if that message is damaged. If 1-7 can be read
+     * and the last message, 8, cannot, it succeeds up to seq 7 and fails for every seq from 8 on. Find that border by
+     * binary search. */
     uint64_t readable_seq = 0, damaged_seq = MSG_SEQ_MAX;
     struct found_message last = {0};
     while (damaged_seq - readable_seq > 1) {
@@ -107,6 +109,7 @@ enum err view_move(struct view *view, struct channel channel, struct why *why)
 
 bool view_move_cached(struct view *view, struct msg *msg, struct channel channel)
 {
+    /* The cache changes while the snapshot does not. `version` tells head_copy which state the snapshot has. */
     struct head_version version = {view->heads_epoch, view->applied.index};
     struct found_message last;
     if (!head_copy(msg, view->slot, channel, version, &view->value.raw, &view->row, &last))
@@ -144,8 +147,9 @@ enum err view_open(struct msg *msg, struct channel channel, struct view *ret, st
 
 enum err view_open_slot(struct msg *msg, uint32_t slot, struct view *ret, struct why *why)
 {
-    /* The epoch of the cache of heads rises when the rows of a slot are replaced. Read it before the snapshot is taken,
-     * so that view_move_cached notices each replacement after the snapshot. */
+    /* view_move_cached may later take a channel's state from the cache instead of the snapshot. That would be wrong if
+     * the slot's rows were replaced as a whole in between. Each replacement raises heads_epoch, so remember its value.
+     * Read it before taking the snapshot, or a replacement between the two steps would go unnoticed. */
     *ret = (struct view){.store = msg->store, .slot = slot, .heads_epoch = atomic_load(&msg->heads_epoch)};
     ret->snapshot = store_snapshot_new(msg->store);
     store_value_init(&ret->value);
@@ -259,8 +263,9 @@ enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *
     if (is_cheap_to_count(view, range.start))
         return view_count(view, range, ret, ranges_read, why);
 
-    /* Count up to the deleted range at which the limit is reached. At least one message lies between two deleted
-     * ranges, so a count that stops early is at least MSG_UNREAD_EXACT. */
+    /* An exact count could read too many deleted ranges. So cut `range` short after more than MSG_UNREAD_EXACT of them,
+     * and count only that part. At least one message lies between two deleted ranges, so that part has at least
+     * MSG_UNREAD_EXACT messages. */
     uint64_t deleted_seqs = 0, ranges_count = 0;
     struct store_iter *iter = rows_iter_deleted(view_rows(view), range.start, range.end, /* descending */ false);
     while (store_iter_next(iter)) {
@@ -283,7 +288,8 @@ enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *
 enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_t time_ms, uint64_t *ret_seq,
                           struct why *why)
 {
-    /* The timestamps of a channel never decrease, so a binary search works. */
+    /* The timestamps of a channel never decrease, so a binary search works. The seq in the middle may be deleted, and
+     * then has no timestamp. So each round tests the last visible message at or before the middle. */
     uint64_t low = MAX(from, view->first_seq), high = to, found_seq = 0;
     while (low <= high && high != 0) {
         uint64_t middle = low + (high - low) / 2;

@@ -182,6 +182,8 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
     }
     walk->exists = err == OK;
 
+    /* Skipped seqs never had a message, for example because a restore continued after them. They are stored as deleted
+     * ranges, so deleted_count must include them. */
     uint64_t skipped_seqs = skipped_in(walk->row.skipped, (struct range){1, MSG_SEQ_MAX});
     if (skipped_seqs > walk->row.deleted_count)
         report_inconsistency(check, walk->channel, "%" PRIu64 " skipped seqs", skipped_seqs);
@@ -243,11 +245,13 @@ static void walk_edit(struct row_check *check, struct channel_check_walk *walk, 
     if (edit->log_index > walk->row.log_index)
         report_inconsistency(check, walk->channel, "the edit of message %" PRIu64 " is above the channel row", seq);
 
-    /* The running totals count a message as it was first stored, but the caller adds its current version. So take out
-     * the difference. An edit also subtracts that difference from deleted_bytes in the channel row, so that
-     * totals.bytes - deleted_bytes stays the size of the channel. */
+    /* Suppose that an edit has grown a message from 10 to 14 bytes: its excess is 4. The stored running totals still
+     * count 10, but the caller will add the current 14 to walk->totals. Subtract the excess, so that the two agree. */
     walk->totals.bytes -= edit->excess.bytes;
     walk->totals.digest = hash128_sub(walk->totals.digest, edit->excess.digest);
+
+    /* The size of a channel is totals.bytes - deleted_bytes. To raise it by those 4 bytes, the edit has lowered
+     * deleted_bytes in the channel row. Do the same here, because end_walk compares the two. */
     walk->deleted_bytes -= edit->excess.bytes;
     walk->edited_count++;
     check->edited_messages++;
@@ -324,7 +328,8 @@ static enum err end_walk(struct row_check *check, struct channel_check_walk *wal
     return err == OK ? OK : read_error(check, err, "deleted ranges", why);
 }
 
-/* Checks that the index of users has a valid row for the sender of message `seq`. */
+/* Checks that the index of users leads to message `seq`, if it has a sender. The sender's row for this channel must
+ * exist, must begin at or before seq, and must not be marked as idle, which means that the user has no message left. */
 static enum err check_sender_row(struct row_check *check, struct channel channel, uint64_t seq, struct bytes from_uid,
                                  struct why *why)
 {
@@ -524,8 +529,8 @@ static enum err check_index(struct row_check *check, struct store_iter *iter, ui
 /* Adds the delete records to the digest, and checks them against the floor and the applied index. */
 static enum err check_delete_log(struct row_check *check, const struct slot_state *state, struct why *why)
 {
-    /* The floor removes most records, but keeps those of the deletes that clients have requested for longer. It stores
-     * their number, which must match. */
+    /* Records at or below the floor are normally removed. But those of deletes that a client has requested can be kept
+     * longer. Count them, to verify the stored count, state->floor.kept_count. */
     uint64_t kept_count = 0;
     enum err err = OK;
     struct store_iter *iter =

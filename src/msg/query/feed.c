@@ -95,9 +95,10 @@ static bool has_edit(const struct feed_walk *walk, uint64_t message_id)
     return false;
 }
 
-/* Adds the event for the delete record of an edit: the current version of the message, or a delete if the message is
- * gone. This cannot be left to a later record about the same message: a reader whose progress has passed this edit must
- * no longer hold the old text. */
+/* Tells the reader that message `seq` was edited, by an event with its current version.
+ *
+ * If the message was deleted after the edit, there is no version to send. The record of that delete comes later, maybe
+ * in another query, and until then the reader would keep the text that the edit has replaced. So send a delete now. */
 static enum err add_edit(struct feed_walk *walk, struct channel channel, uint64_t seq, struct why *why)
 {
     struct view *view = &walk->view;
@@ -225,6 +226,8 @@ static enum err follow_messages(struct feed_walk *walk, const struct recent_chan
 
     for (uint32_t i = 0; i < change->count && !is_full(walk); i++) {
         struct row_message row;
+
+        /* The previous query may have stopped within this change. Message ids ascend, and sent_id is its last one. */
         if (message_id_at(walk, change, i) <= walk->progress.sent_id)
             continue;
         walk->progress.sent_id = message_id_at(walk, change, i);
@@ -341,7 +344,8 @@ struct channel_batch {
     uint32_t count;
 };
 
-/* Lists the next channels of the scan, at most max_items, each as a reader for msg_get_changes. */
+/* Lists the next channels of the scan, at most max_items. For each one it fills a struct msg_reader, which names the
+ * channel and the position after which its changes are wanted. The caller passes these to msg_get_changes. */
 static enum err list_batch(struct feed_walk *walk, struct channel_batch *ret, struct why *why)
 {
     const struct feed_query *query = walk->query;
@@ -350,13 +354,15 @@ static enum err list_batch(struct feed_walk *walk, struct channel_batch *ret, st
     ret->numbers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->numbers));
     ret->count = 0;
 
-    /* The previous query may have stopped within a channel: scan.position is then set. That channel comes first. */
+    /* progress->at is the last channel of the previous query. If only a part of its changes has fit, scan.position says
+     * where to continue, and that channel comes first. Otherwise the position is all zero, including `history`. */
     if (progress->at.id.len > 0 && progress->scan.position.history != 0) {
         ret->readers[0] =
             (struct msg_reader){.channel = copy_channel(walk, progress->at), .position = progress->scan.position};
         ret->numbers[ret->count++] = progress->scan.number;
     }
 
+    /* In the later channels, the reader needs all changes after its log index. Its seqs there are not known. */
     struct store_iter *iter = open_channels(walk, query->filter, progress->at);
     while (ret->count < query->max_items && store_iter_next(iter)) {
         ret->readers[ret->count] = (struct msg_reader){.channel = copy_channel(walk, store_iter_channel(iter)),
@@ -383,6 +389,7 @@ static void add_channel_events(struct feed_walk *walk, struct channel channel, u
     for (uint32_t i = 0; i < change->messages_count; i++)
         add_event(walk, (struct feed_event){FEED_MESSAGE, channel, number, .message = &change->messages[i]});
 
+    /* The next query continues within this channel if it has more changes. A zero position means: after it. */
     walk->progress.at = channel;
     walk->progress.scan.number = number;
     walk->progress.scan.position = change->more ? change->next : (struct msg_position){0};
@@ -394,6 +401,9 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
     const struct feed_query *query = walk->query;
     struct feed_scan *scan = &walk->progress.scan;
     struct channel_batch batch;
+
+    /* A client's cursor has only the number of the channel at which the scan stands. Channels are listed by name, so
+     * look the name up. The number 0 means that the phase has just begun. */
     bool lacks_name = scan->number != 0 && walk->progress.at.id.len == 0;
     enum err err = lacks_name ? find_scan_channel_name(walk, why) : OK;
     if (err == OK)
@@ -437,8 +447,8 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
  * channels from a feed with another filter. */
 static enum err list_numbers(struct feed_walk *walk, struct buf *ret, struct why *why)
 {
-    /* A channel number has the form of a message id of slot 0, with the log index at which the channel was created.
-     * So all numbers are below the first id of the next entry. */
+    /* A channel number is built like a message id, from slot 0 and the log index of the entry that has created the
+     * channel. The sentinel is the lowest number that the next entry could assign. */
     uint64_t sentinel = message_id_of(0, walk->view.applied.index + 1, 0);
     struct store_iter *iter =
         open_channels(walk, (struct feed_filter){.type = CHANNEL_TYPE_ANY}, /* after */ (struct channel){0});

@@ -258,8 +258,8 @@ static int compare_names(const void *left, const void *right)
     return bytes_compare(*(const struct bytes *)left, *(const struct bytes *)right);
 }
 
-/* Adds the messages of any sender with one of these client_msg_nos. The key of a dedup row depends on the sender, so
- * this searches the messages of the channel, the newest first. */
+/* Adds the messages of any sender whose client_msg_no is in query->names. A dedup row cannot be looked up without
+ * knowing the sender, so this reads the messages of the channel instead, the newest first. */
 static enum err pick_from_rows(struct picker *picker, const struct msg_query *query, struct why *why)
 {
     struct view *view = picker->view;

@@ -195,8 +195,9 @@ static void make_commands(const struct forget_planner *planner, struct msg_forge
             continue;
         }
 
-        /* A command removes the rows of the users that it names. If they do not all fit, a later plan must find the
-         * channel again, through the row of the selected user. So only the last command names that user. */
+        /* A command removes the user rows of the users that it names. If the channel has too many users for one
+         * command, a later plan must remove the rest. That plan finds the channel through the row of the selected user,
+         * so this row must go last: name that user only when all others fit. */
         if (candidate->selected_user.len > 0 && !candidate->has_more_users)
             add_user(planner->arena, candidate, candidate->selected_user);
         commands[ret->count++] = (struct command_forget){.channel = candidate->channel,

@@ -97,9 +97,11 @@ static struct msg_delete_job item_from_row(uint32_t slot, const struct row_delet
 /* The first delete of a job follows soon after its beginning. A search for it reads at most this many records. */
 enum { FIRST_DELETE_SEARCH_MAX = 64 };
 
-/* For an ended job that had selected one channel id: finds that id again, and sets item->recorded_channel_id. It tells
- * which consumers must confirm the job. The job itself has lost the id ("withheld"), because it can be personal data.
- * But its delete records have it until the channel is removed. */
+/* Sets item->recorded_channel_id for an ended job that had selected a single channel by its id.
+ *
+ * The id is needed to tell which consumers must confirm the job. But it can be personal data, so the row of an ended
+ * job no longer has it; a bit in selection.withheld says that there was one. The job's delete records keep the id until
+ * the channel is removed, so take it from the first of them. */
 static enum err find_recorded_channel(struct job_source source, struct msg_delete_job *item)
 {
     if ((item->selection.withheld & SELECTION_CHANNEL_ID) == 0 || item->deletes == 0)
@@ -184,6 +186,9 @@ static struct msg_delete_job describe_job(struct job_page_search *listing, const
     if (row->state != DELETE_JOB_RUNNING) {
         item.is_applied_everywhere = row->ended_index <= listing->proven.applied;
         item.is_purged_everywhere = row->ended_index <= proven_purged(listing->proven, purge_scope_of(row->erases));
+
+        /* The slot keeps the history of clients' deletes only above floor.requested. A job that has ended earlier
+         * is kept only because of a block or a legal hold. */
         item.is_old = row->ended_index <= listing->floor.requested;
         if (listing->err == OK)
             listing->err = find_recorded_channel(listing->source, &item);
@@ -250,6 +255,7 @@ static bool is_listed(struct job_page_search *listing, const struct row_delete_j
     case MSG_JOBS_UNAPPLIED:
         return !item.is_applied_everywhere && (is_running || is_finished);
     case MSG_JOBS_OPEN:
+        /* A job is open while it runs, may be missing in another slot (is_partial), or waits to be settled. */
         return is_running || row->is_partial || (is_finished && !is_settled);
     default: /* the other lists have every job that their iterator or index supplies */
         return true;
@@ -274,7 +280,8 @@ static void examine_job(struct job_page_search *listing, struct row_delete_job r
     }
 }
 
-/* Answers MSG_JOBS_NEWEST. In this list, the place of a job is the log index at which it began. */
+/* Fills a page of the list of all jobs, newest first (MSG_JOBS_NEWEST). The place of a job in this list has only a
+ * `major` part: the log index at which the job began. query->below is where the previous page has ended. */
 static enum err list_newest(struct job_page_search *listing)
 {
     struct job_source source = listing->source;
@@ -514,9 +521,11 @@ struct old_jobs {
     uint32_t examined_count;
 };
 
-/* The visitor of msg_find_old_jobs. A job is old if it last changed before young_ms, and young if it changed between
- * then and now. Notes an old job in last_old_index, and stops the walk at the first young one. A job that is dated in
- * the future, because a clock was wrong, is passed over: it counts as old once a later one is old. */
+/* The visitor of msg_find_old_jobs, which looks for the log index up to which ended jobs are old enough to be removed.
+ * It gets the jobs in the log order of their last changes, and acts on the time of that change:
+ * - before young_ms: the job is old, and last_old_index advances to it;
+ * - from young_ms to now_ms: the job is young and must stay, so the walk stops;
+ * - after now_ms: a clock was wrong. Stopping would keep all later jobs until that time, so the walk goes on. */
 static bool note_if_old(void *arg, const struct row_delete_job *row)
 {
     struct old_jobs *old = arg;
@@ -633,8 +642,9 @@ enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query
     struct msg_proven proven = {0};
     enum err err = slot_read_proven(msg->store, /* snapshot */ NULL, query->slot, &proven, /* why */ NULL);
 
-    /* A client may still be waiting for a certificate of erasure whose proof is recent. So search with long_proven,
-     * which is what the slot had proven before its recent proofs. */
+    /* A client can fetch a certificate only after the purge is proven, and needs some time to do so. So an entry with a
+     * recent proof must be found just like one without a proof. To that end, both searches below use long_proven: what
+     * the slot had proven before its recent proofs. */
     struct msg_proven long_proven = proven;
     if (err == OK)
         err = ignore_recent_proofs(msg->store, query, PURGE_ERASURES, &long_proven.erased);
@@ -673,8 +683,10 @@ static bool note_first_job(void *arg, const struct row_delete_job *row)
 {
     struct first_entry *first = arg;
     first->index = row->changed_index;
-    /* A job normally waits for its proof since it began. But if its end is proven, only a later change of its row
-     * waits, such as the end of a block. That can be years later, so count from there. */
+    
+    /* job_ms tells since when the job has waited for a proof: normally since it began. But the row of a job whose end
+     * was proven long ago can change again, for example when its user is unblocked. Counting from the beginning would
+     * then report a wait of perhaps years, so count from that change. */
     uint64_t since_ms = row->ended_index > first->proven_index ? row->began_ms : row->changed_ms;
     first->job_ms = MAX(since_ms, 1); /* 0 would mean that there is no job */
     return false;
@@ -713,8 +725,8 @@ enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *
     if (err == OK)
         err = find_first_above(source, state.floor, state.proven.applied, &unapplied);
 
-    /* Normally the first record above proven.purged is the first unpurged delete. But records can leave the delete log
-     * before they are purged. Then assume that the very next entry was such a delete. */
+    /* Normally the delete log shows the first unpurged delete. But if the floor has passed proven.purged, the records
+     * between the two may be gone, and any of those entries may have been a delete. Then report the first of them. */
     if (state.floor.index > state.proven.purged)
         unpurged.index = state.proven.purged + 1;
     else if (err == OK)

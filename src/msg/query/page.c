@@ -353,8 +353,9 @@ static enum err find_descending_end(struct pager *pager, uint64_t *ret_low, uint
     return close_pager(pager, OK, why);
 }
 
-/* Fills a descending page. If max_bytes allows it, reads the messages in ascending order, and leaves *pager as an
- * ascending pager; fill_page then reverses them. */
+/* Fills a page with the newest messages of the window. Reading forwards is faster, so this finds the lowest seq of the
+ * page and tries to read upwards from there. On return, pager->descending tells in which order the messages were
+ * collected; the caller must put them in the order that it needs. */
 static enum err run_descending(struct pager *pager, struct why *why)
 {
     uint64_t low_seq = 1, next_seq = 0;
@@ -395,7 +396,9 @@ static enum err find_window_end(struct pager *pager, uint64_t until_ms, uint64_t
     if (err != OK)
         return err;
 
-    /* Deleted seqs have no timestamp, so the window includes those that follow its last message. */
+    /* Deleted seqs have no timestamp, so the window includes those that follow its last message. If 5 is the last
+     * message in time and 6-8 are deleted, it ends at 8. If no message is in time (seq 0), only the deleted seqs at the
+     * start of the window remain. */
     *ret_to = pager->to;
     uint64_t next_seq = last_in_time_seq != 0 ? last_in_time_seq + 1 : pager->from;
     while (next_seq <= pager->to) {
@@ -497,6 +500,7 @@ enum err view_get_page(struct view *view, const struct msg_page_query *query, st
     struct pager pager = {
         .view = view,
         .arena = arena,
+        /* `newest` also takes the messages from the end of the window, but may return them in ascending order. */
         .descending = query->descending || query->newest,
         .from = query->from_seq != 0 ? query->from_seq : 1,
         .to = query->to_seq != 0 && query->to_seq < view->last_seq ? query->to_seq : view->last_seq,

@@ -223,8 +223,9 @@ static struct delete_demand demand_of_keep_or_before(const struct view *view, co
     return demand;
 }
 
-/* Completes a `keep` or `before` delete, whose range so far begins at the first visible message. Sets *ret to its
- * demand. Replaces the preview's ranges if the request has a plan, or is an erase. */
+/* The second step for a request "keep the newest N" or "delete before a time". The first step has put the visible
+ * messages to delete into the preview, as at most one range. This sets *ret to the request's demand. It then replaces
+ * that range in two cases: if the request brings its own ranges, and if it erases. */
 static enum err complete_keep_or_before(struct preview *preview, const struct msg_delete_request *request,
                                         struct delete_demand *ret, struct why *why)
 {
@@ -245,8 +246,9 @@ static enum err complete_keep_or_before(struct preview *preview, const struct ms
     return seq_before_kept == 0 ? OK : add_range(preview, 1, seq_before_kept, /* clamp */ false, why);
 }
 
-/* For a channel without seqs, which may be a forgotten one: sets *ret to the request's demand if the channel's seal
- * does not cover it yet (store/forgotten.h). Otherwise leaves *ret unchanged. */
+/* A channel without seqs may have had messages before it was forgotten. The request deletes nothing there, but its
+ * demand must still be recorded in the seal, so that an undo does not bring those messages back (store/forgotten.h).
+ * Sets *ret to the demand if recording it would change the seal. Otherwise leaves *ret unchanged. */
 static enum err find_demand_of_forgotten(const struct view *view, const struct msg_delete_request *request,
                                          struct delete_demand *ret, struct why *why)
 {
@@ -310,13 +312,14 @@ static enum err preview_delete(struct view *view, const struct msg_delete_reques
 
     if (err == ERR_END_BEYOND_LAST) { /* not a failure of the query: the result reports the last seq */
         *ret = (struct msg_delete_result){.err = err, .last_seq = view->last_seq};
-        /* A refused request leaves no demand, which would keep an undo from bringing messages back. */
+        /* A demand keeps an undo from bringing messages back. A refused request must not have that effect. */
         demand = (struct delete_demand){0};
         err = OK;
     } else if (err == OK) {
         err = fill_result(&preview, ret, why);
     }
 
+    /* A channel without seqs may be a forgotten one. The demand then concerns the messages that it once had. */
     if (err == OK && view->last_seq == 0)
         err = find_demand_of_forgotten(view, request, &demand, why);
     ret->demand = demand;

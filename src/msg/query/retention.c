@@ -89,8 +89,10 @@ static void plan_delete(struct limits_plan *plan, uint64_t through_seq, const ch
 
     plan->through_seq = through_seq;
     plan->reason = reason;
-    /* Another delete can shrink the channel before this one is applied. So a delete by size applies only while the
-     * channel has at least its current size. 0 means no such condition. */
+    
+    /* Another delete can shrink the channel before this one is applied. A delete by size would then remove messages
+     * that are within the limit. So the command carries the current size in planned_for, and has no effect if the
+     * channel has become smaller. 0 means no such condition. */
     plan->planned_for.messages = is_by_size ? visible_count(plan->view) : 0;
     plan->planned_for.bytes = is_by_size ? visible_bytes(plan->view) : 0;
 }
@@ -141,8 +143,8 @@ static enum err plan_max_age(struct limits_plan *plan, struct why *why)
 }
 
 /* Finds by binary search the lowest seq in [from, to] such that the messages in [from, seq] have at least `bytes`
- * payload bytes. No message in [from, to] may be deleted. total_before is the running total of bytes at seq from -
- * 1. */
+ * payload bytes. [from, to] must be a "run": none of its messages is deleted or edited, so the running totals give
+ * their sizes. total_before is the running total of bytes just before `from`. */
 static enum err find_in_run(struct view *view, uint64_t from, uint64_t to, uint64_t total_before, uint64_t bytes,
                             uint64_t *ret_seq, struct why *why)
 {
@@ -451,6 +453,7 @@ static bool check_ttl_row(void *arg, const struct row_ttl *row)
     uint64_t ttl_ms = row->ttl_s * UINT64_C(1000);
     uint64_t timestamp_ms = row->expires_ms - ttl_ms;
 
+    /* The next check must begin at the first row that this one sees, because that row may still be there. */
     due->ttl_from_ms = MIN(due->ttl_from_ms, row->expires_ms);
     if (row->expires_ms >= now_ms) { /* not expired yet, and neither are the later rows */
         due->due_ms = MIN(due->due_ms, row->expires_ms + retention_grace_ms(ttl_ms) + 1);
@@ -476,13 +479,15 @@ static bool check_ttl_row(void *arg, const struct row_ttl *row)
         drop_ttl(walk, row);
     } else if (walk->err == OK) {
         ranges_add(&walk->seqs, row->seq, row->seq);
+        /* The collected messages are deleted together, as soon as one of them is past its grace period. */
         walk->is_due |= check_due(now_ms, timestamp_ms, ttl_ms, &due->due_ms);
     }
     return walk->err == OK;
 }
 
 /* Adds a delete for the messages of the view's channel whose ttl has expired, and lowers the time of its next check.
- * Their ttl rows are dropped by that check, when it is certain that the messages are gone. */
+ * The ttl rows of these messages stay for now: if the delete failed, messages without them would never expire. A later
+ * check drops the rows when it finds the messages deleted. */
 static enum err check_ttls(struct checker *checker, struct msg_expired_channel *item, struct why *why)
 {
     const struct view *view = &checker->view;
@@ -502,7 +507,8 @@ static enum err check_ttls(struct checker *checker, struct msg_expired_channel *
     if (walk.is_due && walk.seqs.count > 0)
         add_delete(checker, item, walk.seqs.items, walk.seqs.count, DELETE_REASON_TTL);
 
-    /* A delete of so many ranges may be applied only in part, so check again at once: ttl_from_ms is in the past. */
+    /* A delete of so many ranges may be applied only in part, so the channel must be checked again at once. Any due
+     * time in the past does that. ttl_from_ms is one, because the first row has expired. */
     if (walk.is_due && walk.seqs.count > WHOLE_DELETE_RANGES)
         item->due.due_ms = MIN(item->due.due_ms, item->due.ttl_from_ms);
     ranges_done(&walk.seqs);
@@ -536,7 +542,8 @@ static enum err check_channel(struct checker *checker, struct msg_expired_channe
     else if (err == OK)
         err = note_damage(item, check_ttls(checker, item, why));
 
-    /* After a command, the next check follows in MSG_AGAIN_MS, unless work is already waiting. */
+    /* The commands will change the channel, so it needs another check soon. Wait MSG_AGAIN_MS, so that one delete
+     * covers many sends. But keep a due time that has passed already: it means that this check has left work undone. */
     if (item->commands_count > 0 && item->due.due_ms > checker->query->now_ms)
         item->due.due_ms = checker->query->now_ms + MSG_AGAIN_MS;
     return err;
@@ -740,8 +747,8 @@ static bool count_ttl(void *arg, const struct row_ttl *row)
     if (row->expires_ms >= lift->query->now_ms)
         return false;
 
-    /* At the limit of one query, stop. The next query continues at a time of expiry, so stop only where that time
-     * changes. */
+    /* A query reads about SCAN_ROWS rows. The next one continues with all rows that expire at stop_ms or later. A stop
+     * between two rows with the same time would count the first of them twice, so go on until the time changes. */
     if (lift->ttls >= SCAN_ROWS && row->expires_ms != count->last_ms) {
         count->stop_ms = row->expires_ms;
         return false;
@@ -749,8 +756,8 @@ static bool count_ttl(void *arg, const struct row_ttl *row)
     lift->ttls++;
     count->last_ms = row->expires_ms;
 
-    /* Leave out a message that the limits delete, and one that is deleted already, whose row the index keeps. The
-     * deleted range that was found last often saves a search. */
+    /* The messages up to through_seq were already counted for the channel's limits. A deleted message can still have a
+     * ttl row, and must not count either. Try the deleted range of an earlier row first, to save a search. */
     bool is_gone =
         row->seq <= count->through_seq || (row->seq >= count->deleted.start && row->seq <= count->deleted.end);
     if (!is_gone)
@@ -763,6 +770,7 @@ static bool count_ttl(void *arg, const struct row_ttl *row)
  * A real check spares a freshly imported channel for a while (protects_imports). This count does not, because those
  * messages would still be deleted later.
  *
+ * reads_ttls is false if the channel is known to have no ttl rows.
  * `place` is zero unless an earlier query has stopped within this channel's ttl rows. It then says where to continue.
  * The place for the next query is left in lift->ret->ttls. */
 static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, struct msg_ttl_place place,

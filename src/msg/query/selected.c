@@ -104,6 +104,7 @@ static bool add_range(struct selected_search *walk, struct msg_selected_channel 
 static bool add_message(struct selected_search *walk, struct msg_selected_channel *channel, uint64_t seq,
                         const struct row_message *row)
 {
+    /* The ranges are what a job will delete, so a channel under a legal hold gets none. Its messages still count. */
     bool wants_ranges = walk->query->wants == MSG_SELECTED_RANGES && !channel->is_held;
     if (wants_ranges && !add_range(walk, channel, seq))
         return false;
@@ -201,8 +202,8 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
     return err == OK && ranges_err != ERR_CORRUPT ? ranges_err : err;
 }
 
-/* For a query that counts what a job with forget_channels would remove: such a job also removes the channels that
- * are empty. Counts the channel in held_empty_channels if it is empty, but a legal hold keeps it. */
+/* A job with forget_channels removes empty channels too, except those under a legal hold. If the query asks for the
+ * counts of such a job, and the channel is both empty and held, adds it to held_empty_channels in the answer. */
 static enum err count_if_held_and_empty(struct selected_search *walk, struct channel name)
 {
     const struct msg_selection_query *query = walk->query;
@@ -236,7 +237,8 @@ static enum err visit_channel(struct selected_search *walk, struct channel chann
             err = count_if_held_and_empty(walk, channel);
     }
 
-    /* This channel is complete. next_seq is above its messages, so the next query continues with the next channel. */
+    /* The answer may have become full just at the end of this channel. The next query always resumes within ret->next,
+     * so give it a seq above all messages: it finds nothing there, and goes on to the next channel. */
     if (!ret->more && is_full(walk)) {
         ret->more = true;
         ret->next = channel;

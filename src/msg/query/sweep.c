@@ -97,15 +97,16 @@ static void end_channel(struct swept_channel *channel)
 
 /* ---- stage 1: the candidates ------------------------------------------------------------------ */
 
-/* Sets *ret to whether a command might mark or remove the user row of `sender`. removable_index: an idle row may be
- * removed if it was marked up to this log index (senders_find_removable). */
+/* Sets *ret to whether the user row of `sender` is a candidate. There are two kinds:
+ * - A row that is not idle, if the user's first message is deleted. The user may have no message left.
+ * - An idle row that has waited long enough to be removed: it was marked at or before the log index removable_index. */
 static enum err check_candidate(struct step *step, const struct window_row *sender, uint64_t removable_index, bool *ret)
 {
     struct view *view = &step->view;
     const struct row_user_channel *row = &sender->row;
     *ret = false;
 
-    /* If the channel's id contains the user's name, removing the row would hide nothing. */
+    /* A row is removed to hide that the user has written in the channel. That is futile if its id names the user. */
     if (sender_is_in_id(sender->channel, sender->from_uid))
         return OK;
 
@@ -153,7 +154,8 @@ static enum err choose_candidates(struct step *step)
     for (; err == OK && step->work < STEP_WORK && has_row_of_channel(sweep); step->work++) {
         struct window_row *sender = window_take(&sweep->window);
 
-        /* Only an idle row needs `removable_index`, which costs a read. */
+        /* An idle row may be removed only if it was marked at or before the log index removable_index. That index is
+         * the same for the whole channel and costs a read, so find it when the first idle row turns up. */
         if (sender->row.is_idle && !has_removable_index) {
             err = senders_find_removable(view_rows(&step->view), &step->state, &removable_index);
             has_removable_index = true;
@@ -215,7 +217,9 @@ static enum err list_candidates(struct step *step)
 
     uint32_t users_count = 0, listed_count = 0;
 
-    /* Take the candidates from the end of the array, where msg_sweep_confirm removes them. */
+    /* The candidates stay in the array until the caller confirms the command (msg_sweep_confirm), so that a failed
+     * command can be made again. Confirming removes the last listed_count of them, so take them from the end.
+     * listed_count includes those that are passed over here; users_count only those that the command names. */
     while (listed_count < MIN(channel->count, (uint32_t)DROP_SENDERS_MAX)) {
         listed_count++;
         struct bytes name = channel->candidates[channel->count - listed_count]->from_uid;
