@@ -202,13 +202,13 @@ bool recent_visit(struct recent *recent, uint32_t slot, uint64_t after_index, ui
         return true;
 
     struct change_ring *ring = lock_ring(recent, slot);
-    bool is_known = ring->after_index <= after_index && through_index <= atomic_load(&ring->through_index);
-    for (uint64_t n = find_first_above(recent, ring, after_index); is_known && n < ring->end; n++) {
+    bool has_all_changes = ring->after_index <= after_index && through_index <= atomic_load(&ring->through_index);
+    for (uint64_t n = find_first_above(recent, ring, after_index); has_all_changes && n < ring->end; n++) {
         const struct recent_change *change = change_at(recent, ring, n);
         if (change->index > through_index || !visit(arg, change))
             break;
     }
     unlock_ring(ring);
 
-    return is_known;
+    return has_all_changes;
 }

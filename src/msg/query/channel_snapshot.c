@@ -49,7 +49,9 @@ static void set_bounds(struct view *view, struct found_message last)
     view->last_seq = last.seq;
     view->last_timestamp_ms = last.timestamp_ms;
     view->totals = last.totals;
-    view->first_seq = row->first_deleted_end >= last.seq ? 0 : row->first_deleted_end + 1;
+
+    bool is_all_deleted = row->first_deleted_end >= last.seq;
+    view->first_seq = is_all_deleted ? 0 : row->first_deleted_end + 1;
 }
 
 enum err view_load_row(struct view *view, struct channel channel, const struct row_channel *row, struct why *why)
@@ -218,9 +220,11 @@ enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64
     if (view->first_seq == 0 || range.start > range.end)
         return OK;
 
-    /* Read the deleted ranges on the side with fewer seqs. */
-    uint64_t seqs_inside = range.end - range.start + 1,
-             seqs_outside = view->last_seq - view->first_seq + 1 - seqs_inside;
+    /* The result is the seqs of the range minus the deleted ones. The channel row has the total of deleted seqs, so it
+     * is enough to count them either inside the range or outside it. Choose the side with fewer seqs. */
+    uint64_t seqs_from_first = view->last_seq - view->first_seq + 1;
+    uint64_t seqs_inside = range.end - range.start + 1;
+    uint64_t seqs_outside = seqs_from_first - seqs_inside;
     enum err err;
     if (seqs_inside <= seqs_outside) {
         err = sum_deleted_seqs(view, range, &deleted_inside, ranges_read, why);
@@ -232,8 +236,9 @@ enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64
             err = sum_deleted_seqs(view, (struct range){range.end + 1, view->last_seq}, &deleted_outside, ranges_read,
                                    why);
 
-        /* The other deleted seqs above first_seq are inside the range. */
-        deleted_inside = view->row.deleted_count - view->row.first_deleted_end - deleted_outside;
+        /* The total includes the seqs before first_seq, 1 to first_deleted_end, which belong to neither side. */
+        uint64_t deleted_above_first = view->row.deleted_count - view->row.first_deleted_end;
+        deleted_inside = deleted_above_first - deleted_outside;
     }
 
     *ret = seqs_inside - deleted_inside;

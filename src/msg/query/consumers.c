@@ -36,11 +36,14 @@ static enum err find_oldest_unconfirmed(struct msg *msg, const struct store_snap
 
         records_read++;
 
-        /* `channel` normally selects just the record's channel. If that channel was removed together with its name, it
-         * selects all channels that the record may have been about. */
-        const struct selection channel = selection_of_record(record->channel, record->trace);
-        /* At the limit, report this record even if it does not match, because a later one may. */
-        if (records_read == RECORDS_MAX || consumer_is_concerned(filter, progress->id, &channel))
+        /* A record normally names its channel. If that name was erased since, the record could be about any of several
+         * channels, and it counts if the consumer may have read one of them. */
+        const struct selection possible_channels = selection_of_record(record->channel, record->trace);
+
+        /* The search gives up after RECORDS_MAX records. A later one may match the filter, so "no lag" could be wrong.
+         * Report the time of this record instead. */
+        bool gives_up = records_read == RECORDS_MAX;
+        if (gives_up || consumer_is_concerned(filter, progress->id, &possible_channels))
             *ret_ms = MAX(record->deleted_at_ms, MSG_LAG_UNKNOWN_MS); /* 0 would mean that there is none */
     }
     return store_iter_done(iter);

@@ -33,11 +33,12 @@ enum { EXAMINED_MAX = 2000 };
  * looks for such deletes until it has passed this many records of others. */
 enum { OTHERS_AFTER_CANCEL_MAX = 16 };
 
-/* Brings the counts of a job that has not finished up to date: adds to *item those of its deletes in the delete log
- * that its row does not count yet. Also raises item->last_index, the log index that consumers must confirm.
+/* The row of a running or cancelled job may not count the job's latest deletes. This finds them in the delete log, and
+ * adds them to the counts in *item. It also raises item->last_index, the log index that consumers must confirm.
  *
- * cancel_index: the log index of the job's CANCEL command, after which only a few records are read. UINT64_MAX: read
- * all records. */
+ * cancel_index shortens the search for a cancelled job: it is the log index of the CANCEL command. Only deletes that
+ * were already proposed can follow that command, so the search ends after OTHERS_AFTER_CANCEL_MAX later records that
+ * are not the job's. With UINT64_MAX, it reads to the end of the log. */
 static enum err count_deletes(struct job_source source, uint64_t cancel_index, struct msg_delete_job *item)
 {
     uint64_t counted_index = job_counted_index(item->log_index, item->last_index);
@@ -49,14 +50,15 @@ static enum err count_deletes(struct job_source source, uint64_t cancel_index, s
         if (!is_of_job && record->log_index > cancel_index)
             others_after_cancel++;
 
-        /* The record that removes an empty channel and its name (trace.is_last) does not count as a delete of the
-         * job. */
-        if (is_of_job && !record->trace.is_last) {
+        /* A job also writes a record when it removes an empty channel. That does not count as a delete. */
+        bool removes_channel = record->trace.is_last;
+        if (is_of_job && !removes_channel) {
             item->deletes++;
             item->messages += record->deleted_count;
             item->last_index = record->log_index;
         } else if (item->state == DELETE_JOB_RUNNING) {
-            /* This record may have removed selected messages before the job found them, so it needs confirming too. */
+            /* Another delete may have removed messages of the job's selection before the job reached them. A consumer
+             * learns only from this record that they are gone, so it must confirm this record too. */
             item->last_index = record->log_index;
         }
     }
@@ -65,7 +67,9 @@ static enum err count_deletes(struct job_source source, uint64_t cancel_index, s
     struct slot_state state;
     if (err == OK)
         err = slot_read_state(source.store, source.snapshot, source.slot, &state, /* why */ NULL);
-    /* If records since the job's beginning are gone, any of them may have concerned the job. */
+
+    /* If the floor has passed the job's beginning, the loop could not see the records up to the floor. Any of them may
+     * have removed selected messages, so consumers must confirm all of them. */
     if (err == OK && state.floor.index > item->log_index)
         item->last_index = MAX(item->last_index, state.floor.index);
     return err;
@@ -299,7 +303,7 @@ static enum err list_newest(struct job_page_search *listing)
 static bool add_candidate(void *arg, const struct job_entry *entry)
 {
     struct job_page_search *listing = arg;
-    const struct page_candidate candidate = {{entry->began_ms, entry->id_hash}, entry->log_index};
+    const struct page_candidate candidate = {.place = {entry->began_ms, entry->id_hash}, .log_index = entry->log_index};
     if (msg_job_place_is_below(candidate.place, listing->query->below)) {
         listing->candidates = alloc_grow(listing->candidates, listing->candidates_count, &listing->candidates_capacity,
                                          sizeof(candidate));
@@ -345,11 +349,14 @@ static enum err find_candidates(struct job_page_search *listing)
     if (list == MSG_JOBS_HELD)
         return add_candidates(listing, jobs_all_of(JOB_INDEX_HELD));
 
+    if (list == MSG_JOBS_PARTIAL)
+        return add_candidates(listing, jobs_all_of(JOB_INDEX_PARTIAL));
+
+    /* The lists UNAPPLIED and OPEN remain. Both have running and ended jobs. OPEN has the partial ones too. */
     enum err err = OK;
-    /* PARTIAL needs the partial jobs, UNAPPLIED the running and ended ones, and OPEN all three. */
     if (list != MSG_JOBS_UNAPPLIED)
         err = add_candidates(listing, jobs_all_of(JOB_INDEX_PARTIAL));
-    if (err != OK || list == MSG_JOBS_PARTIAL)
+    if (err != OK)
         return err;
     err = add_candidates(listing, jobs_all_of(JOB_INDEX_RUNNING));
     if (err != OK)
@@ -655,11 +662,12 @@ enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query
     if (err == OK)
         err = find_unpurged_job(msg->store, query->slot, query->floor, &job);
 
-    /* Look for an erasure in the delete log that comes before that job, if there is a job. */
+    /* A single delete or edit that erases has a certificate too. Only one before that job can change the result. */
+    uint64_t after_index = MAX(query->front, long_proven.erased);
+    uint64_t through_index = job.found_index != 0 ? job.found_index : query->max_index;
     uint64_t record_index = 0;
     if (err == OK)
-        err = find_erasing_record(msg->store, query->slot, MAX(query->front, long_proven.erased),
-                                  job.found_index != 0 ? job.found_index : query->max_index, &record_index);
+        err = find_erasing_record(msg->store, query->slot, after_index, through_index, &record_index);
 
     /* The earlier of the two is the result. Whether it is proven depends on all proofs, including the recent ones. */
     if (record_index != 0)
@@ -683,7 +691,7 @@ static bool note_first_job(void *arg, const struct row_delete_job *row)
 {
     struct first_entry *first = arg;
     first->index = row->changed_index;
-    
+
     /* job_ms tells since when the job has waited for a proof: normally since it began. But the row of a job whose end
      * was proven long ago can change again, for example when its user is unblocked. Counting from the beginning would
      * then report a wait of perhaps years, so count from that change. */
@@ -733,10 +741,11 @@ enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *
         err = find_first_above(source, state.floor, state.proven.purged, &unpurged);
     store_snapshot_free(msg->store, snapshot);
 
+    bool has_unproven_erasure = state.erase_index > state.proven.erased;
     *ret = (struct msg_unproven){.proven = state.proven,
                                  .unapplied = unapplied.index,
                                  .unpurged = unpurged.index,
-                                 .unerased = state.erase_index > state.proven.erased ? state.proven.erased + 1 : 0,
+                                 .unerased = has_unproven_erasure ? state.proven.erased + 1 : 0,
                                  .job_ms = unapplied.job_ms};
     return err;
 }

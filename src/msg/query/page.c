@@ -478,9 +478,11 @@ static void fill_page(const struct pager *pager, bool descending, struct msg_pag
 static void list_damaged_tail(const struct msg_page_query *query, struct arena *arena, struct msg_page *page)
 {
     uint64_t seq = page->last_seq + 1;
-    bool is_in_window = (query->to_seq == 0 || query->to_seq >= page->last_seq) && query->from_seq <= seq;
+    bool includes_readable_end = query->to_seq == 0 || query->to_seq >= page->last_seq; /* 0: no upper bound */
+    bool is_in_window = includes_readable_end && query->from_seq <= seq;
 
-    /* An ascending page has the end of the window if nothing follows it. A page that is read downwards begins there. */
+    /* A window can take several pages, and the damage belongs on the one with the highest seqs. When reading upwards,
+     * that is the last page. A page that is read downwards always begins with the highest seqs of its window. */
     bool has_end_of_window = !page->more || query->descending || query->newest;
     bool reaches_tail = is_in_window && has_end_of_window;
     if (!reaches_tail || page->damaged_count == MSG_PAGE_MAX_DELETED)

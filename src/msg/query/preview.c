@@ -193,7 +193,9 @@ static struct delete_demand demand_of(const struct msg_delete_request *request, 
     case MSG_DELETE_KEEP:
         return (struct delete_demand){.last_seq = last_seq - MIN(request->keep, last_seq)};
     case MSG_DELETE_BEFORE:
-        return (struct delete_demand){request->before_ms == 0 ? 0 : last_seq, request->before_ms};
+        /* No message is older than time 0. But in a demand, before_ms 0 means "any time", so demand no seqs then. */
+        return (struct delete_demand){.last_seq = request->before_ms == 0 ? 0 : last_seq,
+                                      .before_ms = request->before_ms};
     case MSG_DELETE_RANGES:
         last_seq = request->ranges_count == 0 ? 0 : MIN(last_seq, request->ranges[request->ranges_count - 1].end);
         break;

@@ -89,7 +89,7 @@ static void plan_delete(struct limits_plan *plan, uint64_t through_seq, const ch
 
     plan->through_seq = through_seq;
     plan->reason = reason;
-    
+
     /* Another delete can shrink the channel before this one is applied. A delete by size would then remove messages
      * that are within the limit. So the command carries the current size in planned_for, and has no effect if the
      * channel has become smaller. 0 means no such condition. */
@@ -210,8 +210,9 @@ static enum err next_break(struct view *view, struct breaks *breaks)
     breaks->bytes = row.body.payload.len;
     breaks->at_end = row.totals.bytes;
 
-    /* The running totals have the message's first size, which is its current size minus the edits' excess. */
-    breaks->before = breaks->at_end - breaks->bytes + row.edit.excess.bytes;
+    /* The running totals count the message with the size that it had before any edit. */
+    uint64_t original_bytes = breaks->bytes - row.edit.excess.bytes;
+    breaks->before = breaks->at_end - original_bytes;
     breaks->edits_count++;
     breaks->has_edit = store_iter_next(breaks->edits);
     return OK;
@@ -224,11 +225,15 @@ static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, u
                                     struct why *why)
 {
     enum { EDITS_MAX = 2000 };
-    uint64_t run_start = 1, total_before = 0, run_end = view->last_seq, total_at_end = view->totals.bytes;
 
-    /* The messages between two breaks (deleted ranges or edited messages) form a "run", whose size is the difference of
-     * two running totals. Subtract run after run from bytes_to_free, until one is large enough. The current run is from
-     * run_start to run_end, which is the end of the channel until a break is found to come first. */
+    /* The difference of two running totals is the size of the messages between them, unless a "break" lies there: a
+     * deleted range or an edited message. So take the channel as breaks, and "runs" of messages between them. Subtract
+     * their sizes from bytes_to_free in seq order, until one is large enough. To free 100 bytes from a run of 60, a
+     * deleted range and a run of 90, search the second run for the seq that frees 40.
+     *
+     * The current run reaches to the end of the channel, unless the loop stops at an earlier one. */
+    uint64_t run_start = 1, run_end = view->last_seq;
+    uint64_t total_before = 0, total_at_end = view->totals.bytes; /* the running totals at the two ends of the run */
     struct breaks breaks = {.deleted_ranges = rows_iter_deleted(view_rows(view), 1, run_end, /* descending */ false)};
     if (view->row.edited_count > 0)
         breaks.edits =
@@ -650,9 +655,11 @@ enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query
         struct msg_expired_channel *item =
             add_item(&checker, query->channels[i].channel, query->channels[i].ttl_from_ms);
 
-        /* One command can drop DROP_TTLS_MAX ttl rows. Reserve some of them for each channel that follows, but at
-         * most half. */
-        checker.ttls_max = DROP_TTLS_MAX - MIN((query->count - 1 - i) * TTLS_RESERVED, DROP_TTLS_MAX / 2);
+        /* All channels of this call share one command, which can drop DROP_TTLS_MAX ttl rows. A channel with a backlog
+         * could use it up and starve the others. So reserve some rows for each channel that follows. */
+        uint32_t later_channels = query->count - 1 - i;
+        uint32_t reserved_rows = MIN(later_channels * TTLS_RESERVED, DROP_TTLS_MAX / 2);
+        checker.ttls_max = DROP_TTLS_MAX - reserved_rows;
         err = view_move(view, item->due.channel, why);
         err = err == OK ? check_channel(&checker, item, /* reads_ttls */ true, why) : note_damage(item, err);
     }
@@ -793,7 +800,8 @@ static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, s
     enum err err = view_load_bounds(view, why);
     if (err == OK)
         err = make_plan(&plan, why);
-    if (err == OK && place.from_ms == 0 && deletes_something(&plan))
+    bool is_resumed = place.from_ms != 0;
+    if (err == OK && !is_resumed && deletes_something(&plan))
         err = view_count(view, (struct range){view->first_seq, plan.through_seq}, &messages,
                          /* ranges_read */ &(uint64_t){0}, why);
 
@@ -809,7 +817,7 @@ static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, s
     ret->messages += messages;
     if (messages > 0 && !place.is_counted)
         ret->channels++;
-    ret->ttls = (struct msg_ttl_place){ttls.stop_ms, place.is_counted || messages > 0};
+    ret->ttls = (struct msg_ttl_place){.from_ms = ttls.stop_ms, .is_counted = place.is_counted || messages > 0};
     return err;
 }
 
@@ -832,7 +840,8 @@ static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
         view->exists = true;
         view->row = *store_iter_channel_row(iter);
         err = count_lifted_channel(lift, may_have_ttls(view, lift->arena, &next), (struct msg_ttl_place){0}, why);
-        if (channels_read == SCAN_CHANNELS || ret->ttls.from_ms != 0)
+        bool has_stopped_in_channel = ret->ttls.from_ms != 0;
+        if (channels_read == SCAN_CHANNELS || has_stopped_in_channel)
             ret->next = (struct channel){view->channel.type, arena_copy(lift->arena, view->channel.id)};
     }
 
@@ -858,7 +867,8 @@ static enum err count_lifted(struct view *view, const struct msg_rules_query *qu
                               .ret = ret,
                               .filter = hold_filter(&holds->items[hold_index]),
                               .others = holds_without(holds, hold_index, arena)};
-    if (query->ttls.from_ms == 0 || query->after.id.len == 0)
+    bool resumes_channel = query->ttls.from_ms != 0 && query->after.id.len > 0;
+    if (!resumes_channel)
         return count_lifted_channels(&lift, why);
 
     /* The previous query has stopped within the ttl rows of the channel query->after. This query counts only that

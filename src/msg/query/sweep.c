@@ -276,7 +276,10 @@ static enum err examine_channel(struct step *step)
     err = choose_candidates(step);
     if (err != OK)
         return err;
-    if (has_row_of_channel(step->sweep)) /* the next step continues to choose */
+
+    /* Stage 2 needs all candidates. If the step has reached its limit in stage 1, the next one continues there. */
+    bool has_unexamined_rows = has_row_of_channel(step->sweep);
+    if (has_unexamined_rows)
         return OK;
     if (map_count(channel->unseen) == 0)
         return OK;
@@ -298,7 +301,8 @@ static enum err examine_window(struct step *step)
             free(window_take(&sweep->window));
 
         /* When nothing is left to do in the current channel, go on to the next one, or to the next window. */
-        bool has_candidates = channel->id.len > 0 && !channel->is_left_out && map_count(channel->unseen) > 0;
+        bool has_current_channel = channel->id.len > 0;
+        bool has_candidates = has_current_channel && !channel->is_left_out && map_count(channel->unseen) > 0;
         if (!has_candidates && !has_row_of_channel(sweep)) {
             end_channel(channel);
             if (window_peek(&sweep->window) == NULL) {
