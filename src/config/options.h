@@ -13,7 +13,7 @@
  *            NUMBER  an integer from min to max
  *            SIZE    bytes: 8MiB, 64KiB, 1GiB or a plain number
  *            TIME    stored in milliseconds: 250ms, 10s, 5m, 2h, 7d
- *            DAYS    a plain number of days, stored in milliseconds
+ *            DAYS    a number of days, as 30 or 30d, stored in milliseconds
  *            BOOL    true or false
  *            LIST    at most max strings; comma-separated in the environment and in flags
  *   default  in the stored unit (bytes, milliseconds), as are min and max

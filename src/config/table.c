@@ -102,7 +102,7 @@ const struct config_type_row config_table_types[] = {
         {{"B", 1}, {"", 1}, {"KiB", CONFIG_KIB}, {"MiB", CONFIG_MIB}, {"GiB", CONFIG_GIB}, {"TiB", 1024 * CONFIG_GIB}}},
     [CONFIG_IS_TIME] = {"TIME", "a time like 250ms, 10s, 5m, 2h or 7d",
         {{"ms", 1}, {"s", 1000}, {"m", 60000}, {"h", CONFIG_HOUR_MS}, {"d", CONFIG_DAY_MS}}},
-    [CONFIG_IS_DAYS] = {"DAYS", "a whole number", {{"", CONFIG_DAY_MS}}},
+    [CONFIG_IS_DAYS] = {"DAYS", "a number of days like 30 or 30d", {{"", CONFIG_DAY_MS}, {"d", CONFIG_DAY_MS}}},
 };
 /* clang-format on */
 
@@ -128,7 +128,7 @@ static void print_with_unit(enum config_type type, uint64_t value, struct buf *o
     const struct config_unit *best = config_table_types[type].units;
     for (const struct config_unit *unit = best; unit->name != NULL; unit++) {
         bool is_exact = value % unit->factor == 0;
-        if (unit->factor == 1 || (value != 0 && is_exact)) /* every unit divides 0 */
+        if (unit->factor == 1 || (value != 0 && is_exact && unit->factor > best->factor)) /* every unit divides 0 */
             best = unit;
     }
     buf_printf(out, "%" PRIu64 "%s", value / best->factor, best->name);

@@ -135,6 +135,8 @@ START_TEST(test_values_out_of_range)
     expect_refusal(load_with(NULL, NULL, WORDS("--http-request-timeout=10")), "a time like 250ms");
     expect_refusal(load_with(NULL, NULL, WORDS("--http-request-timeout=2h")), "from 10ms to 1h");
     expect_refusal(load_with(NULL, NULL, WORDS("--dedup-window=0s")), "from 1h to 365d, not 0s");
+    expect_refusal(load_with(NULL, NULL, WORDS("--delete-log-retention-days=36501d")), "from 0 to 36500, not 36501d");
+    expect_refusal(load_with(NULL, NULL, WORDS("--delete-log-retention-days=30h")), "a number of days");
     expect_refusal(load_with(NULL, NULL, WORDS("--log-level=loud")), "one of error|warn|info|debug");
     expect_refusal(load_with(NULL, NULL, WORDS("--log-level=")), "one of error|warn|info|debug");
     expect_refusal(load_with(NULL, NULL, WORDS("--log-level=warn|info")), "one of error|warn|info|debug");
