@@ -29,7 +29,7 @@
 
 enum { SHOWN_ADDRESS_MAX_BYTES = 80, SHOWN_CLUSTER_ID_MAX_BYTES = 64 }; /* a refusal quotes no more than this */
 
-void net_fill_hello(const struct net *net, const struct net_peer *to, uint8_t lane, struct hello *ret)
+void net_fill_hello(const struct net *net, const struct net_peer *to, enum hello_lane lane, struct hello *ret)
 {
     *ret = (struct hello){
         .version_min = WIRE_VERSION_MIN,

@@ -48,7 +48,7 @@ enum net_outlet_state {
 /* An outlet is an outgoing connection with its send queue. It reconnects whenever the connection breaks. */
 struct net_outlet {
     struct net_peer *peer;
-    uint8_t lane; /* enum hello_lane */
+    enum hello_lane lane;
     enum net_outlet_state state;
     struct net_link *link;     /* owned; only while NET_OUTLET_CONNECTING or NET_OUTLET_OPEN */
     struct net_lookup *lookup; /* only while NET_OUTLET_RESOLVING */
@@ -111,7 +111,7 @@ void net_peer_detach_incoming(struct net_peer *peer, struct net_link *link, enum
 /* Passes a frame from an accepted, open link to on_packet or on_frame (struct net_events). After an error the link
  * is closed. */
 enum err net_peer_receive(struct net_peer *peer, struct net_link *link, const struct frame *frame, struct why *why);
-struct net_outlet *net_peer_outlet(struct net_peer *peer, uint8_t lane);
+struct net_outlet *net_peer_outlet(struct net_peer *peer, enum hello_lane lane);
 /* Makes an outlet that is OFF or waits for its back-off connect now. After a refused handshake the back-off is not
  * cut short. */
 void net_outlet_hurry(struct net_outlet *outlet);
@@ -119,7 +119,7 @@ void net_outlet_hurry(struct net_outlet *outlet);
 /* ---- greet.c: checks of handshakes --------------------------------------------------------------- */
 
 /* Fills in this node's HELLO. Its strings point into `net`. `to` is NULL if the HELLO is to name no receiver. */
-void net_fill_hello(const struct net *net, const struct net_peer *to, uint8_t lane, struct hello *ret);
+void net_fill_hello(const struct net *net, const struct net_peer *to, enum hello_lane lane, struct hello *ret);
 /* Checks a HELLO received on `link`, and sets *ret_peer to its sender if that is known, even on failure. A refusal
  * is counted and returned as an error. `expected` is the peer that this node connected to, or NULL for an accepted
  * connection. */

@@ -11,6 +11,7 @@
 #include "net/net.h"
 #include "net/sendq.h"
 #include "wire/frame.h"
+#include "wire/hello.h"
 
 struct bufferevent;
 struct net_peer;
@@ -46,7 +47,7 @@ struct net_link {
     bool is_busy, is_closed;   /* is_busy: a callback is running. is_closed: free the link when it returns */
     bool was_opened;           /* the handshake has succeeded: the link is or was NET_LINK_OPEN */
     bool is_connecting_now;    /* bufferevent_socket_connect is running */
-    uint8_t lane;              /* enum hello_lane; on an accepted link, set after the HELLO */
+    enum hello_lane lane;      /* on an accepted link, set after the HELLO */
     struct net_peer *peer;     /* borrowed; NULL: unknown */
     struct net_outlet *outlet; /* borrowed; if is_outgoing */
     void *arg;                 /* for the owner */

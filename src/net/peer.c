@@ -510,7 +510,7 @@ void net_peer_reset(struct net_peer *peer)
     update_up_state(peer, /* is_gone */ false);
 }
 
-struct net_outlet *net_peer_outlet(struct net_peer *peer, uint8_t lane)
+struct net_outlet *net_peer_outlet(struct net_peer *peer, enum hello_lane lane)
 {
     assert(lane >= HELLO_LANE_MAIN && lane < HELLO_LANES);
     return &peer->outlets[index_of_lane(lane)];

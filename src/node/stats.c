@@ -68,7 +68,7 @@ static enum node_progress progress_of(const struct raft_progress_status *peer)
 {
     if (!peer->active)
         return NODE_DOWN;
-    switch ((enum raft_progress_state)peer->state) {
+    switch (peer->state) {
     case RAFT_PROBE:
         return NODE_PROBE;
     case RAFT_REPLICATE:

@@ -141,7 +141,7 @@ struct raft_update {
     uint32_t entries_count, packets_count, reads_count, installs_count;
     raft_index apply_from, apply_to; /* entries to apply; from > to: none */
     struct raft_install install_in;
-    uint8_t role; /* enum raft_role */
+    enum raft_role role;
     node_id leader;
 };
 
@@ -149,8 +149,8 @@ enum raft_progress_state { RAFT_PROBE, RAFT_REPLICATE, RAFT_PROGRESS_DELTA, RAFT
 
 struct raft_progress_status {
     node_id peer;
-    uint8_t state; /* enum raft_progress_state */
-    bool active;   /* the peer sent something within the last election timeout */
+    enum raft_progress_state state;
+    bool active; /* the peer sent something within the last election timeout */
     bool learner;
     bool unheard; /* the peer has not replied to this leader yet: match and applied are unknown */
     raft_index match, next, applied;
@@ -173,7 +173,7 @@ struct raft_status {
     slot_id slot;
     node_id self, leader, vote;
     raft_term term;
-    uint8_t role;
+    enum raft_role role;
     bool amnesia, installing, quarantined, may_lead, transferring, read_ready;
     raft_index commit, applied, verified;
     raft_index durable; /* highest durable log index */

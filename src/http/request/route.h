@@ -5,6 +5,7 @@
 #define HTTP_ROUTE_H
 
 #include "http/request/request.h"
+#include "http/request/stats.h"
 
 enum body_take {
     TAKES_NONE = 0,
@@ -27,9 +28,9 @@ struct route {
     /* Allowed members of a JSON body, and of each message in a batch, separated by spaces. Others are refused. The
      * routes for WuKongIM clients (http/wukong) may leave this NULL, and then ignore unknown members. */
     const char *members, *message_members;
-    uint8_t operation; /* enum stats_operation; the same for all routes with one name */
-    uint8_t takes;     /* enum body_take */
-    bool takes_null;   /* null members of the body count as absent, not as errors */
+    enum stats_operation operation; /* the same for all routes with one name */
+    enum body_take takes;
+    bool takes_null; /* null members of the body count as absent, not as errors */
     bool takes_if_match, takes_idempotency_key;
     bool is_always_served; /* a health check: served even while the server stops or is overloaded */
     /* if the node's queue of commands is full, the request is refused before its body is read */

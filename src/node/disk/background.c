@@ -109,13 +109,13 @@ struct background_reads background_tick_reads(struct node *node)
 }
 
 /* Returns the queue of a lane. All read lanes share one queue. */
-static struct list *queue_of(struct node *node, uint8_t lane)
+static struct list *queue_of(struct node *node, enum node_background_lane lane)
 {
-    return &node->background->waiting[MIN(lane, (uint8_t)NODE_BACKGROUND_READ)];
+    return &node->background->waiting[MIN(lane, (enum node_background_lane)NODE_BACKGROUND_READ)];
 }
 
 /* Starts the first queued job on the lane, unless the lane is busy or its queue is empty. */
-static void start_next_job(struct node *node, uint8_t lane)
+static void start_next_job(struct node *node, enum node_background_lane lane)
 {
     struct list *item = list_first(queue_of(node, lane));
     if (node->background->running[lane] != NULL || item == NULL)
@@ -135,7 +135,7 @@ static void start_next_job(struct node *node, uint8_t lane)
 
 enum node_background_lane node_background_lane(const struct node_background_job *job)
 {
-    return (enum node_background_lane)job->lane;
+    return job->lane;
 }
 
 void background_submit(struct node *node, struct node_background_job *job)
@@ -150,7 +150,7 @@ void background_submit(struct node *node, struct node_background_job *job)
     list_append(queue_of(node, job->lane), &job->link);
 
     /* A read job goes to the lowest free read lane. If all are busy, it stays in the queue. */
-    uint8_t lane = MIN(job->lane, (uint8_t)NODE_BACKGROUND_READ);
+    enum node_background_lane lane = MIN(job->lane, (enum node_background_lane)NODE_BACKGROUND_READ);
     if (lane == NODE_BACKGROUND_READ)
         while (lane + 1 < NODE_BACKGROUND_LANES && node->background->running[lane] != NULL)
             lane++;
@@ -190,7 +190,7 @@ void node_background_run(struct node_background_job *job)
 void node_background_done(struct node *node, struct node_background_job *job)
 {
     ASSERT_THREAD(&node->loop);
-    uint8_t lane = job->lane;
+    enum node_background_lane lane = job->lane;
     assert(job == node->background->running[lane]);
     node->background->running[lane] = NULL;
 

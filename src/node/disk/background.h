@@ -15,7 +15,7 @@ struct node_background_job {
     struct node *node;
     struct list link;
     uint64_t submitted_tick;
-    uint8_t lane;                                    /* enum node_background_lane */
+    enum node_background_lane lane;
     void (*run)(struct node_background_job *job);    /* Thread: background */
     void (*done)(struct node_background_job *job);   /* called after run; may free the job */
     void (*forget)(struct node_background_job *job); /* called instead of done if the node stops first */

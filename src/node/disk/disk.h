@@ -113,9 +113,9 @@ struct node_disk_job {
     uint32_t installed_count, installed_capacity;
     /* Which parts the job has. Constant while the disk thread has the job */
     bool has_install, has_apply, has_write, has_upkeep;
-    uint8_t next;      /* enum node_disk_part: the next part to run. Thread: disk */
-    uint8_t delivered; /* enum node_disk_part: the next part to report */
-    bool has_failed;   /* a part failed; the parts after it are skipped. Thread: disk */
+    enum node_disk_part next;      /* the next part to run. Thread: disk */
+    enum node_disk_part delivered; /* the next part to report */
+    bool has_failed;               /* a part failed; the parts after it are skipped. Thread: disk */
     /* results of each part */
     enum err err[NODE_DISK_PARTS];
     struct why why[NODE_DISK_PARTS];

@@ -43,7 +43,7 @@ struct group {
     uint64_t commit_due_ms;
 
     /* Copied from the last update of the Raft core */
-    _Atomic uint8_t role; /* enum raft_role. Any thread may read it */
+    _Atomic enum raft_role role; /* Any thread may read it */
     node_id leader;
     uint64_t leader_since_ms;
     /* When the previous leader handed over its leadership; 0: that leader failed instead. On a node without a replica,

@@ -22,7 +22,7 @@ struct peer {
     uint64_t trusted_ms;     /* the peer's trusted time in that report (rule 4 in cluster_time.c) */
 
     /* From the member table */
-    uint8_t state;   /* enum members_state */
+    enum members_state state;
     bool is_awaited; /* the peer was added, and has not connected yet */
     char zone[MEMBERS_ZONE_MAX_BYTES + 1];
     uint32_t slots; /* number of slots that the peer should hold */
