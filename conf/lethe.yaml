@@ -144,7 +144,7 @@ cluster:
 # The delete log has a record of each delete, expiry and edit. It is the audit trail, and tells a replica that was down which deletes it has missed.
 delete_log:
   # How long a record is kept. It stays longer while a replica has not carried out its delete.
-  # Must be a whole number, from 0 to 36500 days. Applied by a reload (SIGHUP).
+  # Must be a number of days like 30 or 30d, from 0 to 36500 days. Applied by a reload (SIGHUP).
   #retention_days: 30
   # Number of records in a slot above which the oldest records of expiries and edits are removed early. The records of deletes that clients have requested stay. A replica that has missed a removed record needs a full copy of the slot.
   # Must be a whole number, from 1 to 1000000000 records. Applied by a reload (SIGHUP).
