@@ -46,7 +46,7 @@ struct msg_awaited_query {
     uint32_t slot;
     uint64_t floor, max_index; /* the search covers (floor, max_index] */
     uint64_t front;            /* no delete record is at or below this log index */
-    uint64_t from_ms, to_ms;   /* a proof of this period is recent */
+    struct msg_period recent;  /* a proof of this period is recent */
 };
 struct msg_awaited {
     uint64_t index; /* 0: there is none */
@@ -57,6 +57,16 @@ struct msg_awaited {
  * delete or an edit with `erase`, whose purge is not proven yet, or only recently. Only query->max_index limits the
  * number of delete records that this reads. Errors: those of the store */
 MUST_USE enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query, struct msg_awaited *ret);
+
+struct msg_kept_query {
+    uint32_t slot;
+    uint64_t floor, max_index; /* the search is for a last change in (floor, max_index] */
+    uint64_t covered;          /* a job that has changed after this log index is kept */
+    struct msg_period awaited; /* so is a job that began in this period */
+};
+/* Finds the first ended job that is kept because another slot may need it. Sets *ret to the log index of its last
+ * change, or to 0. Errors: those of the store */
+MUST_USE enum err msg_find_kept_job(struct msg *msg, const struct msg_kept_query *query, uint64_t *ret);
 
 /* Reads what the slot has recorded about the delete, or the end of a job, at log_index, which is at least 1.
  * scope: purge_scope_of that delete or job.

@@ -128,10 +128,23 @@ enum msg_jobs_list {
     MSG_JOBS_PARTIAL,   /* jobs that some slot may lack; only slot 0 has them */
     MSG_JOBS_OPEN,      /* the last two, and done jobs that are not purged everywhere or not confirmed */
     MSG_JOBS_HELD,      /* jobs that a legal hold has stopped in this slot */
-    MSG_JOBS_LAST = MSG_JOBS_HELD
+    /* Of the jobs that run, or whose end has no proof or a recent one: the latest and the earliest by began_ms, which
+     * can be the same job. This list is always one page. */
+    MSG_JOBS_AWAITED,
+    MSG_JOBS_LAST = MSG_JOBS_AWAITED
 };
 
 enum { MSG_JOBS_PAGE_MAX = 100 };
+
+/* The times from first_ms through last_ms. Empty if first_ms is the greater one. */
+struct msg_period {
+    uint64_t first_ms, last_ms;
+};
+
+static inline bool msg_period_has(struct msg_period period, uint64_t time_ms)
+{
+    return time_ms >= period.first_ms && time_ms <= period.last_ms;
+}
 
 struct msg_jobs_query {
     uint32_t slot;
@@ -140,6 +153,7 @@ struct msg_jobs_query {
     uint32_t ids_count;
     const struct consumer_progress *consumers; /* for is_confirmed; at most CONSUMERS_MAX */
     uint32_t consumers_count;
+    struct msg_period recent; /* AWAITED: a proof of this period is recent. The node that answers sets it */
     /* For lists in pages: */
     struct bytes operator_name; /* only the jobs of this operator; empty: of all */
     struct msg_job_place below; /* only the jobs below this place */

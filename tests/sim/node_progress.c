@@ -84,10 +84,10 @@ static bool has_late_disk(struct machine *machine, struct why *why)
 /* Finds the first job or erasure up to max_index that has no proof, or one that is less than keep_ms from now. */
 static struct msg_awaited find_awaited(struct machine *machine, slot_id slot, uint64_t max_index, uint64_t keep_ms)
 {
-    const struct msg_awaited_query query = {.slot = slot,
-                                            .max_index = max_index,
-                                            .from_ms = node_ago_ms(machine->node, keep_ms),
-                                            .to_ms = node_time_ms(machine->node) + keep_ms};
+    const struct msg_awaited_query query = {
+        .slot = slot,
+        .max_index = max_index,
+        .recent = {node_ago_ms(machine->node, keep_ms) + 1, node_time_ms(machine->node) + keep_ms}};
     struct msg_awaited found;
     return msg_find_awaited(machine->msg, &query, &found) == OK ? found : (struct msg_awaited){0};
 }
@@ -126,6 +126,37 @@ static bool has_late_report(struct machine *machine, struct why *why)
     return false;
 }
 
+/* Whether a slot rightly keeps the others from removing jobs: it cannot answer, or it awaits a job for longer than this
+ * check waits. */
+static bool keeps_jobs_of_others(struct world *world, slot_id slot)
+{
+    node_id leader = world_leader(world, slot);
+    if (world_is_stuck(world, slot))
+        return true;
+    if (leader == 0)
+        return false;
+
+    struct machine *machine = &world->machines[leader];
+    if (find_awaited(machine, slot, UINT64_MAX, 0).index != 0)
+        return awaits_lost_node(world, slot);
+    return world->options.node.delete_log_retention_ms > NODE_PROVEN_KEEP_MS &&
+           find_awaited(machine, slot, UINT64_MAX, NODE_PROVEN_KEEP_MS).is_proven;
+}
+
+/* Whether an ended job in (floor, max_index] stays for another slot. The records after it then stay too. */
+static bool keeps_job_for_others(struct machine *machine, slot_id slot, uint64_t floor, uint64_t max_index)
+{
+    const struct msg_kept_query any_job = {.slot = slot, .floor = floor, .max_index = max_index, .covered = 0};
+    uint64_t job;
+    if (msg_find_kept_job(machine->msg, &any_job, &job) != OK || job == 0)
+        return false;
+
+    for (slot_id other = 0; other < machine->world->slots; other++)
+        if (other != slot && keeps_jobs_of_others(machine->world, other))
+            return true;
+    return false;
+}
+
 static bool has_old_delete_record(struct machine *machine, const struct node_slot *view)
 {
     const struct node_options *options = &machine->world->options.node;
@@ -140,6 +171,8 @@ static bool has_old_delete_record(struct machine *machine, const struct node_slo
     /* After `quiet days=`, a job or an erasure can be old when it is proven. It then stays for its certificate. */
     if (is_old && options->delete_log_retention_ms > NODE_PROVEN_KEEP_MS)
         is_old = !find_awaited(machine, view->slot, store_iter_seq(iter), NODE_PROVEN_KEEP_MS).is_proven;
+    if (is_old)
+        is_old = !keeps_job_for_others(machine, view->slot, state.requested_floor, store_iter_seq(iter));
     return store_iter_done(iter) == OK && (state.above_floor_count > options->delete_log_max_records ||
                                            (is_old && !awaits_lost_node(machine->world, view->slot)));
 }

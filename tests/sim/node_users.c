@@ -25,8 +25,13 @@ static enum step in_all_slots(struct world *world, const struct words *words, co
         return STEP_UNKNOWN;
     if (!machine_is_live(machine))
         return STEP_NOTHING;
-    for (slot_id slot = 0; slot < world->slots; slot++)
-        (void)clients_user(world->sim->clients, machine, words, slot, command);
+
+    /* As in src/http, a job has the same began_ms in all slots. */
+    struct command_delete_job dated = *command;
+    if (dated.step == DELETE_JOB_BEGIN)
+        dated.began_ms = node_time_ms(machine->node) + words_number(words, "ahead", 0);
+    for (slot_id slot = 0; slot < MIN(world->slots, words_number(words, "slots", world->slots)); slot++)
+        (void)clients_user(world->sim->clients, machine, words, slot, &dated);
     machine_turn(machine);
     return STEP_OK;
 }

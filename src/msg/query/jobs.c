@@ -145,6 +145,41 @@ enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index,
     return err;
 }
 
+/* ---- recent proofs ---------------------------------------------------------------------------- */
+
+/* The state of ignore_recent_proofs. */
+struct old_proofs {
+    const struct msg_awaited_query *query;
+    uint64_t purged; /* the proofs that were passed cover the entries up to this log index */
+    bool has_recent;
+};
+
+/* The visitor of ignore_recent_proofs, which gets the oldest proof first. Stops at the first recent proof, or when the
+ * older ones cover max_index. */
+static bool stop_at_recent_proof(void *arg, const struct row_proof *row)
+{
+    struct old_proofs *old = arg;
+    old->has_recent = msg_period_has(old->query->recent, row->time_ms);
+    if (!old->has_recent)
+        old->purged = row->purged;
+    return !old->has_recent && row->purged < old->query->max_index;
+}
+
+/* Lowers proven->erased and proven->purged to what they were before the recent proofs. */
+static enum err ignore_recent_proofs(struct store *store, const struct store_snapshot *snapshot,
+                                     const struct msg_awaited_query *query, struct msg_proven *proven)
+{
+    enum err err = OK;
+    for (enum purge_scope scope = 0; err == OK && scope < PURGE_SCOPES; scope++) {
+        uint64_t *purged = scope == PURGE_ERASURES ? &proven->erased : &proven->purged;
+        struct old_proofs old = {query, .purged = query->floor};
+        err = store_visit_proofs(store, snapshot, query->slot, scope, query->floor + 1, stop_at_recent_proof, &old);
+        if (old.has_recent)
+            *purged = old.purged;
+    }
+    return err;
+}
+
 /* ---- lists of jobs ---------------------------------------------------------------------------- */
 
 /* A job that was found in an index, and may belong on the page. */
@@ -352,9 +387,9 @@ static enum err find_candidates(struct job_page_search *listing)
     if (list == MSG_JOBS_PARTIAL)
         return add_candidates(listing, jobs_all_of(JOB_INDEX_PARTIAL));
 
-    /* The lists UNAPPLIED and OPEN remain. Both have running and ended jobs. OPEN has the partial ones too. */
+    /* UNAPPLIED, AWAITED and OPEN remain. All have running and ended jobs. OPEN has the partial ones too. */
     enum err err = OK;
-    if (list != MSG_JOBS_UNAPPLIED)
+    if (list == MSG_JOBS_OPEN)
         err = add_candidates(listing, jobs_all_of(JOB_INDEX_PARTIAL));
     if (err != OK)
         return err;
@@ -406,6 +441,51 @@ static enum err list_unfinished(struct job_page_search *listing)
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
+/* Adds the first candidate that is running or not purged everywhere to the answer; with `backwards`, the last one.
+ * Only the end of a job counts, and no later change of its row. Otherwise each renewal of a held job, and each
+ * unblocked user, would make an old job awaited again. */
+static enum err add_first_unpurged(struct job_page_search *listing, bool backwards)
+{
+    uint32_t count = listing->candidates_count;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct page_candidate *candidate = &listing->candidates[backwards ? count - 1 - i : i];
+        struct row_delete_job row;
+        enum err err = jobs_read_one(listing->source, candidate->log_index, &row, /* why */ NULL);
+        if (err != OK)
+            return err == ERR_NOT_FOUND ? ERR_CORRUPT : err; /* a job that is in an index must have a row */
+
+        uint64_t purged = proven_purged(listing->proven, purge_scope_of(row.erases));
+        if (row.state == DELETE_JOB_RUNNING || row.ended_index > purged) {
+            add_item(listing, &row);
+            break;
+        }
+    }
+    return OK;
+}
+
+/* Answers MSG_JOBS_AWAITED. The awaited jobs are those that would not be purged everywhere without the recent proofs.
+ * Reads their index entries, but usually only two rows. */
+static enum err list_awaited(struct job_page_search *listing)
+{
+    struct job_source source = listing->source;
+    const struct msg_awaited_query proofs = {.slot = source.slot,
+                                             .floor = listing->floor.requested,
+                                             .max_index = UINT64_MAX,
+                                             .recent = listing->query->recent};
+    enum err err = ignore_recent_proofs(source.store, source.snapshot, &proofs, &listing->proven);
+    if (err == OK)
+        err = find_candidates(listing);
+    if (listing->candidates_count > 0)
+        qsort(listing->candidates, listing->candidates_count, sizeof(*listing->candidates), compare_highest_first);
+
+    if (err == OK)
+        err = add_first_unpurged(listing, /* backwards */ false);
+    if (err == OK)
+        err = add_first_unpurged(listing, /* backwards */ true);
+    free(listing->candidates);
+    return err;
+}
+
 static enum err list_jobs(struct job_page_search *listing)
 {
     switch (listing->query->list) {
@@ -415,6 +495,8 @@ static enum err list_jobs(struct job_page_search *listing)
         return list_running(listing);
     case MSG_JOBS_NEWEST:
         return list_newest(listing);
+    case MSG_JOBS_AWAITED:
+        return list_awaited(listing);
     default:
         return list_unfinished(listing);
     }
@@ -598,34 +680,31 @@ enum err msg_find_unpurged_job(struct msg *msg, uint32_t slot, uint64_t floor, u
     return err;
 }
 
-/* The state of ignore_recent_proofs. */
-struct old_proofs {
-    const struct msg_awaited_query *query;
-    uint64_t purged; /* the proofs that were passed cover the entries up to this log index */
-    bool has_recent;
+/* The search of msg_find_kept_job. `found` is its result. */
+struct kept_job {
+    const struct msg_kept_query *query;
+    uint64_t found;
 };
 
-/* The visitor of ignore_recent_proofs, which gets the oldest proof first. Stops at the first recent proof, whose
- * time is in the query's period (from_ms, to_ms], or when the older ones cover max_index. */
-static bool stop_at_recent_proof(void *arg, const struct row_proof *row)
+/* The visitor of msg_find_kept_job. entry->number is the job's changed_index. */
+static bool stop_at_kept(void *arg, const struct job_entry *entry)
 {
-    struct old_proofs *old = arg;
-    old->has_recent = row->time_ms > old->query->from_ms && row->time_ms <= old->query->to_ms;
-    if (!old->has_recent)
-        old->purged = row->purged;
-    return !old->has_recent && row->purged < old->query->max_index;
+    struct kept_job *search = arg;
+    const struct msg_kept_query *query = search->query;
+    if (entry->number > query->max_index)
+        return false;
+
+    if (entry->number > query->covered || msg_period_has(query->awaited, entry->began_ms))
+        search->found = entry->number;
+    return search->found == 0;
 }
 
-/* Lowers *purged_index, the log index up to which this scope is proven as purged, to what it was before the recent
- * proofs: those whose time is in the query's period. */
-static enum err ignore_recent_proofs(struct store *store, const struct msg_awaited_query *query, enum purge_scope scope,
-                                     uint64_t *purged_index)
+enum err msg_find_kept_job(struct msg *msg, const struct msg_kept_query *query, uint64_t *ret)
 {
-    struct old_proofs old = {query, .purged = query->floor};
-    enum err err = store_visit_proofs(store, /* snapshot */ NULL, query->slot, scope, query->floor + 1,
-                                      stop_at_recent_proof, &old);
-    if (old.has_recent)
-        *purged_index = old.purged;
+    struct kept_job search = {.query = query};
+    enum err err = store_visit_jobs(msg->store, /* snapshot */ NULL, query->slot, jobs_changed_after(query->floor),
+                                    stop_at_kept, &search);
+    *ret = search.found;
     return err;
 }
 
@@ -654,9 +733,7 @@ enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query
      * the slot had proven before its recent proofs. */
     struct msg_proven long_proven = proven;
     if (err == OK)
-        err = ignore_recent_proofs(msg->store, query, PURGE_ERASURES, &long_proven.erased);
-    if (err == OK)
-        err = ignore_recent_proofs(msg->store, query, PURGE_ALL, &long_proven.purged);
+        err = ignore_recent_proofs(msg->store, /* snapshot */ NULL, query, &long_proven);
 
     struct unpurged_job job = {long_proven, .max_index = query->max_index};
     if (err == OK)

@@ -147,4 +147,8 @@ static inline const char *node_origin_trace(const struct node_call *call)
     return call->trace_id == NULL ? "" : call->trace_id;
 }
 
+/* Returns the period in which the proof of a purge counts as recent: its client may still fetch the certificate.
+ * Thread: any */
+struct msg_period query_recent_proofs(const struct node *node);
+
 #endif

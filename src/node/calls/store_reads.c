@@ -10,6 +10,7 @@
 #include "msg/backup.h"
 #include "node/calls/state.h"
 #include "node/health/fail.h"
+#include "node/limits.h"
 #include "backup/backup.h"
 
 /* Returns the error text that says why this node's replica may not be read, or NULL if it may. */
@@ -95,6 +96,18 @@ bool query_is_of_slot(const struct node *node, const struct msg_query *query, ui
     return slot < node->groups_count && query_slot(node, query) == slot;
 }
 
+struct msg_period query_recent_proofs(const struct node *node)
+{
+    uint64_t keep_ms = MIN(TUNED(node, delete_log_retention_ms), (uint64_t)NODE_PROVEN_KEEP_MS);
+    uint64_t old_ms = node_ago_ms(node, keep_ms);
+    if (old_ms == 0) /* this node does not trust its time, so any proof may be recent */
+        return (struct msg_period){0, UINT64_MAX};
+
+    /* The period ends in the future, because the clock of an earlier leader may have been a little ahead. A proof from
+     * the far future keeps nothing. */
+    return (struct msg_period){old_ms + 1, node_time_ms(node) + keep_ms};
+}
+
 uint64_t node_history(const struct node *node)
 {
     return atomic_load(&node->history);
@@ -119,6 +132,8 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
         completed.feed.history = node_history(node);
     else if (query->kind == MSG_QUERY_RULES)
         completed.rules.now_ms = node_time_ms(node);
+    else if (query->kind == MSG_QUERY_DELETE_JOBS)
+        completed.jobs.recent = query_recent_proofs(node);
 
     enum err err = msg_ask(node->msg, &completed, arena, ret, why);
 

@@ -105,14 +105,6 @@ static void on_consumers_read(struct node_call *call, void *arg)
         end_measurement(&lag->job);
 }
 
-static bool leads_any(const struct node *node)
-{
-    for (uint32_t i = 0; i < node->groups_count; i++)
-        if (node->groups[i].role == RAFT_LEADER)
-            return true;
-    return false;
-}
-
 /* Starts a measurement every NODE_CONSUMERS_INTERVAL_MS. */
 void consumer_lag_second(struct node *node)
 {
@@ -121,7 +113,7 @@ void consumer_lag_second(struct node *node)
         return;
     lag->measured_ms = node->now_ms;
 
-    if (!leads_any(node)) {
+    if (!upkeep_leads_any(node)) {
         lag->published = (struct oldest){0};
         return;
     }

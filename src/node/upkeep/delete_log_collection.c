@@ -1,38 +1,33 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Removes old records of the delete log, but only those that every member has applied (rule R13 in
- * src/raft/README.md). The *delete log* of a slot has a *record* of each delete, ordered by its Raft log index. The
- * *floor* is the log index above which the delete log is complete. Records of deletes that a client has requested, as
- * opposed to expiry, have a second floor, which can be lower. The leader computes new floors (a *plan*) and proposes
- * them, so that all replicas remove the same records.
+/* Removes old records from the delete log of a slot, and old delete jobs with them.
  *
- * A record may be removed when it is older than delete_log_retention_ms and every member has applied it. Each member
- * counts with the last index that it reported, even if it is down, is a learner, or is receiving an install: a delta
- * without the record would leave the deleted message on that member. Only delete_log_max_records and an operator's
- * force_floor move the floor past records that a member still lacks. That member then needs a full install.
+ * The *delete log* has a *record* of each delete, ordered by its Raft log index. Records are removed by raising two log
+ * indexes:
  *
- * delete_log_max_records limits the records above the floor. That limit never removes the record of a delete that a
- * client has requested. Such a record is kept until it is old, even below the floor, so that no client can push out the
- * audit trail and the certificates of another client.
+ * - The *floor*. Above it, the delete log is complete. It removes the records of expiries and ordinary edits.
+ * - The *floor of requested deletes*, which is never higher. It removes the records of the deletes and erasures that
+ *   clients have requested, and ended jobs. A job that a legal hold has stopped is renewed instead (msg/apply/jobs.c).
  *
- * The floor of requested deletes also removes the jobs that ended up to it. So the floors pass an old job even if no
- * record follows it. Otherwise a slot without deletes would keep its jobs forever. But a job stays, even with
- * force_floor, until all nodes have purged it: its client still waits for it, and for its certificate. A job that
- * a legal hold has stopped is renewed instead (msg/apply/jobs.c).
+ * The leader computes new floors (a *plan*) and proposes them, so that all replicas remove the same records. make_plan
+ * has four steps:
  *
- * A certificate needs the job, or the record of the delete or edit with `erase`. If a node is down for long, these are
- * already old when their purge is proven. So the floor of requested deletes waits for that proof, and then for
- * NODE_PROVEN_KEEP_MS, but no longer than the retention. The other floor does not wait, and neither does force_floor.
+ * 1. raise_past_old: both floors pass the old records and jobs that every member has applied (rule R13 in
+ *    src/raft/README.md). A member counts even if it is down, is a learner, or is receiving an install: a delta without
+ *    the record would leave the deleted message on it.
+ * 2. raise_past_excess: the floor rises until at most delete_log_max_records are above it. A member that lacks the
+ *    passed records then needs a full install. The floor of requested deletes stays, so that no client can push out the
+ *    audit trail and the certificates of another.
+ * 3. keep_awaited: the floor of requested deletes stops before the first job or erasure that this slot *awaits*: its
+ *    purge is not proven, or so recently that its client may still fetch the certificate. After a node was down for
+ *    long, even old ones are awaited.
+ * 4. keep_for_other_slots: it also stops before the first job that another slot may await (job_poll.c), because the
+ *    certificate of a job needs all slots.
  *
- * A record that was written while the clocks were ahead is dated in the future. It counts as old once a later record
- * is old.
- *
- * Each removed record leaves a tombstone until RocksDB compacts it, and an iterator steps over these one by one. A full
- * delete log has many of them between the two floors. So the leader remembers the *front*, the log index up to which
- * no record is left, and its searches begin there. That stays true for its whole term: the state machine adds no record
- * at or below the floor, and only a follower receives an install.
+ * An operator's force_floor overrides all four. It keeps only a job whose purge this slot has not proven.
  *
  * Terms:
- *   old          older than delete_log_retention_ms, that is, from before the time young_ms
+ *   old          older than delete_log_retention_ms, that is, from before the time young_ms. A record that is dated
+ *                in the future, because clocks were ahead, is old once a later record is
  *   job          deletes the selected messages of a slot in many steps. It has a row of its own
  *   purge        to remove the bytes of deleted messages from all files of a node
  *   erasure      a delete, an edit or a delete job whose client has asked for a purge at once
@@ -65,6 +60,7 @@ struct collection_plan {
     node_id held_by[RAFT_MEMBERS_MAX * 2];        /* members that lack records which are old enough */
     uint32_t held_by_count;
     struct msg_awaited awaited; /* the job or erasure that keeps records which are old enough */
+    bool waits_for_other_slots; /* an old job stays, because another slot may await it */
     uint64_t due_ms;            /* how long the oldest record has been past the retention; 0: it is not */
     bool has_more;              /* the scan stopped at its limit, and more records may be removable */
 };
@@ -90,6 +86,11 @@ static void find_bounds(struct group *group, const struct raft_status *status, s
 }
 
 /* ---- the front of the delete log ------------------------------------------------------------- */
+
+/* Each removed record leaves a tombstone until RocksDB compacts it, and an iterator steps over these one by one. A full
+ * delete log has many of them between the two floors. So the leader remembers the *front*, the log index up to which
+ * no record is left, and its searches begin there. That stays true for its whole term: the state machine adds no record
+ * at or below the floor, and only a follower receives an install. */
 
 /* Returns a log index up to which the delete log is known to have no record; 0: nothing is known. */
 static raft_index known_front(const struct group *group)
@@ -290,19 +291,12 @@ static enum err raise_past_excess(struct group *group, const struct bounds *boun
 }
 
 /* Finds the first job or erasure with a log index in (floor, max_index] that must stay, because its client may still
- * fetch its certificate: its purge is not proven yet, or was proven less than keep_ms ago. Thread: any */
+ * fetch its certificate: its purge is not proven yet, or only recently. Thread: any */
 static enum err find_awaited(struct node *node, slot_id slot, raft_index floor, raft_index front, raft_index max_index,
                              struct msg_awaited *ret)
 {
-    /* A proof counts as recent from from_ms to to_ms. to_ms lies in the future, because the clock of an earlier
-     * leader may have been a little ahead. A proof from the far future keeps nothing. */
-    uint64_t keep_ms = MIN(TUNED(node, delete_log_retention_ms), (uint64_t)NODE_PROVEN_KEEP_MS);
-    const struct msg_awaited_query query = {.slot = slot,
-                                            .floor = floor,
-                                            .max_index = max_index,
-                                            .front = front,
-                                            .from_ms = node_ago_ms(node, keep_ms),
-                                            .to_ms = node_time_ms(node) + keep_ms};
+    const struct msg_awaited_query query = {
+        .slot = slot, .floor = floor, .max_index = max_index, .front = front, .recent = query_recent_proofs(node)};
     return msg_find_awaited(node->msg, &query, ret);
 }
 
@@ -320,6 +314,31 @@ static enum err keep_awaited(struct group *group, const struct bounds *bounds, b
                          : find_awaited(node, group->slot, floor, bounds->front, wanted, &plan->awaited);
     if (err == OK && plan->awaited.index != 0)
         plan->requested_after = plan->awaited.index - 1;
+    return err;
+}
+
+/* Lowers the plan's floor of requested deletes to below the first job that another slot may await. If there is one,
+ * requests a poll of all slots, whose result a later plan uses. */
+static enum err keep_for_other_slots(struct group *group, const struct bounds *bounds, struct collection_plan *plan)
+{
+    raft_index floor = plan->requested_before, wanted = plan->requested_after;
+    if (wanted == floor)
+        return OK;
+
+    raft_index kept;
+    enum err err = job_poll_find_kept(group, floor, wanted, &kept);
+    if (err != OK || kept == 0)
+        return err;
+    plan->requested_after = kept - 1;
+    plan->waits_for_other_slots = true;
+
+    /* One plan passes a limited number of records, and polls can be minutes apart. So the poll also covers the old jobs
+     * after these records. */
+    raft_index last_old;
+    err = msg_find_old_jobs(group->node->msg, group->slot, floor, bounds->applied_here, bounds->young_ms,
+                            node_time_ms(group->node), &last_old);
+    if (err == OK)
+        job_poll_request(group, MAX(wanted, last_old));
     return err;
 }
 
@@ -367,6 +386,8 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
     }
     if (err == OK)
         err = keep_awaited(group, &bounds, force, ret);
+    if (err == OK && !force)
+        err = keep_for_other_slots(group, &bounds, ret);
     if (!check_read(group, err, "cannot read the delete log"))
         return false;
 
@@ -381,23 +402,30 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
     return true;
 }
 
-/* Returns what the removal of old records waits for, for the report of overdue work. Returns NULL if no record is
- * past its retention, or if the wait is intended. */
-static const char *find_blocker(const struct group *group, const struct collection_plan *plan)
+/* Notes since when the removal of old records has been due, and what it waits for, for the report of overdue work. */
+static void note_delay(struct group *group, const struct collection_plan *plan)
 {
+    struct slot_upkeep *upkeep = upkeep_of(group);
+    struct owed *owed = &upkeep->delete_log;
+    *owed = (struct owed){.since_ms = (int64_t)(group->node->now_ms - plan->due_ms)};
     if (plan->due_ms == 0)
-        return NULL;
-    if (replica_is_halted(group))
-        return "damaged";
+        return;
 
     /* A job or erasure that is kept for its certificate lacks its proof until every node has purged it. */
     bool lacks_proof = plan->awaited.index != 0 && !plan->awaited.is_proven;
-    if (plan->held_by_count > 0 || lacks_proof)
-        return "replica_behind";
-
-    /* Once its purge is proven, it is kept for a fixed time, and no operator needs to act. If nothing is kept, the
-     * removal is under way. */
-    return plan->awaited.is_proven ? NULL : "running";
+    if (replica_is_halted(group)) {
+        owed->blocked_by = "damaged";
+    } else if (plan->held_by_count > 0 || lacks_proof) {
+        owed->blocked_by = "replica_behind";
+    } else if (plan->awaited.is_proven || plan->waits_for_other_slots) {
+        /* This wait is intended. If another slot is late, that slot is reported. */
+        upkeep->kept_ms = group->node->now_ms;
+    } else {
+        /* The removal is under way. An intended wait before it is no delay. */
+        owed->blocked_by = "running";
+        if (upkeep->kept_ms != 0)
+            owed->since_ms = MAX(owed->since_ms, (int64_t)upkeep->kept_ms);
+    }
 }
 
 static bool has_work(const struct collection_plan *plan)
@@ -463,6 +491,11 @@ static void prefetch_plan(struct node *node, slot_id slot, uint64_t front)
     (void)err; /* make_plan repeats the read, and reports the error */
 }
 
+void delete_log_check_soon(struct group *group)
+{
+    upkeep_of(group)->collected_ms = group->node->now_ms - NODE_COLLECT_INTERVAL_MS;
+}
+
 /* On the slot's leader, proposes to remove old records every NODE_COLLECT_INTERVAL_MS. */
 void delete_log_second(struct group *group)
 {
@@ -489,10 +522,7 @@ void delete_log_second(struct group *group)
         return;
     }
 
-    /* Note for the metrics since when the removal has been due, and what it waits for. */
-    upkeep->delete_log =
-        (struct owed){.blocked_by = find_blocker(group, &plan), .since_ms = (int64_t)(node->now_ms - plan.due_ms)};
-
+    note_delay(group, &plan);
     if (!has_work(&plan) || replica_is_halted(group))
         return;
     struct raft_pos pos;
@@ -500,7 +530,7 @@ void delete_log_second(struct group *group)
         return; /* the next check retries */
 
     if (plan.has_more)
-        upkeep->collected_ms -= NODE_COLLECT_INTERVAL_MS; /* continue in the next second, to keep up with expiry */
+        delete_log_check_soon(group); /* to keep up with expiry */
 }
 
 void delete_log_collect(struct group *group, struct node_call *call)

@@ -43,6 +43,7 @@ struct slot_upkeep {
     uint64_t generation_checked_ms; /* when dedup_generation.c last checked the slot */
     uint64_t future_since_ms; /* since when the newest dedup generation has been dated in the future; 0: it is not */
     uint64_t collected_ms;    /* when delete_log_collection.c last checked the slot */
+    uint64_t kept_ms;         /* when it last kept old records for a certificate; 0: never */
     struct reads_gate generation_gate, collection_gate; /* prefetch the rows that these two checks read */
     struct removed_front front;
 
@@ -55,6 +56,7 @@ struct upkeep {
     struct flush *flush;               /* owned, flush.c */
     struct expiry *expiry;             /* owned, expiry.c */
     struct rule_copies *rule_copies;   /* owned, rule_copies.c */
+    struct job_poll *job_poll;         /* owned, job_poll.c */
     struct consumer_lag *consumer_lag; /* owned, consumer_lag.c */
     struct sender_sweep *sender_sweep; /* owned, sender_sweep.c */
     uint32_t next_slot;                /* the slot that upkeep_second handles next */
@@ -65,6 +67,8 @@ static inline struct slot_upkeep *upkeep_of(const struct group *group)
 {
     return &group->node->upkeep->slots[group->slot];
 }
+
+bool upkeep_leads_any(const struct node *node); /* whether this node leads a slot */
 
 /* Below, a function *_second does the periodic work of its file, and is called once a second. A function *_offer
  * reports the file's late work to *ret, for the metrics (health/overdue.h). */
@@ -83,6 +87,17 @@ void rule_copies_set(struct node *node, const struct retention_rules *rules); /*
 void rule_copies_second(struct node *node);
 void rule_copies_offer(const struct node *node, struct node_metrics *ret);
 
+struct job_poll *job_poll_new(uint32_t slots);
+void job_poll_free(struct job_poll *poll); /* no call and no background work may be open */
+void job_poll_second(struct node *node);
+void job_poll_offer(const struct node *node, struct node_metrics *ret);
+/* Requests a poll that covers the slot's ended jobs up to the log index last_old. They must all be old. */
+void job_poll_request(const struct group *group, raft_index last_old);
+/* Finds the first ended job in (floor, max_index] that some slot may await, as far as the last poll shows. Sets *ret to
+ * the log index of its last change, or to 0. Errors: those of the store */
+MUST_USE enum err job_poll_find_kept(const struct group *group, raft_index floor, raft_index max_index,
+                                     raft_index *ret);
+
 struct consumer_lag *consumer_lag_new(void);
 void consumer_lag_free(struct consumer_lag *lag); /* no call and no background work may be open */
 void consumer_lag_second(struct node *node);
@@ -98,5 +113,8 @@ void group_log_second(struct group *group, uint64_t time_ms);
 void current_second(struct group *group, uint64_t time_ms);
 void dedup_generation_second(struct group *group, uint64_t time_ms);
 void delete_log_second(struct group *group);
+
+/* Makes the next delete_log_second check the slot, without waiting for its interval. */
+void delete_log_check_soon(struct group *group);
 
 #endif

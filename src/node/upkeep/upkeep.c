@@ -22,6 +22,7 @@ struct upkeep *upkeep_new(uint32_t slots)
     upkeep->flush = flush_new();
     upkeep->expiry = expiry_new(slots);
     upkeep->rule_copies = rule_copies_new(slots);
+    upkeep->job_poll = job_poll_new(slots);
     upkeep->consumer_lag = consumer_lag_new();
     upkeep->sender_sweep = sender_sweep_new(slots);
     return upkeep;
@@ -35,6 +36,7 @@ void upkeep_free(struct upkeep *upkeep)
     flush_free(upkeep->flush);
     expiry_free(upkeep->expiry, upkeep->slots_count);
     rule_copies_free(upkeep->rule_copies);
+    job_poll_free(upkeep->job_poll);
     consumer_lag_free(upkeep->consumer_lag);
     sender_sweep_free(upkeep->sender_sweep);
     free(upkeep->slots);
@@ -66,6 +68,14 @@ enum err upkeep_check_delete(const struct group *group, struct channel channel, 
     return upkeep_check_command(group, &command, why);
 }
 
+bool upkeep_leads_any(const struct node *node)
+{
+    for (uint32_t i = 0; i < node->groups_count; i++)
+        if (node->groups[i].role == RAFT_LEADER)
+            return true;
+    return false;
+}
+
 void upkeep_second(struct node *node)
 {
     struct upkeep *upkeep = node->upkeep;
@@ -89,6 +99,7 @@ void upkeep_second(struct node *node)
 
     expiry_second(node);
     rule_copies_second(node);
+    job_poll_second(node);
     consumer_lag_second(node);
     sender_sweep_second(node);
 }
@@ -97,6 +108,7 @@ void upkeep_get_overdue(const struct node *node, struct node_metrics *ret)
 {
     consumer_lag_offer(node, ret);
     rule_copies_offer(node, ret);
+    job_poll_offer(node, ret);
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct slot_upkeep *slot = &node->upkeep->slots[i];
         overdue_offer_owed(ret, NODE_WORK_RAFT_LOG, (int32_t)i, &slot->raft_log, node->now_ms);

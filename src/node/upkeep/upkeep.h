@@ -3,6 +3,7 @@
  *
  *   log_retention.c          entries of the Raft log
  *   delete_log_collection.c  old records of the delete log
+ *   job_poll.c               asks all slots whether old delete jobs may be removed with those records
  *   expiry.c                 messages beyond their ttl or the limits of their channel
  *   dedup_generation.c       old records of client_msg_no
  *   sender_sweep.c           the names of senders who have no message left in a channel

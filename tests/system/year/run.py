@@ -99,7 +99,7 @@ class Life:
         self.problems = []  # what other threads have found
         self.journal = collections.deque(maxlen=2000)
         self.events = collections.Counter()
-        self.skipped, self.held = {}, set()  # the expectations that have met a known fault, and the others
+        self.skipped = {}  # the expectations that this machine cannot check, each with the reason
         self.log_lines, self.log_sizes = [], {}
         self.started_on, self.boot = 0, 0  # the day and the number of the last start of db1
 
@@ -124,19 +124,6 @@ class Life:
                 node.is_running() or not node.must_run,
                 f"{node.name} exited with {node.process and node.process.returncode}",
             )
-
-    # ---- known faults ----------------------------------------------------------------------------
-    def skip(self, expectation, reason):
-        self.skipped.setdefault(expectation, reason)
-
-    @contextlib.contextmanager
-    def known_fault(self, expectation):
-        """For a check that Lethe does not pass yet. Its failure is a counted skip. Remove the `with` with the fault."""
-        try:
-            yield
-            self.held.add(expectation)
-        except Failure as fault:
-            self.skip(expectation, "a known fault: " + str(fault).splitlines()[0][:120])
 
     # ---- keys and certificates -------------------------------------------------------------------
     def save_keys(self):
@@ -249,7 +236,7 @@ class Life:
         try:
             self.faults.add_disk_faults()
         except Skip as reason:
-            self.skip("disks fail and are slow", reason)
+            self.skipped["disks fail and are slow"] = reason
 
         plan, audited_on, fault_on, begun = self.plan(), 0, 0, time.monotonic()
         while plan or self.today < self.days:
@@ -370,8 +357,6 @@ def main():
         shutil.rmtree(folder, ignore_errors=True)
 
     runner.run_all(tests_in(vars(test_checks), "year: "), contextlib.nullcontext)
-    for expectation in life.held - set(life.skipped):
-        runner.run(f"year: {expectation}", lambda: None)
     for expectation, reason in life.skipped.items():
         runner.skip(f"year: {expectation}", reason)
     return runner.finish()

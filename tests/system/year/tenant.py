@@ -58,7 +58,6 @@ class Erasure:
     user: str | None = None
     rooms: tuple = ()  # the channels that the job forgets
     is_blocked: bool = False
-    began: float = dataclasses.field(default_factory=time.time)
 
 
 @dataclasses.dataclass
@@ -515,25 +514,15 @@ class Tenant:
             if not error:
                 self.take_certificate(erasure, self.app.last["result"])
             elif error[0] != "Conflict":  # which means: not yet
-                self.give_up(erasure, f"{self.name}: no certificate for {erasure.id}: {self.app.last['text']}")
-
-    def end_erasure(self, erasure):
-        self.erasures.remove(erasure)
-        if erasure.is_blocked:
-            self.app("unblock", erasure.user)
-        self.life.graves.add(erasure.marks)
-
-    def give_up(self, erasure, reason):
-        """Each slot keeps its part of a job by itself. One that had its proof before the node went down drops it."""
-        check(erasure.kind == "job" and time.time() > erasure.began + 30 * DAY, reason)
-        with self.life.known_fault("a job gets its certificate after some slots have waited for a node for 30 days"):
-            raise Failure(reason)
-        self.end_erasure(erasure)
+                raise Failure(f"{self.name}: no certificate for {erasure.id}: {self.app.last['text']}")
 
     def take_certificate(self, erasure, text):
         """The certificate does not cover the name of a blocked user, which the block has kept until now."""
         self.life.save_certificate(erasure, text)
-        self.end_erasure(erasure)
+        self.erasures.remove(erasure)
+        if erasure.is_blocked:
+            self.app("unblock", erasure.user)
+        self.life.graves.add(erasure.marks)
         self.life.graves.certify(mark for mark in erasure.marks if mark != erasure.user or not erasure.is_blocked)
         self.counts["certificate of a " + erasure.kind] += 1
 

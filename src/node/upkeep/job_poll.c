@@ -1,0 +1,218 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Finds out whether a slot may remove its part of an old delete job. The certificate of a job needs the job's row in
+ * every slot. So a slot removes its row only after all slots have answered that they do not await the job. A slot
+ * *awaits* a job until its purge there is proven, and a client has had time to fetch the certificate.
+ *
+ * A *poll* asks all slots, one after the other, with linearizable reads. One poll serves all slots that this node
+ * leads, and runs only if one of them has an old job. Each slot answers with the earliest and the latest job that it
+ * awaits, by began_ms, which is the same in all slots. The result is one period that includes all these times. No slot
+ * awaits a job that began outside it, even if clocks were wrong.
+ *
+ * The result stays true, because a slot that has stopped awaiting a job never awaits it again. But it says nothing
+ * about later jobs. So it *covers* only the jobs that were already old when the poll began.
+ *
+ * Nothing is stored. After a restart or a change of leader, jobs stay until a poll covers them. While any slot does not
+ * answer, the poll does not end. */
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "msg/jobs.h"
+#include "node/calls/calls.h"
+#include "node/upkeep/state.h"
+
+enum {
+    CALL_MS = 5000,        /* the time limit of one read */
+    PAUSE_FACTOR = 20,     /* the pause after a poll is this many times as long as its successful reads */
+    PAUSE_MAX_MS = 1800000 /* but no longer than this */
+};
+
+static const struct msg_period NO_JOBS = {.first_ms = UINT64_MAX, .last_ms = 0};
+
+/* Each of these log indexes stands for the ended jobs of one slot that last changed up to it. */
+struct polled_jobs {
+    raft_index wanted;  /* the next poll will cover them */
+    raft_index asked;   /* the running poll will cover them */
+    raft_index covered; /* the last complete poll covers them */
+};
+
+struct job_poll {
+    struct node *node;
+    struct polled_jobs *slots; /* owned */
+    struct msg_period awaited; /* the result of the last complete poll */
+    bool is_wanted;            /* a slot needs another poll */
+    uint64_t pause_until_ms;
+
+    /* The running poll. */
+    bool is_running;
+    slot_id next;            /* the first slot that has not answered */
+    struct owed owed;        /* since when that slot has been asked */
+    struct msg_period found; /* includes the answers so far */
+    uint64_t spent_ms;       /* how long they have taken */
+
+    /* The read of the slot `next`: first a call, then background work, which owns `found` and is_answered. */
+    bool is_reading, is_answered;
+    uint64_t asked_ms;
+    struct msg_query query;
+    struct node_call call;
+    struct node_background_job background;
+};
+
+static void ask_next_slot(struct job_poll *poll);
+
+static void begin_poll(struct job_poll *poll)
+{
+    for (slot_id slot = 0; slot < poll->node->groups_count; slot++)
+        poll->slots[slot].asked = poll->slots[slot].wanted;
+
+    poll->is_wanted = false;
+    poll->is_running = true;
+    poll->next = 0;
+    poll->found = NO_JOBS;
+    poll->spent_ms = 0;
+}
+
+/* Publishes the result, once all slots have answered. */
+static void end_poll(struct job_poll *poll)
+{
+    struct node *node = poll->node;
+    for (slot_id slot = 0; slot < node->groups_count; slot++) {
+        struct polled_jobs *jobs = &poll->slots[slot];
+        if (jobs->asked > jobs->covered)
+            delete_log_check_soon(&node->groups[slot]);
+        jobs->covered = jobs->asked;
+    }
+
+    poll->awaited = poll->found;
+    poll->is_running = false;
+    poll->pause_until_ms = node->now_ms + MIN(poll->spent_ms * PAUSE_FACTOR, (uint64_t)PAUSE_MAX_MS);
+}
+
+/* Gets the slot's answer, and widens poll->found to include its jobs. Thread: background */
+static void read_run(struct node_background_job *background)
+{
+    struct job_poll *poll = CONTAINER_OF(background, struct job_poll, background);
+    struct msg_answer answer;
+    struct arena arena;
+    arena_init(&arena);
+
+    poll->is_answered = node_answer(poll->node, &poll->call, /* query */ 0, &arena, &answer, NULL) == OK;
+    for (uint32_t i = 0; poll->is_answered && i < answer.delete_jobs.count; i++) {
+        poll->found.first_ms = MIN(poll->found.first_ms, answer.delete_jobs.items[i].began_ms);
+        poll->found.last_ms = MAX(poll->found.last_ms, answer.delete_jobs.items[i].began_ms);
+    }
+    arena_done(&arena);
+}
+
+/* Frees the call's result, and allows the next read. Also called instead of read_done if the node stops first. */
+static void end_read(struct node_background_job *background)
+{
+    struct job_poll *poll = CONTAINER_OF(background, struct job_poll, background);
+    node_call_free_result(&poll->call);
+    poll->is_reading = false;
+}
+
+/* Moves on to the next slot if this one has answered. Otherwise job_poll_second asks it again. */
+static void read_done(struct node_background_job *background)
+{
+    struct job_poll *poll = CONTAINER_OF(background, struct job_poll, background);
+    end_read(background);
+    if (!poll->is_answered)
+        return;
+
+    poll->owed.blocked_by = NULL;
+    poll->spent_ms += poll->node->now_ms - poll->asked_ms;
+    poll->next++;
+    if (poll->next == poll->node->groups_count)
+        end_poll(poll);
+    else
+        ask_next_slot(poll);
+}
+
+/* Called when the call has ended. Unless it has failed, this node's replica is up to date, or another has answered. */
+static void on_call_done(struct node_call *call, void *arg)
+{
+    struct job_poll *poll = arg;
+    poll->background = (struct node_background_job){
+        .lane = NODE_BACKGROUND_READ, .run = read_run, .done = read_done, .forget = end_read};
+    if (call->err == OK)
+        background_submit(poll->node, &poll->background);
+    else
+        end_read(&poll->background);
+}
+
+static void ask_next_slot(struct job_poll *poll)
+{
+    struct node *node = poll->node;
+    poll->query =
+        (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS,
+                           .jobs = {.slot = poll->next, .list = MSG_JOBS_AWAITED, .below = {UINT64_MAX, UINT64_MAX}}};
+    poll->call =
+        (struct node_call){.kind = NODE_CALL_READ,
+                           .slot = poll->next,
+                           .deadline_ms = node->now_ms + CALL_MS,
+                           .on_done = on_call_done,
+                           .arg = poll,
+                           .read = {.consistency = NODE_LINEARIZABLE, .queries = &poll->query, .queries_count = 1}};
+
+    owed_set(&poll->owed, node->now_ms, "replica_behind");
+    poll->asked_ms = node->now_ms;
+    poll->is_reading = true;
+    if (node_submit(node, &poll->call, NULL) != OK)
+        poll->is_reading = false;
+}
+
+/* Begins a poll if one is wanted, or repeats a read that has failed. */
+void job_poll_second(struct node *node)
+{
+    struct job_poll *poll = node->upkeep->job_poll;
+    if (!upkeep_leads_any(node)) {
+        poll->owed.blocked_by = NULL;
+        return;
+    }
+
+    if (poll->is_wanted && !poll->is_running && node->now_ms >= poll->pause_until_ms) {
+        poll->node = node;
+        begin_poll(poll);
+    }
+    if (poll->is_running && !poll->is_reading)
+        ask_next_slot(poll);
+}
+
+void job_poll_request(const struct group *group, raft_index last_old)
+{
+    struct job_poll *poll = group->node->upkeep->job_poll;
+    poll->slots[group->slot].wanted = last_old;
+    poll->is_wanted = true;
+}
+
+enum err job_poll_find_kept(const struct group *group, raft_index floor, raft_index max_index, raft_index *ret)
+{
+    const struct job_poll *poll = group->node->upkeep->job_poll;
+    const struct msg_kept_query query = {.slot = group->slot,
+                                         .floor = floor,
+                                         .max_index = max_index,
+                                         .covered = poll->slots[group->slot].covered,
+                                         .awaited = poll->awaited};
+    return msg_find_kept_job(group->node->msg, &query, ret);
+}
+
+/* Reports a slot that does not answer, because it keeps all others from removing their old jobs. */
+void job_poll_offer(const struct node *node, struct node_metrics *ret)
+{
+    const struct job_poll *poll = node->upkeep->job_poll;
+    overdue_offer_owed(ret, NODE_WORK_DELETE_LOG, (int32_t)poll->next, &poll->owed, node->now_ms);
+}
+
+struct job_poll *job_poll_new(uint32_t slots)
+{
+    struct job_poll *poll = alloc_zero(sizeof(*poll));
+    poll->slots = alloc_array(slots, sizeof(*poll->slots));
+    return poll;
+}
+
+void job_poll_free(struct job_poll *poll)
+{
+    assert(!poll->is_reading);
+    free(poll->slots);
+    free(poll);
+}
