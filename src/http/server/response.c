@@ -75,7 +75,7 @@ static bool add_headers(struct exchange *ex, struct MHD_Response *response)
         ok &= add_header(response, MHD_HTTP_HEADER_WWW_AUTHENTICATE,
                          ex->has_bad_token ? "Bearer realm=\"lethe\", error=\"invalid_token\""
                                            : "Bearer realm=\"lethe\"");
-    if (ex->req.status == 405 || ex->req.status == 204)
+    if (ex->req.status == 405 || ex->req.status == 204) /* 204 is the reply to OPTIONS */
         ok &= add_header(response, MHD_HTTP_HEADER_ALLOW, ex->allow);
 
     for (uint32_t i = 0; i < ex->req.extra_count; i++)
@@ -158,8 +158,8 @@ enum stream_next response_write_part(struct exchange *ex)
     if (access_check_again(&ex->req, &why) != OK)
         return ex->req.media == MEDIA_RAW ? STREAM_BREAKS : STREAM_ENDS;
 
-    /* While memory is short, pause instead of writing. At shutdown the stream must run anyway, so that it can end.
-     * Taking 0 bytes only checks that some memory is left. */
+    /* stream_more writes the part. While the requests have used up their memory, pause instead; inflight_take of 0
+     * bytes tests that. At shutdown the stream must run anyway, so that it can end. */
     enum stream_next ret = STREAM_WAITS;
     if (http_is_stopping(ex->req.http) || inflight_take(ex, 0, &why) == OK)
         ret = ex->stream_more(&ex->req);
@@ -209,7 +209,8 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
     /* When the library has taken all of the current part, get the next one. Each `return 0` leaves the connection
      * suspended; the library calls this function again when it is resumed. */
     while (ex->streamed == ex->req.out.len) {
-        /* A part that may need the disk is written by a worker thread, which then sets has_part. */
+        /* This event loop must not wait for the disk, so a worker writes any part that may need it. The worker sets
+         * has_part when it is done, and the next call of this function finds the part ready. */
         if ((ex->req.is_long || ex->needs_disk) && !ex->has_part) {
             suspend_for_worker(ex);
             return 0;
@@ -229,8 +230,8 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
         case STREAM_AGAIN:
             break;
         case STREAM_WAITS:
-            /* If the stream waits only because its data was not in memory, the next iteration passes it to a disk-read
-             * thread. */
+            /* The stream may have stopped only because its data is not in memory. Then go round again: the test of
+             * needs_disk above passes it to a worker. */
             if (ex->needs_disk)
                 break;
             suspend_stream(ex);
@@ -296,6 +297,8 @@ static void make_event_source_retry(struct exchange *ex)
     buf_printf(&ex->req.out, ": %s\nretry: 1000\n\n", err_slug(ex->req.err));
     ex->req.status = 200;
     ex->req.media = MEDIA_EVENTS;
+
+    /* Drop the headers that belonged to the error. */
     ex->req.retry_after = NULL;
     ex->req.has_applied_index = false;
     ex->req.extra_count = 0;

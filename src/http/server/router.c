@@ -36,15 +36,18 @@ static bool segment_matches(const char *part, size_t len, struct bytes segment, 
     const char *suffix = part + name->len + strlen("{}");
     size_t suffix_len = len - name->len - strlen("{}");
 
+    /* For example, "{id}:cancel" matches "42:cancel" with the value "42", but does not match ":cancel". */
     if (segment.len <= suffix_len && suffix_len > 0)
         return false;
     *value = bytes_of(segment.data, segment.len - suffix_len);
     return suffix_len == 0 || memcmp(segment.data + value->len, suffix, suffix_len) == 0;
 }
 
-/* Returns whether path matches pattern, the path of a route. If on_placeholder is not NULL, calls it with req for
- * each {placeholder}. Its first error is stored in *ret_err and ends the comparison, with the result true. Without
- * on_placeholder, req, ret_err and why are not used. */
+/* Returns whether path matches pattern, the path of a route, such as "/v1/slots/{slot}". It has two uses:
+ * - To search for the route, pass NULL for on_placeholder and all later arguments.
+ * - To parse the values in a path whose route is known, pass on_placeholder, which is called for each {placeholder}.
+ *   If it fails, this function stops with the error in *ret_err. It still returns true, because an invalid value does
+ *   not make it another route. */
 static bool path_matches(const char *pattern, const struct path *path,
                          enum err (*on_placeholder)(struct request *req, struct bytes name, struct bytes value,
                                                     struct why *why),
@@ -245,7 +248,8 @@ void request_set_id(struct request *req)
     req->id[2 * sizeof(random)] = '\0';
 }
 
-/* Returns a hint to append to the error for an unknown path or method, or "". */
+/* Returns a hint to append to the error for an unknown path or method, or "". The hints are for likely mistakes in
+ * paths of the form /v1/NOUN/NAME... */
 static const char *route_hint(const struct path *path)
 {
     if (path->count < 3 || !bytes_is_equal(path->segments[0], bytes_of_string("v1")))
@@ -255,6 +259,8 @@ static const char *route_hint(const struct path *path)
     if (bytes_is_equal(noun, bytes_of_string("users")))
         return "; to count, export or delete the messages of a user, POST {\"from_uid\":NAME} to /v1/messages:count, "
                "/v1/messages:export or /v1/messages:delete; a delete with \"block\":true also blocks the user";
+
+    /* /v1/blocks/NAME exists, so the method is wrong. With more segments, NAME probably contains a '/'. */
     if (bytes_is_equal(noun, bytes_of_string("blocks")))
         return path->count == 3 ? "; a delete with \"block\":true blocks a user" : SLASH_HINT;
     if (bytes_is_equal(noun, bytes_of_string("channels")))
@@ -283,8 +289,9 @@ enum err request_find_route(struct request *req, const char *method, struct why 
     if (strcmp(method, "OPTIONS") != 0)
         return why_set(why, ERR_METHOD_NOT_ALLOWED, "this path only allows %s%s", ex->allow, route_hint(&req->path));
 
-    /* The reply to OPTIONS names the node that leads the channel's slot, so read the channel. Ignore an invalid one:
-     * browsers send OPTIONS before the actual request, and only the error of that request reaches the page. */
+    /* The reply to OPTIONS names the node that leads the channel's slot, so read the channel from the path. An invalid
+     * one must not fail the request. A browser sends OPTIONS before the actual request, and does not show its error to
+     * the web page. If OPTIONS succeeds, the actual request follows and gets the error. */
     (void)read_placeholders(req, path_route, NULL);
     return OK;
 }

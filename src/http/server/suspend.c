@@ -70,7 +70,7 @@ static void start_calls(struct exchange *ex)
 
 void suspend_start_calls(struct loop *loop)
 {
-    /* Empty the queue first. Read each link before its calls start, because the mailbox then reuses it. */
+    /* Take all requests that suspend_for_calls has queued. */
     struct mailbox_item *next = loop->to_start;
     loop->to_start = NULL;
     loop->to_start_end = &loop->to_start;
@@ -78,6 +78,9 @@ void suspend_start_calls(struct loop *loop)
 
     while (next != NULL) {
         struct exchange *ex = CONTAINER_OF(next, struct exchange, mail);
+
+        /* Step on first. Once the calls have started, another thread may put ex into the mailbox, which overwrites
+         * this link. */
         next = next->next;
         start_calls(ex);
     }
@@ -124,7 +127,8 @@ void suspend_for_worker(struct exchange *ex)
 {
     struct connection *connection = connection_of(ex);
 
-    /* Pause the deadline. take_mail (loop.c) sets it again from left_ms when the request returns. */
+    /* Pause the client's deadline: save the time that is left, from which the loop sets it again when the request
+     * returns. */
     uint64_t now_ms = connection->loop->now_ms, deadline_ms = connection->deadline_ms;
     uint64_t left_ms = deadline_ms > now_ms ? deadline_ms - now_ms : 1; /* not 0, which means no deadline */
     connection->left_ms = deadline_ms == 0 ? 0 : left_ms;
@@ -157,7 +161,7 @@ static void run_next_step(struct exchange *ex)
             response_indent(ex);
     }
 
-    ex->answers = NULL;
+    ex->answers = NULL; /* the data that was read in advance was valid only for this step */
     ex->is_on_worker = false;
     exchange_give_back(ex, MAIL_WORKED);
 }
@@ -175,7 +179,8 @@ void suspend_run_on_read_thread(struct exchange *ex, uint32_t thread)
     run_next_step(ex);
 }
 
-/* Replies with 503. Replaces the next handler of a request that timed out in the queue of the disk-read threads. */
+/* The handler of a request that has waited too long for a disk-read thread. It replies with 503, in place of the
+ * handler that was to run there. */
 static void refuse_late(struct request *req)
 {
     struct why why;
@@ -196,8 +201,8 @@ void suspend_refuse_late(struct loop *loop)
         struct exchange *ex = CONTAINER_OF(item, struct exchange, wake_link);
         list_remove(item);
 
-        /* refuse_late reads nothing, so it can run on this event loop. The request returns through its own loop's
-         * mailbox. */
+        /* Do the worker's job here, with a handler that only sets the error and so cannot block. The request may belong
+         * to another event loop; run_next_step returns it to that one. */
         ex->next = refuse_late;
         run_next_step(ex);
     }

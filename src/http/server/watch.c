@@ -199,14 +199,15 @@ void watch_add(struct watch *watch, struct exchange *ex)
     mutex_unlock(&watch->lock);
     inflight_set(ex, exchange_memory(ex));
 
-    /* The data or the tokens may have changed between the reader's last read and now. Check that only after the waiters
-     * are registered: a change is then either found here, or reported to watch_notify. */
+    /* The reader must not wait if its data or the access tokens have changed since its last read. Check that only now
+     * that the waiters are registered. In the other order, a change between the two steps would wake no one. */
     bool is_due = access_is_outdated(&ex->req);
     struct node *node = http_node(watch->http);
     for (uint32_t i = 0; i < ex->interests_count && !is_due; i++) {
         const struct request_interest *interest = &ex->interests[i];
 
-        /* If this node cannot read the slot, another node must report its changes. */
+        /* A node without a readable copy of the slot does not see its changes. In that case, this asks another node to
+         * report them until the wait ends. */
         node_subscribe(node, interest->slot, ex->wake_ms);
 
         is_due = node_has_changed(node, interest->slot, interest->channel, interest->index);

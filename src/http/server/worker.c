@@ -38,8 +38,9 @@ static bool may_begin_handler(const struct worker_pool *worker)
     for (uint32_t i = 0; i < threads_count; i++)
         maybe_runnable_count += worker->turns[i].ends_ms > now_ms;
 
-    /* Subtract those that are blocked, for example on the disk. Asking the kernel is slow, so stop as soon as the
-     * answer is known. */
+    /* Some of them may be blocked, for example on the disk. Only the kernel knows which, and asking it is slow. The
+     * true number lies between runnable_count and maybe_runnable_count, and each answer narrows that range. Stop when
+     * both are on the same side of the limit. */
     uint32_t runnable_count = 0;
     for (uint32_t i = 0; i < threads_count; i++) {
         bool is_decided = maybe_runnable_count < worker->runnable_max || runnable_count >= worker->runnable_max;
@@ -66,7 +67,9 @@ static struct list *wait_for_first(struct worker_pool *worker)
         if (first != NULL && may_begin_handler(worker))
             return first;
 
-        /* Only one thread polls for a free processor. The others sleep until they are signalled. */
+        /* The queue is empty, or too many handlers are runnable. A new request is signalled, but nothing signals that a
+         * handler has begun to wait for the disk. So in the second case, one thread checks again every POLL_MS. The
+         * others sleep until they are signalled. */
         if (first == NULL || worker->is_polled) {
             cond_wait(&worker->changed, &worker->lock);
         } else {
@@ -100,6 +103,7 @@ static struct exchange *take_next_request(struct worker_pool *worker, uint32_t n
     return first == NULL ? NULL : request_at(first);
 }
 
+/* A thread of the pool: runs queued requests until the pool stops. */
 static void thread_main(void *arg)
 {
     struct worker_pool *worker = arg;
@@ -181,6 +185,9 @@ void worker_take_late(struct worker_pool *worker, uint64_t ms, struct list *ret)
     uint64_t now_ms = clock_mono_ms();
     LIST_EACH (item, &worker->requests) {
         const struct exchange *ex = request_at(item);
+
+        /* The caller refuses these requests with 503, which says that nothing was done. That is too late for a request
+         * that may have written, and for a stream, which has sent its status (its stage is REQUEST_REPLIED). */
         bool is_stream = ex->stage != REQUEST_ON_WORKER;
         if (!is_stream && !ex->has_written && now_ms >= ex->worker_since_ms + ms) {
             list_remove(item);

@@ -83,6 +83,8 @@ struct bytes wukong_channel_id(uint8_t type, struct bytes uid, struct bytes id, 
     struct bytes peer = other_uid(id, uid);
     if (peer.len == 0)
         peer = id;
+
+    /* Put the two uids in a fixed order, so that both users get the same channel. */
     struct bytes first = goes_first(uid, peer) ? uid : peer;
     struct bytes second = first.data == uid.data ? peer : uid;
 

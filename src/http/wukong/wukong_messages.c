@@ -75,6 +75,7 @@ static enum err check_is_for_all_readers(const struct jvalue *object, const stru
     return OK;
 }
 
+/* Decodes the member `payload` from base64 into message->payload, and checks its size. */
 static enum err read_payload(struct request *req, const struct jvalue *object, struct message_body *message,
                              struct why *why)
 {
@@ -147,6 +148,7 @@ static void reply_after_send(struct request *req)
     msg_result_free(result);
 }
 
+/* Handles POST /message/send: appends one message to its channel, and replies after the commit. */
 void wukong_send_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -157,7 +159,10 @@ void wukong_send_run(struct request *req)
         return;
     }
 
-    random_salt(message->salt, sizeof(message->salt)); /* keeps a hash from revealing the text after a delete */
+    /* The salt goes into the message's hash. Without it, someone could test guesses of a deleted text against a hash
+     * that remains. */
+    random_salt(message->salt, sizeof(message->salt));
+
     struct command_part part = {.channel = req->channel, .messages = message, .messages_count = 1};
     struct command command = {.kind = COMMAND_APPEND, .append = {.parts = &part, .parts_count = 1}};
     err = command_check(&command, &why);
@@ -221,9 +226,11 @@ static void reply_after_sync_read(struct request *req)
                state->query.descending);
 }
 
-/* Converts the bounds of a sync into state->query, whose bounds are inclusive. Pulling up: seqs in [start, end),
- * where end 0 means no end. Pulling down: seqs in (end, start], where start 0 means the newest message. If both are
- * 0: the newest messages. */
+/* Converts the bounds of a sync into state->query. A sync includes its start but not its end. The query includes both
+ * of its bounds. In both, 0 means no bound. For example:
+ *   up, start 5, end 8     the seqs 5, 6, 7
+ *   down, start 8, end 5   the seqs 8, 7, 6
+ *   start 0, end 0         the newest messages, in either mode */
 static void set_window(struct sync_state *state)
 {
     struct msg_page_query *query = &state->query;
@@ -242,6 +249,7 @@ static void set_window(struct sync_state *state)
     }
 }
 
+/* Handles POST /channel/messagesync: reads a page of a channel's messages. */
 void wukong_sync_run(struct request *req)
 {
     const struct jvalue *object = NULL;
@@ -297,6 +305,7 @@ static void reply_max_seq(struct request *req)
     reply_send(req, 200, MEDIA_JSON);
 }
 
+/* Handles the request for the last seq of a channel. */
 void wukong_max_seq_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -373,8 +382,9 @@ static void continue_after_preview(struct request *req)
         return;
     }
 
-    /* For a forgotten channel, the preview returns a "demand": a note of what the client wanted to delete. The messages
-     * are gone, but a command still records the demand (store/forgotten.h), so that no undo brings them back. */
+    /* A forgotten channel has no messages left, but an undo could bring them back. To prevent that, the delete is still
+     * sent, only to record which seqs the client wants gone. The preview returns these as `demand`, which is zero for
+     * any other channel. */
     if (preview.demand.last_seq != 0) {
         state->parts.origin.demand = preview.demand;
         delete_parts_send(req, &state->parts, reply_after_forgotten);
@@ -412,6 +422,7 @@ static enum err read_bound(const struct jvalue *object, const char *name, const 
     return OK;
 }
 
+/* Handles POST /messages/deleteRange: checks the range, and starts the preview. continue_after_preview deletes. */
 void wukong_delete_range_run(struct request *req)
 {
     const struct jvalue *object = NULL;

@@ -87,8 +87,8 @@ static enum err look_up_append(struct msg *msg, struct slot *slot, const struct 
 
             /* Continue after a lookup that would wait, so that the list gets all of them. */
             if (err == ERR_WOULD_WAIT) {
-                /* has_head lets msg_read_missing use a dummy in place of a head that is cached already. That does not
-                 * work for an import, whose lookups depend on the values in the head. */
+                /* Tell the thread that will read the rows whether it can skip those of the head. It can if the head is
+                 * cached, except for an import: there it needs the head's values to know which other rows to read. */
                 bool has_head = head_err == OK && part->originals == NULL;
                 add_missing(missing, (struct msg_missing_message){.part = p, .message = m, .has_head = has_head});
             } else if (err != OK) {
@@ -107,7 +107,7 @@ static enum err look_up_command(struct msg *msg, uint32_t slot_id, struct bytes 
     struct command command;
     enum err err = slot_open(msg, slot_id, &slot, why);
     missing->is_slot_open = err == OK;
-    if (err != OK || encoded.len == 0)
+    if (err != OK || encoded.len == 0) /* an entry without a command needs only the slot */
         return err;
 
     enum command_kind kind = command_kind_of(encoded);
@@ -133,16 +133,17 @@ static enum err look_up_command(struct msg *msg, uint32_t slot_id, struct bytes 
 
 enum err msg_look_ahead(struct msg *msg, uint32_t slot, struct bytes encoded, struct msg_missing *ret, struct why *why)
 {
-    assert(msg->touched_count == 0);
+    assert(msg->touched_count == 0); /* the open batch is empty */
     ret->count = 0;
 
+    /* While waiting is forbidden, a read of a row that is not in the store's cache fails at once. */
     bool was_forbidden = store_forbid_waiting(true);
     enum err err = look_up_command(msg, slot, encoded, ret, why);
     bool would_wait = store_would_have_waited();
     store_forbid_waiting(was_forbidden);
 
-    /* A read that would have waited gives no row, which can cause other errors. So ERR_WOULD_WAIT replaces all errors
-     * but a failed disk. */
+    /* After such a failed read, err may be only a consequence of the missing row. So report ERR_WOULD_WAIT in its
+     * place, unless the disk itself has failed. */
     if (!would_wait || err == ERR_DISK_FAILED)
         return err;
     if (err != OK)

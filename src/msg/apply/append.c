@@ -138,7 +138,9 @@ static enum err look_up_original(struct msg *msg, struct slot *slot, const struc
     if (has_client_msg_no(message) && original->is_withheld)
         ret_hit->reused = false;
 
-    /* The imported message of a blocked user becomes a hole, which needs the deleted range at the channel's end. */
+    /* The imported message of a blocked user is not stored, and its seq becomes a hole. If the channel ends with a
+     * deleted range, the hole must be merged with it. So look up that hole too, which reads the range into
+     * ret_found->tail. */
     bool becomes_hole = command_original_is_import(original) && user_is_blocked(slot, message->from_uid);
     if (!becomes_hole)
         return OK;
@@ -223,9 +225,9 @@ static void begin_channel(struct msg *msg, struct slot *slot, const struct plan_
 
 /* Keeps retention from emptying a channel in the middle of an import. Returns whether it has changed head->row.
  *
- * The limit max_idle deletes the messages of a channel whose last message is too old, as an imported one often is. But
- * it spares a channel for a short time after its created_ms. So for an old message, this moves created_ms to time_ms,
- * the time of the command. */
+ * The retention limit max_idle deletes all messages of a channel whose last message is too old. An import begins with
+ * the oldest messages, so its channel looks idle until the newer ones arrive. Retention spares a channel for a while
+ * after its created_ms. So for an old message, this moves created_ms to time_ms, the time of the command. */
 static bool protect_import(const struct slot *slot, struct head *head, const struct command_original *original,
                            uint64_t time_ms)
 {
@@ -236,7 +238,8 @@ static bool protect_import(const struct slot *slot, struct head *head, const str
     if (idle_ms == 0)
         return false;
 
-    /* A young message keeps the channel alive by itself, for at least as long as this protection would. */
+    /* A young message needs no protection. For example, with a max_idle of 30 days, the protection lasts 1 day. A
+     * message that is at most 29 days old keeps the channel from being idle for that day anyway. */
     uint64_t age_ms = time_ms - original->timestamp_ms;
     uint64_t protected_ms = MIN(idle_ms, MSG_IMPORT_MS);
     if (age_ms <= idle_ms - protected_ms)
@@ -254,9 +257,9 @@ static void store_hole(struct msg *msg, struct slot *slot, const struct plan_par
     struct row_deleted *tail = &plan->originals[position].tail;
     assert(part->mismatch == OK);
 
-    /* The hole must be merged with the deleted range at the channel's end. look_up_all has read that range into *tail,
-     * but an earlier hole of this entry may have changed it since. So each hole leaves its range in plan->tails for the
-     * next one. The put returns the range that was left there before. */
+    /* If the channel ends with a deleted range, the hole must be merged with it. *tail is that range as it was before
+     * this entry. If the entry has already added a hole to the channel, use the range of that hole instead.
+     * plan->tails has it: map_put_u64 returns it, and stores `tail` in its place for the next hole. */
     const struct row_deleted *newer = map_put_u64(plan->tails, (uintptr_t)head, tail);
     if (newer != NULL)
         *tail = *newer;
@@ -265,7 +268,7 @@ static void store_hole(struct msg *msg, struct slot *slot, const struct plan_par
     delete_add_hole(msg, slot, head, hole->end_seq, hole->is_skipped, tail);
 
     head->last_timestamp_ms = MAX(head->last_timestamp_ms, hole->timestamp_ms);
-    (void)protect_import(slot, head, hole, entry->command->time_ms);
+    (void)protect_import(slot, head, hole, entry->command->time_ms); /* the row is written in any case */
     head_put_row(msg, slot, head, entry->index);
     plan->results[position].seq = hole->end_seq;
 }
@@ -316,8 +319,8 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     assert(original->seq == 0 || original->seq == seq);
     assert_in_tests(row.timestamp_ms >= head->last_timestamp_ms);
 
-    /* The row carries the running totals of the channel, so that a delete need not read the messages that it
-     * removes. */
+    /* The row carries the total size and hash of all messages up to this one. A delete gets the size and hash of a
+     * range from the difference of two such totals, without reading the messages between them. */
     struct hash128 hash = row_message_hash(slot->id, head->channel, seq, &row);
     row.totals.bytes = head->totals.bytes + message->payload.len;
     row.totals.digest = hash128_add(head->totals.digest, hash);
@@ -393,7 +396,7 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
         if (!hit->found && plan->client_msg_no_count > 1) /* the same client_msg_no may be earlier in this command */
             dedup_find_fresh(msg, message, hit);
         if (hit->found && original_is_new(original, hit)) {
-            hit = NULL; /* keep the dedup row of the first message */
+            hit = NULL; /* not a retry: store it, but leave the dedup row to the first message */
         } else if (hit->reused) {
             result->err = ERR_CLIENT_MSG_NO_REUSED;
             return;
@@ -432,9 +435,9 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
         return;
     }
 
-    /* The leader has taken the payload out of the command, because it expected the message not to be stored.
-     * lacks_payload has checked that before the first message. But since then, a message of this command may have
-     * created a forgotten channel again, which then accepts imports. The client must send the message again. */
+    /* A withheld message cannot be stored: the leader expected a refusal, and took its payload out of the command. It
+     * gets here if an earlier message of this command has removed the reason for the refusal, by creating a forgotten
+     * channel again. ERR_BUSY makes the client send it again. */
     if (original->is_withheld) {
         result->err = ERR_BUSY;
         return;
@@ -578,8 +581,9 @@ static void fail_atomic(uint32_t slot, const struct append_plan *plan)
     }
 }
 
-/* Returns whether the payload of a withheld message is needed after all. The leader withholds a payload if the sender
- * is blocked, or if an import will skip the message. Neither may be true any more. */
+/* Returns whether the command lacks a payload that it needs. The leader takes a payload out of the command (withholds
+ * it) if the sender is blocked, or if an import will skip the message. That reason can be gone when the command is
+ * applied, for example because the sender was unblocked in between. */
 static bool lacks_payload(const struct slot *slot, const struct command_append *append, const struct append_plan *plan)
 {
     if (plan->originals == NULL)

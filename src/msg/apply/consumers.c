@@ -166,9 +166,9 @@ enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *
     if (entry->result != NULL)
         entry->result->consumer_outcome = outcome;
 
-    /* Keep confirmations from causing each other without end. A confirmation is itself a log entry, so it moves the
-     * feed's cursor, and a consumer would confirm that cursor in turn. Therefore record the log indexes of the latest
-     * unbroken run of CONSUMER entries, (run_after, run_last]. A cursor that has moved only within it is not stored. */
+    /* A confirmation is itself a log entry. So it moves the end of the feed, the consumer confirms the new end, and so
+     * on forever. To stop that, record the latest unbroken run of CONSUMER entries: for the entries 11 to 13, run_after
+     * is 10 and run_last is 13. The HTTP handler sends no command for a cursor that has moved only within this run. */
     if (consumers.run_last + 1 != entry->index)
         consumers.run_after = entry->index - 1;
     consumers.run_last = entry->index;

@@ -77,7 +77,7 @@ static void put_row(struct msg *msg, struct slot *slot, struct channel channel, 
 void dedup_put(struct msg *msg, struct slot *slot, struct channel channel, struct hash128 id, struct bytes payload,
                const struct row_dedup *row)
 {
-    assert(row->log_index > slot->applied.index);
+    assert(row->log_index > slot->applied.index); /* its entry is being applied now */
     put_row(msg, slot, channel, id, row);
 
     /* Until the batch is written, a retry can find the row only in msg->fresh. */
@@ -86,7 +86,7 @@ void dedup_put(struct msg *msg, struct slot *slot, struct channel channel, struc
     struct fresh_dedup *fresh = arena_alloc(&msg->fresh_arena, sizeof(*fresh));
     *fresh = (struct fresh_dedup){*row, payload_hash(payload)};
     void *old = map_put(msg->fresh, bytes_of(&id, sizeof(id)), fresh);
-    assert(old == NULL);
+    assert(old == NULL); /* otherwise a retry was stored as a new message */
 }
 
 void dedup_clear_fresh(struct msg *msg)
@@ -101,6 +101,7 @@ static enum err find_stored(struct msg *msg, struct slot *slot, struct channel c
                             struct why *why)
 {
     for (uint32_t i = slot->state.generations_count; i-- > 0;) {
+        /* Skip the read if the state in memory already shows that the generation has no such row. */
         if (slot->state.generations[i].rows == 0 || dedup_ids_lack(msg, slot, i, ret->id))
             continue;
 
@@ -184,7 +185,8 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
     if (absent_has(msg, ret->id))
         return OK;
 
-    /* Find the row in the store, and then what has become of its message. */
+    /* Search the store: under the channel's name, and else among the rows that forgotten channels have left. If there
+     * is a row, find out whether its message is deleted, and if not, whether it has the same payload. */
     enum err err = find_stored(msg, slot, head->channel, ret, why);
     if (err == OK && ret->found)
         err = find_deleted(msg, head, ret, why);
@@ -253,14 +255,14 @@ enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct
     if (time_ms >= window_ms)
         removed_rows = drop_generations(msg, slot, time_ms - window_ms);
 
-    /* The keys of removed rows name their channels, so the tables need a purge. */
+    /* The keys of the removed rows contain channel names, and stay in the store's files until a purge. */
     if (removed_rows > 0)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_EXPIRED,
                                (struct row_purge_marker){entry->index, time_ms});
 
-    /* At MSG_GENERATIONS_MAX, no generation starts. The newest continues, and its rows outlive the window. */
+    /* Start the new generation. If the list is full, the newest one continues, and its rows are only kept longer. */
     if (slot->state.generations_count < MSG_GENERATIONS_MAX) {
-        assert(slot->ids[slot->state.generations_count] == NULL); /* the sets have moved with their generations */
+        assert(slot->ids[slot->state.generations_count] == NULL); /* it must not inherit another's cached ids */
         slot->state.generations[slot->state.generations_count++] =
             (struct generation){.id = entry->index, .started_ms = time_ms};
     }

@@ -113,7 +113,7 @@ static void ids_free(struct msg *msg, struct dedup_ids *ids)
 /* Allocates an empty set. Its memory also counts in msg->heads_bytes, so that fewer heads are cached in return. */
 static struct dedup_ids *ids_new(struct msg *msg, uint64_t cells_count, bool is_filter)
 {
-    assert((cells_count & (cells_count - 1)) == 0);
+    assert((cells_count & (cells_count - 1)) == 0); /* a power of two */
     uint64_t bytes = set_bytes(cells_count);
     struct dedup_ids *ids = alloc_zero(bytes);
     ids->cells_count = cells_count;
@@ -124,10 +124,11 @@ static struct dedup_ids *ids_new(struct msg *msg, uint64_t cells_count, bool is_
     return ids;
 }
 
-/*
- * Copies a set into a new one of the given size and kind, and frees the old one. A filter can only become a smaller
- * filter.
- */
+/* Copies a set into a new one of the given size and kind, and frees the old one.
+ *
+ * The fingerprints of a table are inserted again. A filter no longer has them, so it can only be folded into a smaller
+ * filter: from 32 cells to 16, the cells 3 and 19 are ORed into cell 3. Lookups still find their bits, because they
+ * take bit numbers modulo the filter's size. */
 static struct dedup_ids *ids_rebuild(struct msg *msg, struct dedup_ids *old, uint64_t cells_count, bool is_filter)
 {
     assert(!old->is_filter || is_filter);
@@ -136,7 +137,7 @@ static struct dedup_ids *ids_rebuild(struct msg *msg, struct dedup_ids *old, uin
     struct dedup_ids *ids = ids_new(msg, cells_count, is_filter);
     for (uint64_t i = 0; i < old->cells_count; i++)
         if (old->is_filter)
-            ids->cells[i & (cells_count - 1)] |= old->cells[i]; /* folds the filter; see bit_of */
+            ids->cells[i & (cells_count - 1)] |= old->cells[i];
         else if (old->cells[i] != 0)
             ids_put(ids, old->cells[i]);
 

@@ -185,9 +185,12 @@ static enum err read_totals(struct msg *msg, const struct head *head, uint64_t s
 
     struct row_message row;
     enum err err = store_get_message(msg->store, msg->snapshot, head->slot, head->channel, seq, &msg->value, &row);
+
+    /* A damaged row must not prevent the delete. The next message gives the same totals, if its own size and hash are
+     * subtracted. The flag tells the node of the damage. */
     if (err == ERR_CORRUPT && totals_from_next(msg, head, seq, ret) == OK) {
         msg->has_passed_damage = true;
-        return OK; /* the row at seq is damaged, but must not prevent the delete */
+        return OK;
     }
 
     if (err != OK)
@@ -196,13 +199,15 @@ static enum err read_totals(struct msg *msg, const struct head *head, uint64_t s
     return OK;
 }
 
-/* Sets the totals at those edges of a new deleted range that no neighbour has provided. */
+/* Sets the two running totals that a new deleted range stores: for the range 5-9, those at the seqs 4 and 9. Where the
+ * range was merged with an older one, that edge has its totals already. The others are read from message rows. */
 static enum err read_edges(struct msg *msg, const struct head *head, struct merge *merge, struct why *why)
 {
     struct row_deleted *range = &merge->row;
     struct row_message row;
-    /* The totals normally come from two rows: that before the range, and its last one. For a single message in the
-     * middle of the channel, its own row gives both. If that row is damaged, continue in the normal way. */
+
+    /* Save a read when a single message is deleted: its own row gives both totals. The channel's first and last
+     * messages need only one read anyway. If the row is damaged, continue in the normal way. */
     if (range->start == range->end && range->start > 1 && range->end < head->last_seq) {
         enum err err =
             store_get_message(msg->store, msg->snapshot, head->slot, head->channel, range->end, &msg->value, &row);
@@ -236,7 +241,8 @@ static void plan_to_replace(struct msg *msg, const struct head *head, const stru
     add_totals(&removal->old_totals, old);
 }
 
-/* Extends a new deleted range over a neighbour, which overlaps or touches it. */
+/* Extends a new deleted range over a neighbour, which overlaps or touches it. An edge that comes from the neighbour
+ * brings its running totals along, because the message rows there may be gone. */
 static void absorb(struct merge *merge, const struct row_deleted *neighbour)
 {
     if (neighbour->start <= merge->row.start) {
@@ -251,8 +257,11 @@ static void absorb(struct merge *merge, const struct row_deleted *neighbour)
     }
 }
 
-/* Computes the deleted range for *range, which has messages, and adds it to removal->merged. `stored` iterates over
- * the stored deleted ranges. Lowers range->end if the steps run out. */
+/* Plans the delete of *range, which still has messages. Merges it with all deleted ranges that it overlaps or touches,
+ * and adds the result to removal->merged. For example, if 3-4 and 8-12 are deleted, the range 5-9 gives 3-12, with 3
+ * messages deleted now and 2 already deleted.
+ *
+ * `stored` iterates over the stored deleted ranges. Lowers range->end if the command reaches its limit of STEPS_MAX. */
 static enum err merge_range(struct msg *msg, const struct head *head, struct range *range,
                             struct deleted_ranges *stored, struct removal *removal, struct why *why)
 {
@@ -262,8 +271,8 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
 
     struct merge merge = {.row = {.start = range->start, .end = range->end}};
 
-    /* If the deleted range that was computed last touches this one, take it off the list, and absorb it. The ranges
-     * ascend, so no earlier one can touch. */
+    /* The command's previous range may have grown by merging, so that it now reaches this one. Then take it off the
+     * list, and absorb it. The ranges ascend, so no earlier one can reach this far. */
     uint64_t merged_end_seq = removal->merged_count > 0 ? removal->merged[removal->merged_count - 1].end : 0;
     uint64_t already_deleted = 0;
     if (removal->merged_count > 0 && merged_end_seq + 1 >= range->start)
@@ -314,7 +323,8 @@ static enum err compute_changes(struct msg *msg, const struct head *head, struct
     struct deleted_ranges stored;
     uint32_t count = removal->ranges_count, handled_count = 0;
 
-    /* Find the edited messages first, because their number can already shorten the ranges, and lower `count`. */
+    /* Each edited message in the ranges costs work. If they are too many for one command, edits_find shortens the
+     * ranges and lowers `count`. So it must run first. */
     enum err err = edits_find(msg, head, ranges, &count, STEPS_MAX / 2, &removal->edits, why);
     removal->merged = arena_alloc(&msg->arena, count * sizeof(*removal->merged));
     removal->live = arena_alloc(&msg->arena, count * sizeof(*removal->live));
@@ -329,7 +339,8 @@ static enum err compute_changes(struct msg *msg, const struct head *head, struct
             removal->steps += STEPS_OF_RANGE;
             err = merge_range(msg, head, &ranges[handled_count], &stored, removal, why);
         }
-        /* Skipped seqs are stored as deleted ranges, but they never had a message. */
+        /* Skipped seqs are stored as deleted ranges, so both branches have counted them as already deleted. Take them
+         * out, because they never had a message. */
         removal->already_deleted -= skipped_in(head->row.skipped, ranges[handled_count]);
     }
 
@@ -398,8 +409,9 @@ static enum err is_noted_already(struct msg *msg, const struct head *head, const
     if (err != OK)
         return err;
 
-    /* For a note with only ranges, any equal note will do. But a note with a demand covers only what was deleted before
-     * it, so an equal one must not be older than the channel row, which each delete writes. */
+    /* A note with only ranges always means the same seqs, so an equal note of any age will do. A note with a demand
+     * means the messages that were gone when it was written. After another delete, more may be gone, and a new note is
+     * needed. Each delete writes the channel row, so search only from that row's log index. */
     uint64_t from_index = note->origin.demand.last_seq != 0 ? head->row.log_index : 0;
     err = store_has_same_request(msg->store, msg->snapshot, head->slot, note, from_index, ret);
     return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", head->slot);
@@ -429,6 +441,7 @@ static enum err choose_outcome(struct msg *msg, const struct head *head, const s
 /* Whether each range whose messages are removed is inside a new deleted range. Only an assertion uses it. */
 static bool are_live_ranges_covered(const struct removal *removal)
 {
+    /* Both lists ascend, so one pass is enough. A range that is not covered stops the count for good. */
     uint32_t covered_count = 0;
     for (const struct row_deleted *row = removal->merged; row < removal->merged + removal->merged_count; row++)
         while (covered_count < removal->live_count && removal->live[covered_count].start >= row->start &&
@@ -471,17 +484,19 @@ static void put_merged(struct msg *msg, struct slot *slot, struct head *head, st
     head->row.deleted_bytes += removal->deleted_bytes;
     head->row.deleted_count += removal->deleted_count;
 
-    /* Forgetting a channel (forget.c) can take several commands, which keep their progress in the channel row. Reset
-     * it: the messages deleted now may have rows in the part that these commands have already passed. */
+    /* The channel may have been half forgotten (forget.c) when new messages arrived. Its row then says how far the
+     * removal of its name from other rows has come. The new messages may have added rows before that point, so the next
+     * attempt must start over. */
     head->row.forgotten = (struct forget_progress){0};
     head->deleted_batch_no = msg->batch_no;
 }
 
 void delete_put_record(struct msg *msg, struct slot *slot, const struct row_delete_record *record)
 {
-    assert(record->log_index > slot->applied.index); /* readers and deltas ask only for later records */
+    /* Whoever has read the delete log up to the applied index would miss a record that is added below it. */
+    assert(record->log_index > slot->applied.index);
     assert(record_has_seqs(record));
-    assert(holds_covering(&slot->rules.holds, record->channel) == NULL);
+    assert(holds_covering(&slot->rules.holds, record->channel) == NULL); /* no legal hold forbids the delete */
 
     store_put_delete_record(msg->batch, slot->id, record);
     /* A note changes nothing, so clients that follow the channel need not learn of it. */
@@ -591,8 +606,9 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
     enum err err = head_get(msg, slot, command->delete_.channel, &head, why);
     if (err == OK)
         err = normalize_ranges(msg, head, &command->delete_, &removal, why);
-    /* A forgotten channel gets no delete record, which would need its name. But an undo must still learn of the
-     * request. */
+
+    /* If the channel was forgotten, its messages are gone, but an undo must not bring back those that this request asks
+     * for. A note would store the channel's name again, so forget_seal records the request under a hash of the name. */
     if (err == OK && may_mean_forgotten(head, command))
         err = forget_seal(msg, slot, entry, head->channel, demand_of(&command->delete_), why);
     if (err != OK)
@@ -631,7 +647,8 @@ enum err delete_check(struct msg *reader, struct slot *slot, const struct comman
     if (err == OK && !is_beyond_last(head, command) && asks_for_seqs(head, command, &removal))
         err = plan_delete(reader, head, command, &removal, &(enum outcome){DELETE_NOTHING}, why);
 
-    /* read_totals sets this flag when it works around a damaged row. Only delete_apply is to report that. */
+    /* The reads above set this flag if they get around a damaged row. It means that an entry was applied in spite of
+     * damage, and nothing was applied here. */
     reader->has_passed_damage = false;
     return err;
 }
@@ -647,12 +664,12 @@ void delete_add_hole(struct msg *msg, struct slot *slot, struct head *head, uint
                      struct row_deleted *tail)
 {
     struct range hole = {head->last_seq + 1, end};
-    /* Use the code of a delete: *tail becomes the one deleted range that put_merged stores. */
+    /* A hole is stored like a delete that removes no message rows, and whose only new deleted range is *tail. */
     struct removal removal = {.merged = tail, .merged_count = 1, .deleted_count = end - head->last_seq};
     assert(hole.start <= hole.end);
 
-    /* Deleted ranges must not touch. So the hole extends a range that ends at the last seq. It has no messages, so
-     * the totals stay the same. */
+    /* Deleted ranges must not touch. So if the channel ends with the deleted range 5-8, the hole 9-12 replaces it with
+     * 5-12. Otherwise the hole gets its own range. It has no messages, so the totals at both edges are equal. */
     if (head->last_seq > 0 && tail->end == head->last_seq)
         plan_to_replace(msg, head, tail, &removal);
     else
@@ -661,7 +678,7 @@ void delete_add_hole(struct msg *msg, struct slot *slot, struct head *head, uint
     head->last_seq = end;
     put_merged(msg, slot, head, &removal);
 
-    /* If the list of skipped seqs is full, the hole counts as deleted. */
+    /* Only a list in the channel row tells skipped seqs from deleted ones. If it is full, they count as deleted. */
     struct bytes old = head->row.skipped;
     if (is_skipped && skipped_count(old) < SKIPPED_RANGES_MAX) {
         head->row.skipped = skipped_add(old, hole);

@@ -97,7 +97,7 @@ static enum err look_up_target(struct msg *msg, struct slot *slot, const struct 
     if (err != OK || edit->seq > head->last_seq)
         return err;
 
-    /* Each seq up to the last one is in a deleted range or has a message. */
+    /* The seq was used, so it is either deleted or has a message. Here OK means that it is deleted. */
     err = rows_find_deleted_range(head_rows(msg, head), edit->seq, &(struct row_deleted){0});
     ret->result.err = ERR_SEQ_DELETED; /* replaced below if there is a message */
     if (err == OK)
@@ -163,7 +163,8 @@ static void replace_payload(struct msg *msg, struct slot *slot, const struct ent
     store_put_edit(msg->batch, slot->id, head->channel, edit->seq, &row.edit);
     slot_digest_add(slot, change);
 
-    /* The size of a channel is totals.bytes - deleted_bytes, so a longer payload lowers deleted_bytes (modulo 2^64). */
+    /* The size of a channel is totals.bytes - deleted_bytes, and the totals must not change. So a payload that grows by
+     * 10 bytes lowers deleted_bytes by 10. Both deleted_bytes and more_bytes may wrap below 0; the size is still right. */
     head->row.deleted_bytes -= more_bytes;
     if (old->edit.log_index == 0) /* the first edit of this message */
         head->row.edited_count++;
@@ -217,10 +218,8 @@ enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entr
         put_record(msg, slot, entry, &target.row);
     }
 
-    /*
-     * A refused edit has no delete record, so schedule a purge of its payload from the Raft log. The payload of a
-     * duplicate is purged when its message is deleted.
-     */
+    /* The payload of a refused edit is in the Raft log, and no delete will ever cause its purge. So request one now. A
+     * duplicate needs none: its payload is that of the stored message, and is purged when that is deleted. */
     if (result->err != OK)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
                                (struct row_purge_marker){entry->index, entry->command->time_ms});

@@ -51,6 +51,7 @@ static void notify(struct msg *msg, uint32_t slot, struct msg_due due)
 
 void expiry_publish(struct msg *msg)
 {
+    /* keeps_notes is false until the scheduler first asks for notifications. Until then they would only pile up. */
     if (msg->open_notes.len == 0 || !atomic_load(&msg->keeps_notes)) {
         buf_clear(&msg->open_notes);
         return;
@@ -123,6 +124,8 @@ void expiry_add_message(struct msg *msg, const struct slot *slot, const struct h
     if (row->body.expire_s == 0 && slot->rules.count == 0 && head->row.retention.len == 0)
         return;
 
+    /* Find the earliest time at which this message makes a check necessary: by its own ttl, by an age limit, or at once
+     * by a limit on size. ttl_from_ms tells the scheduler from which time on the ttl index has rows. */
     struct msg_due due = {.channel = head->channel,
                           .due_ms = due_ms_for(row->timestamp_ms, row->body.expire_s * UINT64_C(1000)),
                           .ttl_from_ms = MSG_NEVER};
@@ -198,7 +201,7 @@ enum err rules_load(struct msg *msg, struct slot *slot, struct why *why)
     struct retention_rules rules;
     arena_init(&arena);
     enum err err = rules_read(msg->store, NULL, slot->id, &arena, &rules, why);
-    if (err == OK && rules.revision != 0)
+    if (err == OK && rules.revision != 0) /* 0: the slot has never had rules */
         rules_share(msg, slot, &rules);
     arena_done(&arena);
     return err;
@@ -254,6 +257,9 @@ enum err drop_ttls_load(struct msg *msg, struct slot *slot, const struct command
 enum err drop_ttls_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     const struct command_drop_ttls *drop = &entry->command->drop_ttls;
+
+    /* The removal needs no heads. They are loaded for msg_apply, which afterwards asks the cache whether the command
+     * has named a channel that no longer exists. */
     enum err err = drop_ttls_load(msg, slot, drop, why);
     for (uint32_t i = 0; err == OK && i < drop->count; i++)
         store_remove_ttl(msg->batch, slot->id, drop->rows[i].channel, drop->rows[i].expires_ms, drop->rows[i].seq);

@@ -112,8 +112,8 @@ enum err forget_seal(struct msg *msg, struct slot *slot, const struct entry *ent
         return err;
 
     put_forgotten(msg, slot, pseudonym, old, forgotten_sealed(old, demand));
-    /* A delta does not carry the rows of pseudonyms. So count this entry as a FORGET: a replica that has missed one
-     * gets a full install. */
+    /* A replica that misses this entry and catches up by a delta would lack the seal, because a delta has no rows of
+     * pseudonyms. A replica that is behind last_forget_index gets a full install instead, so raise that index. */
     slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.last_forget_index, entry->index);
     return OK;
 }
@@ -310,12 +310,15 @@ static enum err remove_name_from_rows(struct forget *forget, const struct head *
         if (state->generations[i].rows != 0)
             err = anonymize_dedup_rows(forget, &state->generations[i]);
 
-    /* Keep the user rows until all else is done, because a delete job finds the channel through them. */
+    /* If the steps are used up, a later command must continue. Keep the user rows for now: a job that deletes a user's
+     * data finds the channel only through them, and would not come back to it. */
     if (forget->steps >= FORGET_STEPS_MAX)
         return err;
 
     for (uint32_t i = 0; err == OK && i < command->users_count; i++)
         err = remove_user(forget, command->users[i]);
+
+    /* A long list of users is split over several commands. The last one removes the channel. */
     *ret_is_gone = !command->has_more_users;
     if (err != OK || command->has_more_users)
         return err;
@@ -385,11 +388,12 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_NAMES_REMOVED,
                                (struct row_purge_marker){entry->index, entry->command->time_ms});
 
-    /* Store the progress for the next command, unless the channel is gone. */
+    /* Unless the channel is gone, store the progress in its row. The row keeps its old log index: more commands with
+     * the same planned_at may follow, and would otherwise fail the test is_outdated above. */
     head->row.forgotten = forget.progress;
     if (is_gone)
         put_last_record(&forget, head, entry);
-    else /* a new log index in the row would make the other commands of the same plan outdated */
+    else
         head_put_row(msg, slot, head, head->row.log_index);
 
     /* Update the slot's values. Its first FORGET fixes the key of all pseudonyms. */

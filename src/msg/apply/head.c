@@ -112,7 +112,8 @@ static enum err head_read_error(const struct head *head, enum err err, const cha
 /* Fills head from the channel row. If there is none, head->exists stays false. */
 static enum err load_row(struct msg *msg, struct head *head, struct why *why)
 {
-    /* The head gets the row only if it is valid, because head_free would else free bytes that it does not own. */
+    /* Read into a local variable. After an error, the caller frees head->row.skipped, which must then not point into
+     * the read buffer. */
     struct row_channel row;
     enum err err = store_get_channel(msg->store, msg->snapshot, head->slot, head->channel, &msg->value, &row);
     if (err == ERR_NOT_FOUND) {
@@ -255,6 +256,9 @@ bool head_copy(struct msg *msg, uint32_t slot, struct channel channel, struct he
 
     lock_heads(msg);
     const struct head *head = map_find(msg->heads, head_key(slot, channel, key));
+
+    /* The head matches the caller's snapshot unless, since then, the rows of a slot were replaced as a whole (which
+     * raises the epoch), or an entry has used this head (which raises valid_from). */
     bool is_valid =
         head != NULL && version.epoch == atomic_load(&msg->heads_epoch) && head->valid_from <= version.applied_index;
     bool is_copied = is_valid && head->exists;
@@ -277,7 +281,7 @@ bool head_is_known(const struct msg *msg, const struct slot *slot, struct channe
 void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_t index)
 {
     assert(head->slot == slot->id);
-    assert_in_tests(index >= head->row.log_index); /* a delta keeps the row with the higher log index */
+    assert_in_tests(index >= head->row.log_index); /* of two versions, the higher index marks the newer */
     assert_in_tests(head->last_seq >= head->row.last_seq);
     assert_in_tests(head->row.deleted_count <= head->last_seq);
     assert_in_tests(head->row.first_deleted_end <= head->row.deleted_count);
@@ -287,9 +291,9 @@ void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_
         slot_digest_sub(slot, head->row_hash);
     } else {
         head->exists = true;
-        /* Give the new channel a number that identifies it in its slot without its name. Like a message id, it consists
-         * of the log index and a counter below ENTRY_MESSAGES_MAX. The slot's count of channels serves as that counter:
-         * it rises with each new channel, and one entry creates at most ENTRY_MESSAGES_MAX of them. */
+        /* Give the new channel a number that identifies it in its slot without its name. The log index alone is not
+         * unique, because one entry can create up to ENTRY_MESSAGES_MAX channels. The slot's count of channels, modulo
+         * that limit, differs for each of them. message_id_of only packs the two into one number. */
         head->row.number = message_id_of(/* slot */ 0, index, (uint32_t)(slot->state.channels % ENTRY_MESSAGES_MAX));
         slot->state.channels++;
         slot->state_changed = true;

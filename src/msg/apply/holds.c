@@ -48,8 +48,8 @@ const struct hold *hold_against(const struct slot *slot, const struct command *c
 enum err hold_refuse(struct msg *msg, struct slot *slot, const struct entry *entry, const struct hold *hold,
                      struct why *why)
 {
-    /* After each command, msg_apply requests a purge if the command names a channel that does not exist. It asks only
-     * the cache of heads, so the head must be loaded even for a refused command. */
+    /* Load the head, although it is not used here. msg_apply afterwards takes a channel without a cached head for one
+     * that does not exist, and would request a needless purge of its name. */
     struct head *head;
     enum err err = head_get(msg, slot, *channel_at_risk(entry->command), &head, why);
     if (err != OK)

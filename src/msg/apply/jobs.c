@@ -78,6 +78,9 @@ static bool add_found(void *arg, const struct job_entry *entry)
 {
     struct search *search = arg;
     struct job_rows *found = &search->found;
+
+    /* Only the search for expired jobs has this bound. Its index is sorted by `number`, which there is the log index of
+     * the job's last change. */
     if (entry->number > search->last_number)
         return false;
 
@@ -282,6 +285,7 @@ static struct msg_job_result begin_job(struct msg *msg, struct slot *slot, const
     if (!has_room_for_job(msg, slot, &command->selection))
         return (struct msg_job_result){.is_busy = true};
 
+    /* A job begins in slot 0, and is then passed to the other slots together with the time at which it began there. */
     struct row_delete_job row = {.log_index = entry->index,
                                  .job = command->job,
                                  .selection = command->selection,
@@ -359,8 +363,9 @@ static enum err list_channels_with_prefix(struct job_source source, const struct
     return store_iter_done(iter);
 }
 
-/* For an ending job that is about to lose its channel id or prefix: lists the channels that these have selected in
- * row->channel_numbers, and sets row->channels. If they are too many, the job gets no list. */
+/* An ending job loses its channel id or prefix, but an undo must still know which channels it had selected. So this
+ * lists their numbers in row->channel_numbers, and says in row->channels that there is a list. If the channels are too
+ * many, the job gets none. */
 static enum err list_channels(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     const struct selection *selection = &row->selection;
@@ -369,8 +374,9 @@ static enum err list_channels(struct job_source source, struct row_delete_job *r
 
     bool has_id = selection->channel_id.len > 0;
     uint32_t slot_count = store_identity(source.store)->slot_count;
-    /* If the channel id belongs to another slot, the job selects nothing here. foreign_consumers lists the readers of
-     * the change feed that the job does not concern. Here it concerns none at all, so that list can go. */
+
+    /* If the channel id belongs to another slot, the job selects nothing here, and concerns no reader of this slot's
+     * changes. It then need not keep foreign_consumers, its list of the readers that it does not concern. */
     if (has_id && channel_slot((struct channel){.id = selection->channel_id}, slot_count) != source.slot) {
         row->channels = JOB_CHANNELS_NONE;
         row->selection.foreign_consumers = BYTES_NONE;
@@ -442,9 +448,10 @@ static enum err add_channels_of_user(struct job_source source, const struct sele
     return err == OK ? close_err : err;
 }
 
-/* Lists in row->user_channels the selected channels in which the users of an ending job have written. A purge of
- * erasures can then be limited to these channels; a job that does not matter to such a purge gets no list. Sets
- * row->lists_user_channels unless the channels are too many. row->state must already be the final one. */
+/* Lists in row->user_channels the selected channels in which the users of an ending job have written. With that list,
+ * the purge after an erasure need clean only these channels, not the whole slot. Sets row->lists_user_channels unless
+ * the channels are too many. Does nothing for a job that no such purge looks at. row->state must already be the final
+ * one. */
 static enum err list_user_channels(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     if (!job_has_users(row) || !job_concerns_erasures(row))
@@ -547,9 +554,11 @@ static enum err change_job(struct msg *msg, struct slot *slot, const struct entr
     if (row.state != DELETE_JOB_RUNNING)
         job_withhold(&row);
 
-    /* An ended erasure asks for an immediate purge, even if it has deleted nothing in this slot: messages that the
-     * users had deleted themselves may still be in the files. It asks again after each later change of its row, because
-     * the row can expire only when its last change is purged (msg_find_unpurged_job). */
+    /* When an erasure ends, ask for an immediate purge of all deletes up to this entry. That is needed even if the job
+     * has found nothing here: messages that its users had deleted earlier may still be in the files.
+     *
+     * Ask again if the row changes later, as by UNBLOCK. The row of an ended job can expire only after a purge has
+     * covered its last change. */
     if (row.state != DELETE_JOB_RUNNING && row.erases)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase_index, entry->index);
 
@@ -671,7 +680,8 @@ void jobs_renew(struct msg *msg, struct slot *slot, const struct job_rows *jobs,
         put_job(msg, slot, entry, &jobs->rows[i], &row);
     }
 
-    /* Request a purge, because the floor can pass a job only when its last change is purged. */
+    /* A job can expire only after a purge has covered the last change of its row. These rows have just changed, so
+     * request one. */
     const struct row_purge_marker marker = {entry->index, entry->command->time_ms};
     if (jobs->count > 0)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS, marker);

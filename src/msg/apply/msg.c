@@ -50,7 +50,7 @@ struct msg *msg_new(const struct msg_options *options)
     msg->batch_no = 1; /* not 0, which a head has if no batch has changed it */
 
     msg->recent = recent_new(msg->slot_count, options->recent_changes);
-    /* The random nonce of this start of the node serves as a secret hash key. */
+    /* dedup_ids.c needs a hash key that clients cannot guess. Take it from the random id of this start of the node. */
     memcpy(&msg->ids_key, store_identity(msg->store)->starts[0], sizeof(msg->ids_key));
     msg->blocks = blocks_new(msg->slot_count);
 
@@ -194,8 +194,9 @@ static enum err run_command(struct msg *msg, struct slot *slot, const struct ent
     return why_set(why, ERR_WRONG_FORMAT, "unknown command kind %u", entry->command->kind);
 }
 
-/* Whether a command that was just applied needs a purge because it names a channel that does not exist. Returns false
- * for the kinds that request their purges themselves, or name no channel.
+/* Whether a command that was just applied names a channel that does not exist. That channel may have been forgotten,
+ * and the command has put its name into the Raft log again, so the caller requests a purge. Returns false for the kinds
+ * that request their purges themselves, or name no channel.
  *
  * It is enough to ask the cache, because the command has loaded the heads of its channels. A FORGET that has changed
  * rows has removed its head from the cache, so its channel counts as absent. */
@@ -261,8 +262,11 @@ static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *
         assert_in_tests(store_batch_count(msg->batch) == msg->finished_changes);
         assert_in_tests(hash128_is_equal(slot->applied.digest, digest_before));
     }
+
+    /* FORGET drops the channel's head from the cache. Write its changes now, or the next entry could load the old
+     * channel from the store. */
     if (err == OK && entry->command->kind == COMMAND_FORGET)
-        err = msg_apply_flush(msg, why); /* later entries can see a FORGET only in the store */
+        err = msg_apply_flush(msg, why);
 
     if (err != OK) {
         msg_result_free(entry->result);
@@ -277,6 +281,7 @@ static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *
 enum err msg_apply(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term, struct bytes command,
                    struct msg_result **ret_result, struct why *why)
 {
+    /* Code that only makes the reads of a command (needed.c, ahead.c) must not get here. */
     assert(msg->snapshot == NULL);
     assert(!msg->is_ahead);
 

@@ -31,6 +31,9 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
 
     /* A floor never rises above the log index of its command. That index is not known here, so assume no limit. */
     struct floor floor = floor_raised(state.floor, command, /* index */ UINT64_MAX);
+
+    /* The records to remove lie in two ranges of log indexes (floor_part). Stepping through them is enough to load them
+     * and to find damage. */
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
         struct range range = floor_part(state.floor, floor, part);
         struct store_iter *iter =
@@ -132,9 +135,9 @@ static enum err read_message(struct msg *reader, struct slot *slot, const struct
 {
     const struct command_part *part = &append->parts[missing.part];
 
-    /* With has_head, the apply thread has the head in its cache, so its rows need not be read. But this thread must not
-     * use that cache. It uses a dummy instead, which claims that the channel has deletes and has used all seqs, so that
-     * the lookups below skip no read. */
+    /* The lookups below need a head. With has_head, the apply thread has it cached, so loading it would be wasted work.
+     * But this thread must not use that cache, so it passes a dummy. The lookups skip reads for a channel that is new or
+     * has no deletes; the dummy's values keep them from skipping any. */
     struct head dummy = {.slot = slot->id,
                          .channel = part->channel,
                          .exists = true,
@@ -184,7 +187,7 @@ enum err msg_read_missing(struct msg *msg, uint32_t slot_id, struct bytes encode
     if (err == OK && encoded.len > 0 && missing->count == 0)
         err = check_command(&reader, slot_id, &command, why);
 
-    /* Otherwise read this thread's share of the list. */
+    /* Otherwise read this thread's share of the list. Of 10 messages in 2 shares, share 1 has the messages 5 to 9. */
     uint64_t first = (uint64_t)missing->count * share / shares;
     uint64_t end = (uint64_t)missing->count * (share + 1) / shares;
     for (uint64_t i = first; err == OK && i < end; i++)

@@ -79,14 +79,16 @@ bool original_position_refuses(const struct head *head, bool is_forgotten, const
     if (original->import_position.count == 0)
         return false;
 
+    /* Only the first test applies to a message with an original seq. That seq, not its position, says whether it is
+     * new. */
     if (original->import_position.time_ms > now_ms)
         *ret = (struct msg_append_result){.err = ERR_TIMESTAMP_IN_FUTURE, .timestamp_ms = now_ms};
     else if (original->seq == 0 && is_forgotten)
         /* A forgotten channel has lost its import position, so the message could be a deleted one. */
         *ret = (struct msg_append_result){.err = ERR_SEQ_SKIPPED, .seq = 1};
     else if (original->seq == 0 && !import_position_is_after(original->import_position, head->row.import_position))
-        /* The message was imported before, and may have been deleted or edited since. `edited` makes append.c request a
-         * purge of this copy from the Raft log. */
+        /* The message was imported before. It may have been deleted or edited since, and then this command has put the
+         * old text into the Raft log again. So report it as edited, for which the caller has the log cleaned. */
         *ret = (struct msg_append_result){.duplicate = true, .edited = true};
     return ret->err != OK || ret->duplicate;
 }
@@ -129,8 +131,9 @@ static enum err look_up_hole(struct msg *msg, const struct head *head, const str
         return read_deleted_range(msg, head, head->last_seq, &ret->tail, why);
     }
 
-    /* The hole begins at a seq that the channel has used. All its used seqs must be deleted, so one deleted range must
-     * cover them. Otherwise the error names the first seq that has a message. */
+    /* The hole begins at a seq that the channel has used. It must not cover a message. For example, with the seqs 5-8
+     * deleted, the hole 6-8 is a duplicate. The hole 6-12 extends that range if 8 is the last seq, and is otherwise
+     * refused because of the message 9. */
     enum err err = read_deleted_range(msg, head, hole->seq, &ret->tail, why);
     if (ret->tail.end < MIN(hole->end_seq, head->last_seq))
         ret->result = (struct msg_append_result){.err = ERR_SEQ_TAKEN, .seq = MAX(hole->seq, ret->tail.end + 1)};
@@ -147,7 +150,8 @@ static enum err compare_with_stored(struct msg *msg, const struct head *head, co
 {
     struct row_message row;
 
-    /* Find the message, or the deleted range that has its seq. The head knows the range that begins at seq 1. */
+    /* Find the message, or the deleted range that has its seq. The seqs 1 to first_deleted_end are known to be deleted,
+     * and need no read. */
     struct row_deleted deleted_range = {.end = head->row.first_deleted_end};
     enum err err = ERR_NOT_FOUND;
     if (original->seq > deleted_range.end) { /* try the message first: searching for a deleted range costs much more */
@@ -159,7 +163,8 @@ static enum err compare_with_stored(struct msg *msg, const struct head *head, co
         }
     }
 
-    /* The seq is deleted. A message that is later than the channel's last timestamp cannot be the deleted one. */
+    /* If the seq is deleted, nothing is left to compare, so assume a copy of the deleted message. But a message that is
+     * later than any that the channel has ever had must be another one. */
     if (original->seq <= deleted_range.end) {
         *ret = (struct msg_append_result){.seq = original->seq, .duplicate = true, .deleted = true};
         if (original->timestamp_ms > head->last_timestamp_ms)
@@ -220,13 +225,17 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
     bool is_hole = original->end_seq != 0;
     *ret = (struct original_found){0};
 
+    /* Without an original seq, there is no stored message to compare with. Only the time is checked here, unless the
+     * message has an import position, which the caller checks later. */
     if (seq == 0) {
         if (original->import_position.count == 0)
             refuse_early_time(head, original, &ret->result);
         return OK;
     }
 
-    /* In a new channel, the seqs up to seq_base are skipped. Any other channel has a list of its skipped seqs. */
+    /* Refuse a skipped seq. A new channel skips the seqs up to seq_base. Any other channel has a list of them, and also
+     * stores them as deleted ranges, so a hole may cover them. A refused message is marked `deleted`, because it could
+     * be one that an earlier channel with this name has deleted. */
     bool is_skipped = seq <= seq_base;
     if (head->last_seq != 0)
         is_skipped = !is_hole && skipped_in(head->row.skipped, (struct range){seq, seq}) > 0;

@@ -47,7 +47,8 @@ void proof_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
     const struct command_proof *command = &entry->command->proof;
     struct msg_proven *proven = &slot->state.proven;
 
-    /* Ignore a command that claims too much: when it was proposed, no node can have applied its own entry. */
+    /* The command says that all nodes had applied the log up to command->applied before it was proposed. That can be
+     * true only of entries before the command's own. Otherwise ignore it. */
     if (command->applied < entry->index) {
         if (command->erased > proven->erased)
             put_row(msg, slot, entry, PURGE_ERASURES, command->erased);

@@ -68,14 +68,16 @@ enum err senders_find_removable(struct channel_rows rows, const struct slot_stat
     if (rows.row->forgotten.record_index > state->floor.requested)
         return OK;
 
-    /* An idle mark must be older than all delete records that the channel still has. */
+    /* First condition: the deletes before the mark have left the delete log. If the channel's oldest remaining record
+     * has the log index 70, that holds for the marks up to 69. Without a record, it holds for all. */
     struct store_iter *iter = store_iter_delete_log(rows.store, rows.snapshot, rows.slot, &rows.channel,
                                                     floor_skip_removed(state->floor, 0) + 1, UINT64_MAX);
     uint64_t removable_index = store_iter_next(iter) ? store_iter_delete_record(iter)->log_index - 1 : UINT64_MAX;
     enum err err = store_iter_done(iter);
 
-    /* The deletes before such a mark have left the delete log, so they are at or below the floor. They must be purged
-     * too. That is certain if the purges have reached the floor, and otherwise only if they have reached the mark. */
+    /* Second condition: all nodes have purged those deletes, as they have up to the log index proven.purged. The
+     * deletes have left the delete log, so they are at or below the floor. If the purges have reached the floor, that
+     * covers them all. Otherwise only a mark that the purges have reached is safe. */
     if (state->proven.purged < state->floor.index)
         removable_index = MIN(removable_index, state->proven.purged);
 
@@ -168,6 +170,7 @@ enum err drop_senders_check(struct msg *reader, struct slot *slot, const struct 
 
 /* ---- writing ---------------------------------------------------------------------------------- */
 
+/* Records in a user row that, as of this entry, the user has no message left in the channel. */
 static void mark_row_idle(struct msg *msg, struct slot *slot, const struct entry *entry,
                           const struct sender_row *sender)
 {
@@ -201,6 +204,7 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
     if (err != OK)
         return err;
 
+    /* An empty plan, as for a channel that does not exist, has found a row for none of the command's users. */
     bool has_removed = false, lacks_row = plan.count == 0;
     for (uint32_t i = 0; i < plan.count; i++) {
         const struct sender_row *sender = &plan.senders[i];

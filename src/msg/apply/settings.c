@@ -118,8 +118,9 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
     if (err != OK)
         return err;
 
-    /* Remove the records. The progress of a running job is counted from its records, so its row takes over the counts
-     * of those that go. */
+    /* Remove the records in two parts. If floor.requested rises from 10 to 20, and floor.index from 50 to 60:
+     * - 11 to 20 (FLOOR_PART_KEPT) has only the requested deletes that earlier commands have kept. They all go now.
+     * - 51 to 60 has records of all kinds. The requested deletes are kept, and the others go. */
     struct hash128 removed_hash = {0};
     struct map *changed_jobs = map_new();
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
@@ -135,6 +136,8 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
             assert_in_tests(part != FLOOR_PART_KEPT || floor.kept_count > 0);
             removed_hash = hash128_add(removed_hash, row_delete_record_hash(slot->id, record));
             store_remove_delete_record(msg->batch, slot->id, record);
+
+            /* A running job's progress is counted from its records, so its row takes over the counts of this one. */
             if (delete_is_requested(&record->origin))
                 jobs_count_record(msg, &running, record, changed_jobs);
             if (part == FLOOR_PART_KEPT) /* an earlier floor has kept this record */

@@ -140,7 +140,7 @@ void slot_put_index(struct msg *msg, struct slot *slot, enum store_slot_key key,
 {
     assert(store_is_replicated_key(key)); /* no other value belongs in the digest */
 
-    /* A value of 0 is not stored, and so is not in the digest. */
+    /* Take the old value out of the digest. 0 means that none was stored. */
     struct buf buf = BUF_INIT;
     if (*cached != 0) {
         buf_put_le64(&buf, *cached);
@@ -321,7 +321,7 @@ enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *
     }
 
     msg->slots[id] = slot;
-    recent_begin(msg->recent, id, applied.index);
+    recent_begin(msg->recent, id, applied.index); /* keep the slot's latest changes in memory from here on */
     *ret = slot;
     return OK;
 }
@@ -330,7 +330,7 @@ void slot_forget(struct msg *msg, uint32_t id)
 {
     assert(msg->slots[id] == NULL || !msg->slots[id]->is_touched);
     heads_uncache_slot(msg, id);
-    recent_begin(msg->recent, id, /* applied_index */ 0);
+    recent_begin(msg->recent, id, /* applied_index */ 0); /* empties the list of the slot's latest changes */
     users_clear_caches(msg);
     absent_clear(msg);
     slot_free(msg, msg->slots[id]);
