@@ -273,6 +273,19 @@ static void store_hole(struct msg *msg, struct slot *slot, const struct plan_par
     plan->results[position].seq = hole->end_seq;
 }
 
+/* Returns the time to live to store for a message that gets timestamp_ms. It counts from the timestamp. So if an
+ * imported message gets a timestamp 10 s after its original one, it must live 10 s less to expire at the same time. */
+static uint32_t expire_s_for(const struct message_body *message, const struct command_original *original,
+                             uint64_t timestamp_ms)
+{
+    if (message->expire_s == 0 || original->timestamp_ms == 0)
+        return message->expire_s;
+
+    /* Leave at least 1 s, because 0 means that the message never expires. */
+    uint64_t raised_s = (timestamp_ms - original->timestamp_ms) / 1000;
+    return message->expire_s - (uint32_t)MIN(raised_s, message->expire_s - 1);
+}
+
 /* Gives a message the channel's next seq, and adds its row to the open batch. The caller has made all checks, and
  * adds the dedup row. */
 static void store_message(struct msg *msg, struct slot *slot, const struct plan_part *part, const struct entry *entry,
@@ -307,13 +320,7 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     /* An imported message may have been edited in its source. That edit cannot be earlier than the message. */
     if (message->edits > 0)
         row.body.edited_ms = MAX(message->edited_ms, row.timestamp_ms);
-
-    /* The time to live (expire_s) counts from the timestamp. If timestamp_for has raised an original timestamp, shorten
-     * it, so that the message expires at its original time. At least 1 s stays, because 0 means never. */
-    if (message->expire_s > 0 && original->timestamp_ms != 0) {
-        uint64_t raised_s = (row.timestamp_ms - original->timestamp_ms) / 1000;
-        row.body.expire_s -= (uint32_t)MIN(raised_s, message->expire_s - 1);
-    }
+    row.body.expire_s = expire_s_for(message, original, row.timestamp_ms);
 
     uint64_t seq = head->last_seq + 1;
     assert(original->seq == 0 || original->seq == seq);
@@ -365,14 +372,18 @@ static enum err check_original(const struct entry *entry, const struct append_pl
         return OK;
 
     const struct original_found *found = &plan->originals[position];
-    /* Such a message is never too early, because timestamp_for raises its time to last_ms. */
+
+    /* A message must not be earlier than the previous one. The exception is a message with an import position and no
+     * seq: its time is raised to last_ms when it is stored. */
     bool may_be_raised = original->seq == 0 && original->import_position.count != 0;
-    if (found->result.err != OK)
+    uint64_t earliest_ms = may_be_raised ? 0 : last_ms;
+
+    if (found->result.err != OK) /* look_up_all has already refused it */
         *result = found->result;
     else if (!has_next_seq(part, original, found))
         result->err = ERR_SEQ_MISMATCH;
     else
-        original_check_time(original, may_be_raised ? 0 : last_ms, entry->command->time_ms, result);
+        original_check_time(original, earliest_ms, entry->command->time_ms, result);
     return result->err;
 }
 

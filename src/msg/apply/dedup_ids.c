@@ -87,10 +87,14 @@ static bool ids_has_all(struct dedup_ids *ids, const struct dedup_ids *old)
 {
     for (uint64_t i = 0; i < old->cells_count; i++) {
         uint32_t cell = old->cells[i];
-        if (old->is_filter && (cell & ~ids->cells[i % ids->cells_count]) != 0)
+        if (old->is_filter) {
+            /* `ids` is a smaller filter, in which the cell numbers wrap around. It must have each bit of this cell. */
+            uint32_t lost_bits = cell & ~ids->cells[i % ids->cells_count];
+            if (lost_bits != 0)
+                return false;
+        } else if (cell != 0 && ids_lack(ids, cell)) { /* a used cell of a table is one fingerprint */
             return false;
-        if (!old->is_filter && cell != 0 && ids_lack(ids, cell))
-            return false;
+        }
     }
     return true;
 }

@@ -423,13 +423,15 @@ static enum err choose_outcome(struct msg *msg, const struct head *head, const s
                                enum outcome *ret, struct why *why)
 {
     if (!record_is_note(record)) {
-        /* A delete of expired messages that finds none needs no record. */
-        bool is_empty_expiry =
-            record->deleted_count == 0 && !delete_is_requested(&record->origin) && !record->origin.erases;
-        *ret = is_empty_expiry || record->ranges_count == 0 ? DELETE_REPEATED : DELETE_LOGGED;
+        /* The normal case: the delete is written. The exceptions are a delete without a range, and an automatic delete
+         * of expired messages that finds them gone. No client has asked for that one, so it leaves no note either. */
+        bool is_expiry = !delete_is_requested(&record->origin) && !record->origin.erases;
+        bool needs_no_record = record->ranges_count == 0 || (is_expiry && record->deleted_count == 0);
+        *ret = needs_no_record ? DELETE_REPEATED : DELETE_LOGGED;
         return OK;
     }
 
+    /* A client's request has found its messages gone. It leaves a note, unless it has left one before. */
     bool is_noted;
     enum err err = is_noted_already(msg, head, record, &is_noted, why);
     *ret = is_noted ? DELETE_REPEATED : DELETE_NOTED;
@@ -450,12 +452,11 @@ static bool are_live_ranges_covered(const struct removal *removal)
     return covered_count == removal->live_count;
 }
 
-/* Replaces the old deleted ranges with the merged ranges. Updates the digest, head->row and removal->deleted_bytes. */
-static void put_merged(struct msg *msg, struct slot *slot, struct head *head, struct removal *removal)
+/* Removes the rows of the stored deleted ranges that removal->merged replaces. */
+static void remove_replaced_ranges(struct msg *msg, const struct slot *slot, const struct head *head,
+                                   const struct removal *removal)
 {
-    /* Remove the old ranges before writing the new ones, which may have the same keys. Each round removes those that
-     * one merged range replaces. */
-    struct totals merged_totals = {0};
+    /* Both lists ascend. Each round removes the old ranges that lie inside one merged range. */
     uint32_t next_old = 0;
     for (uint32_t i = 0; i < removal->merged_count; i++) {
         assert_in_tests(i == 0 || removal->merged[i - 1].end < removal->merged[i].start);
@@ -468,7 +469,14 @@ static void put_merged(struct msg *msg, struct slot *slot, struct head *head, st
                                  next_old - first_old);
     }
     assert_in_tests(next_old == removal->old_count); /* each range that leaves the digest also leaves the store */
+}
 
+/* Replaces the old deleted ranges with the merged ranges. Updates the digest, head->row and removal->deleted_bytes. */
+static void put_merged(struct msg *msg, struct slot *slot, struct head *head, struct removal *removal)
+{
+    remove_replaced_ranges(msg, slot, head, removal); /* first, because a new range may have the key of an old one */
+
+    struct totals merged_totals = {0};
     for (const struct row_deleted *row = removal->merged; row < removal->merged + removal->merged_count; row++) {
         store_put_deleted(msg->batch, slot->id, head->channel, row);
         slot_digest_add(slot, row_deleted_hash(slot->id, head->channel, row));
@@ -517,8 +525,11 @@ static void write_changes(struct msg *msg, struct slot *slot, struct head *head,
     assert_in_tests(are_live_ranges_covered(removal));
 
     put_merged(msg, slot, head, removal);
-    removal->deleted_bytes +=
-        edits_remove(msg, slot, head, &removal->edits, removal->ranges[removal->ranges_count - 1].end);
+
+    /* put_merged has counted each message as it was first sent. Correct that for the edited ones. */
+    uint64_t last_deleted_seq = removal->ranges[removal->ranges_count - 1].end;
+    removal->deleted_bytes += edits_remove(msg, slot, head, &removal->edits, last_deleted_seq);
+
     for (uint32_t i = 0; i < removal->live_count; i++)
         store_remove_messages(msg->batch, slot->id, head->channel, removal->live[i].start, removal->live[i].end);
 

@@ -285,12 +285,17 @@ enum err edits_find(struct msg *msg, const struct head *head, struct range *rang
     enum { STEPS_OF_SEEK = 5 };
     enum err err = OK;
 
-    /* Each round costs one seek. When the seeks have used up the steps, cut the ranges off. */
-    for (uint32_t at = 0, seeks = 0; err == OK && at < *ranges_count && head->row.edited_count > 0; seeks++)
-        if (seeks == steps_max / STEPS_OF_SEEK && at > 0)
-            *ranges_count = at;
-        else
-            err = add_edits(msg, head, ranges, ranges_count, &at, steps_max, ret);
+    /* Each call of add_edits seeks once in the index of edited messages, and moves next_range past the ranges that it
+     * has finished. After seeks_max calls, leave the other ranges to a later command, but keep at least one. */
+    uint32_t seeks_max = steps_max / STEPS_OF_SEEK, next_range = 0;
+    bool has_edits = head->row.edited_count > 0;
+    for (uint32_t seeks = 0; err == OK && has_edits && next_range < *ranges_count; seeks++) {
+        if (seeks == seeks_max && next_range > 0) {
+            *ranges_count = next_range;
+            break;
+        }
+        err = add_edits(msg, head, ranges, ranges_count, &next_range, /* count_max */ steps_max, ret);
+    }
 
     assert(*ranges_count > 0); /* a delete always makes progress */
     return err == OK ? OK : why_set(why, err, "cannot read the index of edited messages of slot %u", head->slot);

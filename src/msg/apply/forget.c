@@ -139,12 +139,13 @@ enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel,
     struct pseudonym space;
     enum err err = read_forgotten(msg, slot, pseudonym_of(channel, name_key, &space), &forgotten, why);
 
-    uint64_t seq = forgotten.last_seq;
-
-    /* A restore loses the messages that were sent after its backup. So that their seqs are not used again, new channels
-     * skip slot_base seqs. A lost channel with this name would have begun after `seq`, so skip them from there. If the
-     * sum could get too large, use the higher of the two. */
-    *ret = seq > SEQ_BASE_MAX / 2 ? MAX(seq, slot_base) : seq + slot_base;
+    /* Suppose that the forgotten channel ended at seq 50. A new one then normally begins after 50, and slot_base is 0.
+     *
+     * But a restore loses the channels that were created after its backup. So that their seqs are not used again, it
+     * makes new channels skip slot_base seqs, say 1000. A lost channel with this name would have used the seqs from 51
+     * on, so the new one begins after 1050. */
+    bool may_sum_be_too_large = forgotten.last_seq > SEQ_BASE_MAX / 2;
+    *ret = may_sum_be_too_large ? MAX(forgotten.last_seq, slot_base) : forgotten.last_seq + slot_base;
     return err;
 }
 
