@@ -164,7 +164,7 @@ static void replace_payload(struct msg *msg, struct slot *slot, const struct ent
     slot_digest_add(slot, change);
 
     /* The size of a channel is totals.bytes - deleted_bytes, and the totals must not change. So a payload that grows by
-     * 10 bytes lowers deleted_bytes by 10. Both deleted_bytes and more_bytes may wrap below 0; the size is still right. */
+     * 10 bytes lowers deleted_bytes by 10. It and more_bytes may wrap below 0; the size is still right. */
     head->row.deleted_bytes -= more_bytes;
     if (old->edit.log_index == 0) /* the first edit of this message */
         head->row.edited_count++;

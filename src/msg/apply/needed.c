@@ -136,8 +136,8 @@ static enum err read_message(struct msg *reader, struct slot *slot, const struct
     const struct command_part *part = &append->parts[missing.part];
 
     /* The lookups below need a head. With has_head, the apply thread has it cached, so loading it would be wasted work.
-     * But this thread must not use that cache, so it passes a dummy. The lookups skip reads for a channel that is new or
-     * has no deletes; the dummy's values keep them from skipping any. */
+     * But this thread must not use that cache, so it passes a dummy. The lookups skip reads for a channel that is new
+     * or has no deletes; the dummy's values keep them from skipping any. */
     struct head dummy = {.slot = slot->id,
                          .channel = part->channel,
                          .exists = true,
