@@ -148,8 +148,10 @@ static bool is_beyond_last(const struct head *head, const struct command *comman
 static struct totals totals_before(const struct head *head, uint64_t seq, const struct row_message *row)
 {
     struct hash128 hash = row_message_hash(head->slot, head->channel, seq, row);
-    return (struct totals){.bytes = row->totals.bytes - row->body.payload.len + row->edit.excess.bytes,
-                           .digest = hash128_add(hash128_sub(row->totals.digest, hash), row->edit.excess.digest)};
+    struct hash128 first_version_hash = hash128_sub(hash, row->edit.excess.digest);
+    uint64_t first_version_bytes = row->body.payload.len - row->edit.excess.bytes;
+    return (struct totals){.bytes = row->totals.bytes - first_version_bytes,
+                           .digest = hash128_sub(row->totals.digest, first_version_hash)};
 }
 
 /* Computes the running totals at seq from the next message, without reading the row of seq. */

@@ -72,7 +72,7 @@ struct search {
     enum err err;
 };
 
-/* The visitor of run_search: reads the job of an index entry into search->found. Returns whether the search
+/* The visitor of search_index: reads the job of an index entry into search->found. Returns whether the search
  * continues. */
 static bool add_found(void *arg, const struct job_entry *entry)
 {
@@ -96,7 +96,7 @@ static bool add_found(void *arg, const struct job_entry *entry)
 }
 
 /* Reads the jobs that search->range of an index lists, up to search->last_number. */
-static enum err run_search(struct search *search, struct job_rows *ret, struct why *why)
+static enum err search_index(struct search *search, struct job_rows *ret, struct why *why)
 {
     struct job_source source = search->source;
     enum err err = store_visit_jobs(source.store, source.snapshot, source.slot, search->range, add_found, search);
@@ -111,7 +111,7 @@ static enum err run_search(struct search *search, struct job_rows *ret, struct w
 
 enum err jobs_find(struct job_source source, struct job_range range, struct job_rows *ret, struct why *why)
 {
-    return run_search(&(struct search){.source = source, .range = range, .last_number = UINT64_MAX}, ret, why);
+    return search_index(&(struct search){.source = source, .range = range, .last_number = UINT64_MAX}, ret, why);
 }
 
 enum err jobs_find_id(struct job_source source, struct bytes id, struct job_rows *ret, struct why *why)
@@ -133,7 +133,7 @@ enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_
     /* This index is ordered by the log index of a job's last change, so the search ends at the new floor. */
     struct search search = {source, jobs_changed_after(old_floor), .last_number = floor};
     struct job_rows passed;
-    enum err err = run_search(&search, &passed, why);
+    enum err err = search_index(&search, &passed, why);
 
     /* A job that blocks a user stays as it is. One that waits for the end of a legal hold is renewed (jobs_renew). */
     *ret = (struct expired_jobs){0};
