@@ -55,8 +55,9 @@ static void group_applied(struct group *group, raft_index index)
     assert(!replica_is_halted(group));
     assert(index > group->applied && index <= group->applying);
 
-    /* A node is ready only when it has applied the log that it had at its start. Until then, other threads get a new
-     * copy of the state after each advance (view_due), so that they see at once when it is ready. */
+    /* A node reports that it is ready only when it has applied the log that it had at its start. Other threads judge
+     * that from a copy of the loop's state, the *view*. So have the view refreshed after each advance within that
+     * log, or the node would be reported as ready too late. */
     if (group->applied < group->last_at_start)
         group->node->view_due = true;
     group->applied = index;

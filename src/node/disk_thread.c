@@ -129,7 +129,7 @@ static enum err try_apply_entry(struct node *node, slot_id slot, struct disk_ent
     return would_wait && err == ERR_CORRUPT ? ERR_WOULD_WAIT : err;
 }
 
-/* Stops the run before entries[at], so that the loop parks the rest. Also loads the first of those entries from the
+/* Stops the run before entries[at], so that the loop parks the rest. Also loads the first few of those from the
  * log, because the loop needs their commands to prefetch their rows. */
 static enum err pause_run(struct node *node, struct disk_entry *entries, struct disk_run *run, uint32_t at,
                           struct log_reads *reads, struct why *why)
@@ -257,11 +257,12 @@ static enum err apply_runs(struct node_disk_job *job, struct why *why)
     store_value_init(&reads.value);
 
     enum err err = OK;
-    bool has_stopped_run = false;
+    bool has_stopped_run = false; /* in any slot; saves the search for one in the usual case */
     for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++) {
         struct disk_run *run = &job->apply.runs[r];
 
-        /* The entries of a slot must be applied in order, so no run may follow one of its slot that has stopped. */
+        /* A run *stops* early at an entry that needs a damaged row or a disk read. A slot's entries must be applied
+         * in order, so its later runs are then skipped. */
         const struct disk_run *stopped_run = has_stopped_run ? find_stopped_run(&job->apply, run) : NULL;
         if (stopped_run != NULL) {
             skip_run(run, stopped_run);
@@ -271,7 +272,7 @@ static enum err apply_runs(struct node_disk_job *job, struct why *why)
         err = apply_run(node, &job->apply, run, &reads, why);
         bool is_stopped = run->damage != NULL || run->unapplied_count > 0;
         has_stopped_run |= is_stopped;
-        if (run->damage != NULL)
+        if (run->damage != NULL) /* the replica halts, so there is nothing to compare */
             run->wants_digest = false;
 
         /* If the next run is of the same slot, the loop has split the two at an index where replicas compare their

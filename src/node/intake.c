@@ -39,11 +39,14 @@ void node_receive(struct node *node, const struct raft_packet *packet)
 
     peers_heard(node, packet->from);
     struct group *group = &node->groups[packet->slot];
+
+    /* Membership can forbid the packet, for example if this node belongs to no cluster yet. */
     if (!members_accept(group, packet))
         return; /* as if the packet were lost */
 
-    /* Payloads stay in memory (kept_bytes) until the disk can take them. A leader limits them only for its own slot,
-     * so this node limits the sum by dropping packets. The leader sends the entries again. */
+    /* Received payloads stay in memory until the disk can take them; kept_bytes is their sum. Each leader limits
+     * what it sends for its own slot, but many slots together could exhaust the memory. So drop packets with entries
+     * while the sum is too high. The leader sends them again. */
     if (packet->entries_count > 0 && node->kept_bytes > node->options.buffer_bytes)
         return;
 
@@ -168,8 +171,8 @@ void node_peer_up(struct node *node, node_id id, const struct node_peer_hello *h
         return;
 
     peers_heard(node, id);
-    peers_greeted(node, peer, hello);
-    members_peer_up(node, peer, hello->is_blank);
+    peers_greeted(node, peer, hello);             /* records its address, version and zone */
+    members_peer_up(node, peer, hello->is_blank); /* forgets earlier failed handshakes */
 
     for (uint32_t i = 0; i < node->groups_count; i++) {
         raft_reachable(node->groups[i].raft, id);
@@ -184,6 +187,7 @@ void node_peer_refused(struct node *node, node_id id, bool is_by_peer, enum err 
     if (peer == NULL)
         return;
 
+    /* Record the reason, and act on what it says about the membership of either node. */
     peers_refused(node, peer, text);
     members_peer_refused(node, peer, is_by_peer, err, text);
 }

@@ -208,8 +208,9 @@ static void read_rows_done(struct node_background_job *job)
                   check->index, LOG_QUOTED(fault));
     }
 
-    /* If the rows are damaged, answer with the stored digest instead of the computed one. It still describes the right
-     * rows, and so counts towards the majority. */
+    /* A digest that is computed from damaged rows is useless. But the stored digest, which each applied entry has
+     * updated, still says what the rows should be. So a damaged replica answers with that one, and thereby helps the
+     * leader to find a majority for the right digest. */
     LIST_EACH (item, &check->calls) {
         struct node_call *call = WAITER_OF(item);
         if (call->check.index != check->index)
@@ -351,7 +352,7 @@ void checks_end(struct node *node)
             waiter_end_list(node, &check->calls);
         }
     }
-    forward_end(node, NODE_CALL_CHECK);
+    forward_end(node, NODE_CALL_CHECK); /* also end the checks that wait for other nodes */
 }
 
 void check_slot_free(struct group *group)
@@ -465,6 +466,7 @@ static void on_all_answered(struct group *group, struct node_call *call, struct 
     STAT_ADD(node, checks_unchecked_total, !has_diverged && has_unchecked);
     STAT_ADD(node, checks_ok_total, !has_diverged && !has_unchecked);
 
+    /* Without a right digest, no replica is known to have good rows to copy, so none is quarantined. */
     for (uint32_t i = 0; i < admin->items_count && has_right_digest; i++)
         if (admin->items[i].checked == NODE_DIVERGED)
             digest_member_is_wrong(group, admin->items[i].node, call->check.index, right);

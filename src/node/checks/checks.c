@@ -47,8 +47,9 @@ void checks_forget(struct group *group)
     struct slot_checks *checks = checks_of(group);
     checks->checked_ms = 0; /* the next damaged row may start a check at once */
 
-    /* The rows have just been replaced by a copy. That does not repair a damaged SST file of RocksDB, so the replica
-     * may soon be found wrong again. Delay the next copy, or one would follow another. */
+    /* The rows have just been replaced by a copy. But a copy does not repair a damaged SST file of RocksDB. On a
+     * node with such a file, the replica would be found wrong again and ask for another copy, without end. So it may
+     * not ask before copy_due_ms. */
     if (group->node->has_damaged_table)
         checks->copy_due_ms = group->node->now_ms + NODE_DAMAGED_COPY_MS;
 
@@ -67,6 +68,7 @@ static bool needs_repair(const struct group *group)
     if (is_copying)
         return true;
 
+    /* Lost log entries matter only while this node is meant to have a replica of the slot (`holds`). */
     struct raft_status status;
     raft_status(group->raft, &status);
     return status.amnesia && group->holds;

@@ -43,9 +43,8 @@ static bool was_checked_recently(const struct group *group)
     return checks->checked_ms != 0 && group->node->now_ms - checks->checked_ms < checks->wait_ms;
 }
 
-/* If this node leads the slot, tries to transfer its leadership before a check. Returns true while a transfer is in
- * progress. A transfer can fail, so it is retried every NODE_RECHECK_MS as long as the check cannot start: another
- * check may keep it waiting for hours. */
+/* If this node leads the slot, tries to make another node the leader. A leader repairs other replicas by copying its
+ * rows, and cannot do that with a damaged one. Returns true while a transfer is in progress. */
 static bool transfer_leadership(struct group *group)
 {
     struct slot_checks *checks = checks_of(group);
@@ -56,6 +55,9 @@ static bool transfer_leadership(struct group *group)
     raft_status(group->raft, &status);
     if (status.transferring)
         return true;
+
+    /* A transfer can fail, and the check must not wait for one attempt after another. So there is at most one in
+     * NODE_RECHECK_MS. hand_over_ms is the earliest time of the next. */
     if (group->node->now_ms < checks->hand_over_ms)
         return false;
 
@@ -107,8 +109,8 @@ static void check_if_damaged(struct group *group)
     if (can_check_help(group) && !was_checked_recently(group)) {
         char job_id[NODE_JOB_ID_BYTES];
 
-        /* With a damaged row, this replica cannot repair others, so it first gives up leading. After either return,
-         * is_damaged stays set, and this function tries again in a second. */
+        /* With a damaged row, this replica cannot repair others, so it first gives up leading. During the transfer,
+         * or if the check cannot start, leave is_damaged set: the call in the next second then tries again. */
         bool is_transferring = transfer_leadership(group);
         if (is_transferring)
             return;
@@ -119,7 +121,7 @@ static void check_if_damaged(struct group *group)
 
     /* The report is handled. The next read of the damaged row sets is_damaged again. */
     atomic_store(&group->is_damaged, false);
-    checks->hand_over_ms = 0;
+    checks->hand_over_ms = 0; /* after the next report, a transfer may be tried at once */
 }
 
 /* Copies the store's flag for a damaged SST file to the node, and raises the alarm when it becomes set. The store
@@ -214,7 +216,7 @@ void damage_stops_apply(struct group *group, const char *text)
      * replaced already, and the state stays. */
     if (group->state != REPLICA_INSTALLING)
         replica_enter(group, group->state == REPLICA_QUARANTINED ? REPLICA_DAMAGED : REPLICA_HALTED);
-    receiver_halt(group);
+    receiver_halt(group); /* drops the entries that wait to be applied */
 
     /* With other voters, a full install can repair the replica. The only voter can only stop. */
     if (!group_is_only_voter(group)) {

@@ -157,7 +157,8 @@ void digest_applied(struct group *group, const struct row_applied *state)
     if (state->index % NODE_DIGEST_STRIDE == 0)
         ring_add(&comparison->strides, state);
 
-    /* Answer the leader's question if it has waited for this index. */
+    /* The leader may have asked about an index that was not applied yet (pending.index; 0: it has not). Answer once
+     * that index is reached. */
     struct wire_digest pending = comparison->pending;
     if (pending.index != 0 && state->index >= pending.index) {
         comparison->pending.index = 0;
@@ -172,7 +173,8 @@ raft_index digest_pause(const struct group *group, raft_index from, raft_index t
     if (group_is_alone(group))
         return to;
 
-    /* All replicas record their digest at the multiples of the stride. So end at the first one from `from` on. */
+    /* All replicas record their digest at the multiples of the stride, so a batch must not run past one. With a
+     * stride of 1024, the batch for the entries [1000, 1100] ends at 1024. */
     raft_index next_multiple = (from + NODE_DIGEST_STRIDE - 1) / NODE_DIGEST_STRIDE * NODE_DIGEST_STRIDE;
     raft_index last_index = MIN(next_multiple, to);
 
@@ -259,7 +261,7 @@ static void reset_answers(struct group *group, const struct raft_status *status)
         /* The last result expires if the member is down, receives an install, or has not answered for several
          * rounds. */
         bool is_away = !status->peers[i].active || status->peers[i].install_session != 0;
-        answer->silent++;
+        answer->silent++; /* the rounds since its last answer */
         if (answer->silent > NODE_DIGEST_ROUNDS || is_away)
             answer->checked = NODE_UNCHECKED;
     }
@@ -510,11 +512,11 @@ static struct hash128 inverse_of(struct hash128 digest)
     return (struct hash128){~digest.low, ~digest.high};
 }
 
-/* Handles the answer of a replica that is already quarantined, which is the complement of the leader's digest: orders a
- * full install for it, and returns true. Returns false for any other answer.
+/* If a member's answer says "I am quarantined", orders a full install for the member and returns true. A member says
+ * that by sending the leader's digest back with all bits inverted.
  *
- * The replica is known to be wrong, so this does not wait for a majority. There may be none any more, if members have
- * left since the quarantine began. */
+ * The member is known to be wrong, so no majority has to confirm that. Waiting for one could block the repair for
+ * ever, if other members have left since the quarantine began. */
 static bool receive_quarantined(struct group *group, struct answer *answer, const struct wire_digest *digest)
 {
     const struct row_applied *sent = &comparison_of(group)->sent;
@@ -595,18 +597,22 @@ static void receive_question(struct group *group, node_id from, const struct wir
 {
     struct comparison *comparison = comparison_of(group);
 
-    /* The answer of a quarantined replica makes the leader send a full copy. But no copy repairs a damaged SST file of
-     * RocksDB. To avoid endless copies, such a replica answers "unknown" until copy_due_ms. */
+    /* A replica that reports its quarantine (below) gets a full install. But no install repairs a damaged SST file
+     * of RocksDB, so a node with such a file would get one install after another. To space them out, it keeps quiet
+     * about its quarantine until copy_due_ms. */
     bool defers_copy =
         group->is_diverged && group->node->has_damaged_table && group->node->now_ms < checks_of(group)->copy_due_ms;
+
+    /* The answer is also "unknown" if the sender is not the leader, or an install is replacing the rows. */
     if (group->leader != from || group->state == REPLICA_INSTALLING || defers_copy) {
         send_answer(group, from, question, /* local: unknown */ NULL);
         return;
     }
 
     if (atomic_load(&group->is_diverged)) {
-        /* A quarantined replica's digest can be right although its rows are damaged. So it sends a wrong digest on
-         * purpose, and each new leader learns of the quarantine. */
+        /* A new leader may not know that this replica needs an install. The real digest need not show that, because
+         * damage on the disk does not change it. So send the agreed sign for "I am quarantined": the leader's digest
+         * with all bits inverted. */
         struct row_applied wrong = {.digest = inverse_of(question->digest)};
         send_answer(group, from, question, &wrong);
         return;
@@ -640,6 +646,9 @@ void digest_receive(struct node *node, node_id from, const struct wire_digest *d
         if (digests[i].slot >= node->groups_count)
             continue;
         struct group *group = &node->groups[digests[i].slot];
+
+        /* DIGEST_FROM_LEADER marks a question. Anything else that reaches a leader is a follower's answer. If
+         * DIGEST_DIFFERENT reaches a follower, it is the leader's verdict that the follower is wrong. */
         if (digests[i].verdict == DIGEST_FROM_LEADER)
             receive_question(group, from, &digests[i]);
         else if (group->role == RAFT_LEADER)

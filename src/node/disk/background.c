@@ -58,9 +58,11 @@ void node_watch_read_thread(struct node *node, uint32_t number)
     store_count_reads(&thread->lane.reads); /* from now on, the store counts the reads of this thread there */
 }
 
-/* Measures how long a watched thread has been in its current read (hung_ms), and how long its current piece of work has
- * been reading (oldest_ms). Raises the times in *ret to these. Such a thread also does other things, such as sending a
- * backup, so both times restart whenever it is seen outside a read. */
+/* Measures two times for a watched thread: how long its current read has taken (hung_ms), and how long its current
+ * piece of work has been reading (oldest_ms). *ret keeps the maximum of each over all threads.
+ *
+ * Such a thread also does other things, such as sending a backup. That time must not be blamed on the disk, so both
+ * times restart whenever the thread is seen outside a read. */
 static void tick_read_thread(struct watched_thread *thread, uint64_t tick, uint64_t tick_ms,
                              struct background_reads *ret)
 {
@@ -149,7 +151,8 @@ void background_submit(struct node *node, struct node_background_job *job)
     list_init(&job->link);
     list_append(queue_of(node, job->lane), &job->link);
 
-    /* A read job goes to the lowest free read lane. If all are busy, it stays in the queue. */
+    /* The read lanes are those from NODE_BACKGROUND_READ on. A read job goes to the first free one. If all are busy,
+     * it stays in the queue. */
     enum node_background_lane lane = MIN(job->lane, (enum node_background_lane)NODE_BACKGROUND_READ);
     if (lane == NODE_BACKGROUND_READ)
         while (lane + 1 < NODE_BACKGROUND_LANES && node->background->running[lane] != NULL)

@@ -385,8 +385,9 @@ void disk_park(struct group *group, struct disk_apply *from)
     drop_runs(group);
     assert(parked->entries[0].index == group->applied + 1);
 
-    /* An entry must not be parked for ever: after NODE_PARKINGS_MAX attempts, the disk thread waits for its rows. So
-     * count this attempt. There was none if the job ran out of time before it had loaded the entry from the log. */
+    /* If an entry's rows keep leaving the cache, it could be parked again and again. So count its failed attempts:
+     * after NODE_PARKINGS_MAX, the disk thread reads the rows itself. An entry that is not even loaded from the log
+     * was not attempted; the job has only run out of time. */
     bool was_tried = parked->entries[0].kind != DISK_ENTRY_NOT_LOADED;
     parked->entries[0].parkings += was_tried;
     STAT_ADD(group->node, apply_pauses_total, 1);
@@ -612,6 +613,8 @@ static void lose_race(struct node *node)
     if (disk->races_lost < NODE_RACES_LOST_MAX || disk->is_slow)
         return;
 
+    /* Also mark the reads as late, as of now. watch_late_reads then clears both flags and ends the alarm, once reads
+     * have not been late for NODE_READ_CALM_MS. */
     disk->is_outrun = disk->is_late = true;
     disk->late_seen_ms = node->now_ms;
     log_warn("node", "reads of tables are slower than on other nodes, handing over leadership");
@@ -658,14 +661,17 @@ static void watch_race(struct node *node)
         disk->race_resume_ms = node->now_ms + NODE_READ_CALM_MS;
 }
 
-/* Raises the alarm slow_disk while work waits long for reads, and ends it after NODE_READ_CALM_MS without that.
- * oldest_ms: how long the oldest such work has waited. The node keeps its leaderships, because reads can be slow on all
- * nodes at once, and then none would lead. */
+/* Raises the alarm slow_disk while reads are *late*: some work has waited long for them. oldest_ms is the longest
+ * current wait. Late reads alone do not make the node give up leading, because they can be late on all nodes at
+ * once, and then none would lead.
+ *
+ * After NODE_READ_CALM_MS without late reads, ends the alarm. A node that was outrun may then lead again. */
 static void watch_late_reads(struct node *node, uint64_t oldest_ms)
 {
     struct disk *disk = node->disk;
     if (disk->is_slow) {
-        /* A write or read has hung recently. That is worse, and disk_watch raises and ends the alarm for it. */
+        /* A write or read has hung recently. That worse state raises and ends the same alarm. So drop the two milder
+         * states, or their end would end the alarm too early. */
         disk->is_late = disk->is_outrun = false;
     } else if (oldest_ms > NODE_READ_LATE_MS) {
         disk->late_seen_ms = node->now_ms;
@@ -691,8 +697,8 @@ void disk_watch(struct node *node)
         return;
     }
 
-    /* The disk hangs if the running job or a single read takes too long. The total wait of an entry does not count: one
-     * that needs many reads is slow on all replicas at once, and then no node would lead. */
+    /* The disk *hangs* if the running job or one single read takes too long. A long wait for many reads (oldest_ms)
+     * does not count: load can cause that on all nodes at once, and then none would lead. */
     struct background_reads reads = background_tick_reads(node);
 
     bool write_hangs = job_age_ms > NODE_DISK_SLOW_MS;
@@ -716,6 +722,7 @@ void disk_watch(struct node *node)
         alarm_end(node, NODE_ALARM_SLOW_DISK);
     }
 
+    /* Look for reads that do not hang, but are slower than on other nodes, or keep work waiting. */
     watch_race(node);
     watch_late_reads(node, reads.oldest_ms);
 

@@ -161,17 +161,20 @@ static void read_job_run(struct node_background_job *job)
 {
     struct read_job *read = CONTAINER_OF(job, struct read_job, job);
     const struct prefetch *prefetch = read->prefetch;
+
+    /* A prefetch of reads_fetch: its caller has supplied the function that reads. */
     if (prefetch->read != NULL) {
         prefetch->read(job->node, prefetch->group->slot, prefetch->arg);
         return;
     }
 
-    /* The result is dropped: only the rows that it brings into the cache matter. */
+    /* A prefetch of reads_withhold: a trial run brings the rows into the cache. Its result is not needed. */
     if (prefetch->withholds) {
         blob_unref(msg_withhold(job->node->msg, prefetch->group->slot, blob_bytes(prefetch->command)));
         return;
     }
 
+    /* Any other prefetch: read the rows that step 1 has not found in memory. */
     read->err = msg_read_missing(job->node->msg, prefetch->group->slot, command_bytes(prefetch->command),
                                  &prefetch->missing, read->share, read->shares, &read->why);
 }
@@ -269,6 +272,7 @@ static void prefetch_continue(struct prefetch *prefetch)
 
 void reads_turn(struct node *node)
 {
+    /* Run step 1 for the waiting prefetches, unless the disk thread is using the caches of the state machine. */
     struct list *due = &node->reads->due;
     for (struct list *item = list_first(due); item != NULL && !disk_uses_msg(node); item = list_first(due)) {
         list_remove(item);
@@ -413,13 +417,14 @@ bool reads_pass(struct reads_gate *gate, struct group *group, reads_function *re
 {
     if (gate->is_reading)
         return false;
-    /* Limit the number of prefetches: after each one, the rows may have left the cache again, or the work may need
-     * other rows. */
+    /* After a prefetch, the rows may have left the cache again, or the work may need other rows. It could thus be
+     * put off for ever. So after NODE_PREFETCH_ROUNDS it goes ahead, even if it must wait for the disk. */
     if (gate->rounds >= NODE_PREFETCH_ROUNDS || is_in_memory(group, read, arg)) {
         gate->rounds = 0;
         return true;
     }
 
+    /* Let a read thread call `read`. gate_done then clears is_reading, and counts the round. */
     *gate = (struct reads_gate){
         .job = {.lane = NODE_BACKGROUND_READ, .run = gate_run, .done = gate_done, .forget = gate_done},
         .slot = group->slot,

@@ -172,8 +172,10 @@ static bool is_exhausted(const struct node *node, const struct raft_status *stat
     return is_full && lacks_committed;
 }
 
-/* Whether at least half of the voters refuse deletes, so that none could commit. The leader must then propose none. No
- * entry behind it could commit either, and a new leader serves no reads until it has committed an entry. */
+/* Whether at least half of the voters refuse deletes, so that a delete could not commit.
+ *
+ * The leader must not propose one then. Entries commit in order, so the delete would block all later ones. After an
+ * election that would even stop reads, because a new leader serves none until an entry of its own has committed. */
 static bool are_most_exhausted(const struct group *group)
 {
     struct raft_status status;
@@ -429,7 +431,7 @@ void space_measure(struct node *node, struct space_measurement *ret)
         return;
     }
 
-    if (adjust_ballast(node, ret))
+    if (adjust_ballast(node, ret)) /* that changes the free space */
         read_sizes(node, ret);
 
     limit_compactions(node, hard_bytes);
@@ -638,6 +640,8 @@ static uint32_t count_acceptable(const struct node *node, const struct raft_pack
 static bool is_needed(struct group *group, raft_index first_refused)
 {
     uint64_t now_ms = group->node->now_ms;
+
+    /* Once even the space of the ballast is used up, the follower makes no exception. */
     if (refuses(group->node, NO_NEEDED_ENTRIES))
         return false;
 
@@ -657,8 +661,8 @@ static bool is_needed(struct group *group, raft_index first_refused)
 static const struct raft_packet *limit_if_full(struct group *group, const struct raft_packet *packet,
                                                struct raft_packet *shortened)
 {
-    /* group->refused is the log index of a refused entry that is not committed yet, or 0. is_needed sets it, and lets
-     * the follower accept entries after all if it stays set for long. */
+    /* The disk is not full. Accept everything, and forget any entry that was refused earlier (group->refused is its
+     * log index; 0: none). */
     if (!refuses(group->node, NO_REPLICATION)) {
         group->refused = 0;
         return packet;
@@ -673,7 +677,8 @@ static const struct raft_packet *limit_if_full(struct group *group, const struct
     if (acceptable_count == packet->entries_count)
         return packet;
 
-    /* packet->pos is the entry before the packet's first one. */
+    /* Make an exception if the slot cannot commit without this follower. is_needed concludes that when a refused
+     * entry stays uncommitted for long. packet->pos is the entry before the packet's first one. */
     raft_index first_refused = packet->pos.index + 1 + acceptable_count;
     if (is_needed(group, first_refused))
         return packet;

@@ -115,18 +115,20 @@ static void add_selected(struct channel_search *search, const struct selection *
 
 /* Adds the channels that an ended job covers.
  *
- * Names can be personal data. So when a job ends, the users, the channel id and sometimes the prefix are removed from
- * its selection (they are *withheld*). The job's row then lists the channels by their numbers instead, and the search
- * fails if that list is not complete. Otherwise the selection still says which channels are meant. */
+ * Names can be personal data. So when a job ends, the users, the channel id and sometimes the prefix are removed
+ * from its selection (they are *withheld*). The job's row then lists the channels by their numbers instead. */
 static void add_channels_of_job(struct channel_search *search, const struct row_delete_job *job)
 {
     if (job_has_users(job)) {
+        /* A job by user lists the channels in which its users had written. Fail if that list is incomplete. */
         search->is_known &= job->lists_user_channels;
         add_numbers(search, job->user_channels);
     } else if ((job->selection.withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) != 0) {
+        /* The selection no longer names its channels, so use their numbers. Fail if the job has not kept them. */
         search->is_known &= job->channels != JOB_CHANNELS_UNKNOWN;
         add_numbers(search, job->channel_numbers);
     } else {
+        /* The selection still says which channels are meant. */
         add_selected(search, &job->selection);
     }
 }
@@ -142,8 +144,9 @@ static bool visit_job(void *arg, const struct job_entry *entry)
     if (!search->is_known)
         return false;
 
-    /* Besides erasures, job_concerns_erasures accepts jobs that have removed user rows. A later erasure of the same
-     * user would need those rows to find the user's channels, so these channels are purged now. */
+    /* A job can concern erasures without being one. Suppose that a plain job deletes all messages of a user, and
+     * with them the user rows. If the user is erased later, no row leads to the user's channels any more, although
+     * the bytes are still in the files. So the channels of such a job are purged too. */
     bool has_ended_in_part = job.ended_index > part->before.erased && job.ended_index <= part->target;
     if (has_ended_in_part && job_concerns_erasures(&job))
         add_channels_of_job(search, &job);

@@ -103,9 +103,11 @@ static bool cover_all_nodes(const struct group *group, const struct node_admin *
     return answers->items_count < ARRAY_LEN(answers->items);
 }
 
-/* Returns what the answers prove: the lowest applied, erased and purged index of all nodes, but at most asked_index,
- * the log index that the call has asked about. A former replica that has purged up to asked_index is left out of the
- * answers, so they do not say whether it has purged any further. */
+/* Returns what the nodes' answers prove: the lowest applied, erased and purged index among them.
+ *
+ * The proof never exceeds asked_index, the log index that the leader has asked about. Suppose that it is 100, and
+ * all answers say 120. A former replica is left out of the answers once it has purged up to 100, and it may have got
+ * no further. So only 100 is proven. */
 static struct command_proof proof_from(const struct group *group, const struct node_admin *answers,
                                        raft_index asked_index)
 {
@@ -218,7 +220,7 @@ static void prefetch_unproven(struct node *node, slot_id slot, uint64_t unused)
 static bool read_unproven(struct group *group, struct slot_proof *proof)
 {
     struct msg_unproven found;
-    if (proof->read_term == group->term)
+    if (proof->read_term == group->term) /* still up to date; proof_reread sets read_term to 0 */
         return true;
     if (!reads_pass(&proof->gate, group, prefetch_unproven, 0))
         return false;
@@ -237,8 +239,10 @@ static bool read_unproven(struct group *group, struct slot_proof *proof)
     return true;
 }
 
-/* Whether a call would probably prove something, as far as the leader can tell without asking. known->unapplied,
- * ->unerased and ->unpurged are the first log indexes that lack each kind of proof; 0: none does. */
+/* Whether asking all nodes would probably advance the proof, as far as the leader can tell beforehand. That is so if
+ * all nodes may have applied the oldest delete that is not proven to be applied (known->unapplied), or may have
+ * purged the oldest delete or erasure that is not proven to be purged (->unpurged, ->unerased). Each is a log index;
+ * 0: there is no such delete. */
 static bool is_promising(struct group *group, const struct msg_unproven *known)
 {
     bool may_be_applied = known->unapplied != 0;

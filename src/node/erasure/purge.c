@@ -139,7 +139,7 @@ static bool waits_for_snapshot(const struct pass *pass)
 /* Moves the pass to its next state. blocked_by says what that state waits for: a static string, or NULL. */
 static void enter_state(struct node *node, struct pass *pass, enum pass_state next, const char *blocked_by)
 {
-    assert(states[pass->state].next & 1u << next);
+    assert(states[pass->state].next & 1u << next); /* STATE_ROWS allows this transition */
     pass->state = next;
     pass->entered_ms = node->now_ms;
     pass->blocked_by = blocked_by;
@@ -185,7 +185,7 @@ static void scan_slots(struct node *node)
     purge->has_new_scan = true;
 
     /* A slot normally reads its deletes again only after an event, such as a new delete. Also make a few slots do so in
-     * rotation, so that a missed event cannot prevent a purge. */
+     * rotation, so that a missed event cannot prevent a purge. Each has its turn within NODE_PURGE_REREAD_SCANS scans. */
     for (uint32_t i = 0; i <= node->groups_count / NODE_PURGE_REREAD_SCANS; i++) {
         purge_reread(&node->groups[purge->next_reread]);
         purge->next_reread = (purge->next_reread + 1) % node->groups_count;
@@ -263,8 +263,10 @@ static void add_part(struct pass *pass, const struct group *group)
     assert(group->state != REPLICA_REMOVING); /* rewritten tables would still have its rows */
     assert(pass->parts_count < group->node->groups_count);
 
-    /* The target of an incomplete replica is 0, so that none of its deletes counts as purged: its install can write
-     * messages after the rewrite. */
+    /* An incomplete replica is in a pass only to get rid of its dropped rows. An install may still write messages to
+     * it after the tables are rewritten, so the pass cannot vouch for any delete: its target is 0.
+     *
+     * later_at_start is for the metrics: these counts of unpurged deletes are subtracted when the pass ends. */
     struct purge_part *part = &pass->parts[pass->parts_count++];
     *part = (struct purge_part){.slot = group->slot,
                                 .before = slot->purged,
@@ -328,8 +330,9 @@ static void choose_working_pass(struct node *node)
     struct purge *purge = node->purge;
     struct pass *urgent = &purge->passes[PASS_URGENT], *routine = &purge->passes[PASS_ROUTINE];
 
-    /* After an urgent pass, the routine pass may work until routine_until_ms. So it keeps its turn if it has paused
-     * before that time. */
+    /* Urgent passes must not starve the routine pass. So each of them grants it the time until routine_until_ms. If
+     * the routine pass has ended its last step (entered_ms) within that time, it takes another step, and no urgent
+     * pass is planned yet. */
     bool has_routine_turn = routine->state == PASS_PAUSED && routine->entered_ms < purge->routine_until_ms;
 
     /* scan_slots finds out what is due, so one decision after each scan is enough. */
@@ -416,7 +419,7 @@ static void rewrite_done(struct node_background_job *job)
         for (uint32_t i = 0; i < node->groups_count; i++)
             node->purge->slots[i].shorten_to_index = node->groups[i].applied;
         enter_state(node, pass, PASS_SHORTENING, NULL);
-    } else if (strcmp(pass->kept_by, STORE_PURGE_PAUSED) == 0) {
+    } else if (strcmp(pass->kept_by, STORE_PURGE_PAUSED) == 0) { /* one step is done, and more follow */
         enter_state(node, pass, PASS_PAUSED, NULL);
     } else {
         enter_state(node, pass, PASS_TABLES_KEPT, pass->kept_by);
@@ -432,8 +435,9 @@ static void rewrite_done(struct node_background_job *job)
  * the logs of all slots, although only those in the pass need it. */
 static void shorten_logs(struct node *node, struct pass *pass)
 {
-    /* At first, wait for every slot, and keep the entries that a member that is up has not received. Later, wait only
-     * for the slots in the pass, and for no member. */
+    /* At first the pass is patient. It keeps the entries that a running member has not received, because that member
+     * would otherwise need an install. It also waits for the logs of slots outside the pass. Neither may hold up the
+     * purge for long, so both end after NODE_PURGE_WAIT_MS. */
     bool is_patient = ms_in_state(node, pass) < NODE_PURGE_WAIT_MS;
 
     pass->blocked_by = NULL;
@@ -503,7 +507,7 @@ static void start_save(struct node *node, struct pass *pass)
             purged_index_save(&node->groups[i], part, pass->clean_ms);
     }
 
-    disk_add_task(node, NODE_DISK_WRITE, &pass->save);
+    disk_add_task(node, NODE_DISK_WRITE, &pass->save); /* calls save_done when they are durable */
     disk_want_sync(node);
     enter_state(node, pass, PASS_SAVING, NULL);
 }
@@ -530,9 +534,9 @@ static void end_part(const struct pass *pass, const struct group *group)
         return;
     }
 
-    /* The part has purged all deletes that were applied until target_ms. So nothing is due, and any delete that a later
-     * scan finds is newer than that time. But if an install has begun meanwhile, it can bring deletes of any age, and
-     * the time is unknown (0). */
+    /* The part has purged all deletes that were applied until the time target_ms, so nothing is due any more. Keep
+     * that time in not_before_ms: a scan that finds a delete without a time then knows how old it is at most. That
+     * does not hold if an install has begun, which can bring deletes of any age (0: unknown). */
     slot->due = (struct purge_due){.not_before_ms = replica_is_complete(group) ? pass->target_ms : 0};
     purge_counts_drop(&slot->counts, part);
 

@@ -78,14 +78,16 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
 
 void purge_counts_drop(struct purge_counts *counts, const struct purge_part *part)
 {
-    /* When the pass began, it copied counts->later to part->later_at_start, to subtract it now. That copy is useless if
-     * the counting was reset or has started since. Clear the counts then, so that purge_counts_read counts anew. */
+    /* The subtraction below is right only if the same counting has run since the pass began. It has not if it was
+     * reset, or has started at a later log index than the pass's target. Then clear the counts, so that
+     * purge_counts_read counts anew. */
     if (!counts->is_counting || counts->last_old_index > part->target) {
         *counts = (struct purge_counts){0};
         return;
     }
 
-    /* The pass has purged all old deletes, and the later ones that were counted when it began. */
+    /* The pass has purged all old deletes, and the later ones that were counted when it began (later_at_start). If
+     * there were 5 later ones then and are 8 now, 3 remain. */
     assert(part->later_at_start.deletes <= counts->later.deletes);
     counts->later.deletes -= part->later_at_start.deletes;
     counts->later.messages -= part->later_at_start.messages;

@@ -100,8 +100,8 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     return OK;
 }
 
-/* Updates slot->due from the slot's latest purge marker. A marker of any kind also writes the row
- * STORE_SLOT_REMAINS, so that row is enough. */
+/* Updates slot->due from the slot's latest purge marker. There are several kinds of markers, and the row
+ * STORE_SLOT_REMAINS has the latest of any kind. */
 static enum err read_marker(struct group *group, struct purge_slot *slot)
 {
     struct row_purge_marker marker;
@@ -113,12 +113,12 @@ static enum err read_marker(struct group *group, struct purge_slot *slot)
     if (err != OK)
         return err;
 
-    /* A marker can have a higher index than the applied entries. A purge ends at the applied index, so the marker
-     * counts only up to there. */
+    /* Could a pass make progress on the marker? A pass purges only up to the applied index. So with a marker at 12,
+     * and the slot both applied and purged up to 10, nothing is due until entry 11 is applied. */
     if (MIN(marker.log_index, group->applied) > slot->purged.index) {
         purge_due_add(group->node, &slot->due, marker.time_ms);
-        /* A slot stores only its latest marker. At the first read after a start, older unpurged markers may have
-         * been overwritten, so their age is unknown. */
+        /* Each marker overwrites the previous one. If this is the first read since the node started, an older
+         * unpurged marker may have gone unseen. So the bytes may be older than marker.time_ms (is_undated). */
         slot->due.is_undated |= !slot->has_read_marker;
     }
 
@@ -167,15 +167,16 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
         wait_for_install(group, slot);
         return OK;
     }
-    slot->install.blocked_by = NULL;
+    slot->install.blocked_by = NULL; /* the purge waits for no install */
 
-    /* Any entry that was applied since the marker was last read can have written a new one. There is no need to look
-     * while the slot already has something to purge (since_ms is not 0). */
+    /* There are two sources, and each is read only if it may have news. The delete log may if is_read was cleared,
+     * as each new delete does. The marker may after any applied entry. But if something older already waits for its
+     * purge (since_ms is not 0), a new marker would not bring that purge forward. */
     bool may_have_new_marker = due->since_ms == 0 && due->marker_read_index != group->applied;
     if (due->is_read && !may_have_new_marker)
         return OK;
 
-    /* The delete log is read again only after purge_reread has cleared is_read. */
+    /* If the rows are not in memory, they are prefetched, and a later call reads them. */
     reads_function *prefetch = due->is_read ? prefetch_marker : prefetch_deletes_and_marker;
     if (!reads_pass(&slot->due_gate, group, prefetch, slot->purged.index))
         return OK;

@@ -180,7 +180,8 @@ static bool add_all_deletes(struct store *store, struct msg *msg, const struct p
 void purge_add_keys(struct store *store, struct msg *msg, struct purge_part *part, uint32_t max,
                     struct store_purge *files)
 {
-    /* is_enough stays true while the ranges are certain to cover all that must be purged. */
+    /* Every pass purges the old rows that contain names, such as those of users. is_enough stays true while the
+     * ranges are certain to cover all that must be purged. */
     bool is_enough = add_names(store, part, files);
 
     /* Prefer the channels of the erasures, and else take the pending deletes of all channels. */

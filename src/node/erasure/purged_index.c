@@ -50,6 +50,8 @@ const struct purged_index *purged_index_load(struct group *group)
     if (err == OK)
         err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_ERASED, &erased);
 
+    /* A special value in place of the purged index marks a dropped replica. Otherwise the erased index is the higher
+     * of the two rows: a pass for all deletes purges the erasures too, but stores only the purged index. */
     if (row.log_index == DROPPED_ROW.log_index && row.time_ms == DROPPED_ROW.time_ms)
         *purged = dropped_now(group->node);
     else
@@ -73,13 +75,15 @@ void purged_index_save(struct group *group, const struct purge_part *part, uint6
     assert(purged->state != PURGED_UNREAD);
     assert_in_tests(part->target >= purged->index);
 
+    /* A pass for the erasures stores the erased index. A pass for all deletes stores only the purged index, which
+     * counts for the erasures too. An index that has not risen keeps its row, and so its earlier time. */
     if (part->scope == PURGE_ERASURES) {
-        assert(purged->state == PURGED_CURRENT);
+        assert(purged->state == PURGED_CURRENT); /* a dropped replica is always purged as a whole */
         if (part->target > purged->erased)
             store_put_purged(batch, group->slot, STORE_SLOT_ERASED, row);
     } else if (part->target == 0) {
-        /* The pass has purged no deletes, only the rows of a dropped replica. Remove the row that has asked for
-         * that. */
+        /* The target 0 means that the pass has purged only the rows of a dropped replica. There is no index to
+         * store. Remove DROPPED_ROW, or it would ask for the same purge after a restart. */
         store_put_slot_value(batch, group->slot, STORE_SLOT_PURGED, BYTES_NONE);
     } else if (part->target > purged->index) {
         store_put_purged(batch, group->slot, STORE_SLOT_PURGED, row);
@@ -147,14 +151,17 @@ static raft_index highest_purged_index(struct group *group)
  * `index`. Even a replica that has applied nothing needs them: it can have the rows of an unfinished install. */
 static void put_install_markers(struct group *group, raft_index index, bool is_full)
 {
-    /* A marker asks for a purge only if it is above the purged index, which can be as high as the applied index. The
-     * install discards the Raft log. So if that has unapplied entries, the marker must be above the applied index. */
+    /* The markers normally get the install's index, but must also cover what this replica had before. Suppose that
+     * it has applied and purged up to 10, its Raft log ends at 12, and the install is at 10. The install discards
+     * entries 11 and 12, whose bytes stay in the log's files. A marker at 10 would count as purged already, so it
+     * must be at 11. */
     bool has_unapplied = group->last.index > group->applied;
     raft_index min_index = has_unapplied ? group->applied + 1 : group->applied;
     raft_index marker_index = MAX(index, min_index);
 
-    /* A full install removes all rows. A delta can remove expired rows that recognize retries, and rows with the names
-     * of users. */
+    /* The kind of a marker tells the purge where to look. A full install removes rows of all kinds. A delta can
+     * remove two kinds to which no delete refers: the expired ids by which retries are recognized, and rows with the
+     * names of users. */
     if (is_full) {
         purge_put_marker(group, STORE_SLOT_REPLACED, marker_index);
     } else {
@@ -162,8 +169,9 @@ static void put_install_markers(struct group *group, raft_index index, bool is_f
         purge_put_marker(group, STORE_SLOT_NAMES_REMOVED, marker_index);
     }
 
-    /* Every install also stores its progress, which contains the key of a row. That needs a new purge even if the slot
-     * is already purged up to `index`. So this marker is above the purged index in any case. */
+    /* Every install also stores its progress: the key of a row, which can contain a name. These bytes are new, so
+     * their marker must be above the purged index, even if the slot is purged up to `index` already. A purged index
+     * beyond `index` does not count, because the caller resets it. */
     raft_index purged_index = MIN(highest_purged_index(group), index);
     purge_put_marker(group, STORE_SLOT_VALUES_REPLACED, MAX(marker_index, purged_index + 1));
 }

@@ -232,8 +232,8 @@ static void start_queued(struct node *node)
     if (!atomic_exchange(&checks->may_be_queued, false))
         return;
 
-    /* This flag belongs to the queued job. Reset it even if that job was cancelled, so that the next does not get
-     * it. */
+    /* checks->is_periodic says that the node itself has queued the job. Clear it before jobs_begin, which fails if
+     * the job was cancelled. Otherwise a client's next job would be taken for a periodic one. */
     bool is_periodic = checks->is_periodic;
     checks->is_periodic = false;
     if (!jobs_begin(node->job_table, NODE_JOB_CHECK, node_time_ms(node), id, &slot))
