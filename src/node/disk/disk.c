@@ -649,15 +649,15 @@ static void watch_race(struct node *node)
     if (race->age_ms < NODE_RACE_FACTOR * quick_ms)
         return;
 
-    /* This node has taken too long, and the race ends. An outrun node notes that it is still slow. Any other loses only
-     * to a quick follower. If all were slow, the cause may be load: races then pause, or some follower would eventually
-     * win by chance. */
+    /* This node has taken too long, and the race ends. */
     race->index = 0;
     if (disk->is_outrun)
+        /* The node is still slow, so restart the time after which it may lead again. */
         disk->late_seen_ms = node->now_ms;
     else if (race->has_quick_peer)
         lose_race(node);
     else if (group->role == RAFT_LEADER)
+        /* The followers were slow too, so the cause may be load. Pause the races, or some would be lost by chance. */
         disk->race_resume_ms = node->now_ms + NODE_READ_CALM_MS;
 }
 
@@ -689,6 +689,26 @@ static void watch_late_reads(struct node *node, uint64_t oldest_ms)
     }
 }
 
+/* Marks the disk as slow, with an alarm, from the moment it hangs (is_hanging) until NODE_DISK_CALM_MS afterwards.
+ * For the messages, write_hangs says whether a write or a read hangs, and age_ms for how long. */
+static void update_is_slow(struct node *node, bool write_hangs, uint64_t age_ms)
+{
+    if (node->disk->is_hanging) {
+        node->disk->slow_seen_ms = node->now_ms;
+        if (!node->disk->is_slow) {
+            node->disk->is_slow = true;
+            log_warn("node", "the disk is slow, handing over leadership", "age_ms=%" PRIu64, age_ms);
+            alarm_raise(node, NODE_ALARM_SLOW_DISK,
+                        "%s has taken more than %d ms: other nodes lead the slots of this node if they can",
+                        write_hangs ? "a write" : "a read", write_hangs ? NODE_DISK_SLOW_MS : NODE_READ_HUNG_MS);
+        }
+    } else if (node->disk->is_slow && node->now_ms - node->disk->slow_seen_ms > NODE_DISK_CALM_MS) {
+        node->disk->is_slow = false;
+        log_info("node", "the disk is fast again");
+        alarm_end(node, NODE_ALARM_SLOW_DISK);
+    }
+}
+
 void disk_watch(struct node *node)
 {
     uint64_t job_age_ms = node->disk->in_flight == NULL ? 0 : node->now_ms - node->disk->in_flight_since_ms;
@@ -705,22 +725,7 @@ void disk_watch(struct node *node)
     enum raft_may_lead may_lead_before = may_lead_now(node);
     node->disk->is_hanging = write_hangs || reads.hung_ms > NODE_READ_HUNG_MS;
 
-    /* The disk counts as slow from the moment it hangs until NODE_DISK_CALM_MS afterwards. */
-    if (node->disk->is_hanging) {
-        node->disk->slow_seen_ms = node->now_ms;
-        if (!node->disk->is_slow) {
-            node->disk->is_slow = true;
-            log_warn("node", "the disk is slow, handing over leadership", "age_ms=%" PRIu64,
-                     write_hangs ? job_age_ms : reads.hung_ms);
-            alarm_raise(node, NODE_ALARM_SLOW_DISK,
-                        "%s has taken more than %d ms: other nodes lead the slots of this node if they can",
-                        write_hangs ? "a write" : "a read", write_hangs ? NODE_DISK_SLOW_MS : NODE_READ_HUNG_MS);
-        }
-    } else if (node->disk->is_slow && node->now_ms - node->disk->slow_seen_ms > NODE_DISK_CALM_MS) {
-        node->disk->is_slow = false;
-        log_info("node", "the disk is fast again");
-        alarm_end(node, NODE_ALARM_SLOW_DISK);
-    }
+    update_is_slow(node, write_hangs, write_hangs ? job_age_ms : reads.hung_ms);
 
     /* Look for reads that do not hang, but are slower than on other nodes, or keep work waiting. */
     watch_race(node);

@@ -185,7 +185,8 @@ static void scan_slots(struct node *node)
     purge->has_new_scan = true;
 
     /* A slot normally reads its deletes again only after an event, such as a new delete. Also make a few slots do so in
-     * rotation, so that a missed event cannot prevent a purge. Each has its turn within NODE_PURGE_REREAD_SCANS scans. */
+     * rotation, so that a missed event cannot prevent a purge. Each has its turn within NODE_PURGE_REREAD_SCANS
+     * scans. */
     for (uint32_t i = 0; i <= node->groups_count / NODE_PURGE_REREAD_SCANS; i++) {
         purge_reread(&node->groups[purge->next_reread]);
         purge->next_reread = (purge->next_reread + 1) % node->groups_count;

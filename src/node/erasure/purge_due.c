@@ -80,16 +80,17 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     due->is_read = true;
     due->is_urgent = state.erase > slot->purged.erased; /* state.erase: the log index of the latest erasure */
 
-    /* A busy slot removes its oldest delete records long before their purge is due, and their times with them. */
+    /* The deadline counts from the time of the oldest unpurged delete, which is in its record. But a busy slot
+     * removes old records long before their purge is due. So that time is saved in not_before_ms. */
     bool has_all_records = state.floor <= purged_index;
-    if (has_all_records) {
-        /* Save the oldest time while it is still known. 0 would mean "unknown". */
-        due->not_before_ms = first.count > 0 ? MAX(first.oldest_ms, 1) : node_time_ms(node);
-    } else if (due->not_before_ms != 0) {
+    if (has_all_records && first.count > 0)
+        due->not_before_ms = MAX(first.oldest_ms, 1); /* 0 would mean that no time is saved */
+    else if (has_all_records)
+        due->not_before_ms = node_time_ms(node); /* all deletes are purged, and the next comes after now */
+    else if (due->not_before_ms != 0)
         purge_due_add(node, due, due->not_before_ms); /* the saved time stands in for the removed records */
-    } else {
-        due->is_undated = true;
-    }
+    else
+        due->is_undated = true; /* no time is saved, as after a restart: the age is unknown */
 
     /* The first record is the oldest. Even without a record there can be something to purge: an erasure that has
      * found no message, or deletes whose records are gone. */
@@ -229,18 +230,23 @@ void purge_offer_overdue(const struct group *group, struct node_metrics *ret)
     uint64_t deadline_ms = node->options.erase_deadline_ms;
     const char *blocked_by = purge_blocked_by(group);
 
-    /* Deletes or a marker wait for their purge. Each lateness below is negative until the deadline has passed. */
+    /* Deletes or a marker wait for their purge. overdue_offer takes the time by which the deadline is missed, and
+     * ignores a negative one. */
     if (slot->due.since_ms != 0) {
-        /* As in purge_is_due, both clocks count, so that a wrong cluster time cannot hide the delay. */
-        int64_t by_cluster_ms = (int64_t)(node_ago_ms(node, deadline_ms) - slot->due.since_ms);
-        int64_t by_monotonic_ms = (int64_t)(node->now_ms - slot->due.known_ms - deadline_ms);
+        /* A wrong cluster time must not hide the delay. So also measure, on the monotonic clock, how long this
+         * process has known of the oldest one. */
+        uint64_t known_for_ms = node->now_ms - slot->due.known_ms;
+        uint64_t cutoff_ms = node_ago_ms(node, deadline_ms); /* deletes before this cluster time are late */
+        int64_t by_cluster_ms = (int64_t)(cutoff_ms - slot->due.since_ms);
+        int64_t by_monotonic_ms = (int64_t)(known_for_ms - deadline_ms);
         overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, MAX(by_cluster_ms, by_monotonic_ms), blocked_by);
     }
 
     /* The purge waits for an install. */
     if (slot->install.blocked_by != NULL) {
-        overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot,
-                      (int64_t)(node->now_ms - deadline_ms) - slot->install.since_ms, slot->install.blocked_by);
+        int64_t waited_ms = (int64_t)node->now_ms - slot->install.since_ms;
+        overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, waited_ms - (int64_t)deadline_ms,
+                      slot->install.blocked_by);
     }
 
     /* The rows of a dropped replica wait for their purge. */
