@@ -135,8 +135,10 @@ static void add_writes(struct group *group, const struct raft_update *update)
                              &(struct raftlog_state){update->term, update->vote, update->commit});
     }
 
-    /* A core that must learn when this write is durable gives it a number (seq). The ticket carries that number, and
-     * the values that then go into the promise file. */
+    /* The core must learn when certain writes are durable, for example before it acknowledges entries. It gives such a
+     * write a number (seq; 0: none), which comes back in the ticket after the sync. The ticket also has the term, vote
+     * and log end that then go into the promise file. If entries were replaced (is_rewritten), that log end may be
+     * lower than the one that the file has. */
     if (update->seq != 0) {
         struct disk_ticket *ticket = disk_add_ticket(node);
         ticket->slot = group->slot;
@@ -250,7 +252,9 @@ static void send_entries(struct group *group, const struct raft_packet *packet)
         transmit(group, &filled, NODE_LANE_BULK);
     } else {
         STAT_ADD(node, packets_dropped_total, 1);
-        /* A damaged entry would fail again at once. For an unreachable peer, the core waits for the next heartbeat. */
+
+        /* If a damaged entry is the cause, the core would ask for it again at once, and the read would fail again. So
+         * report the peer as unreachable, which makes the core wait until the next heartbeat. */
         if (group_log_has_damaged(group))
             raft_unreachable(group->raft, packet->to);
     }
@@ -287,7 +291,8 @@ static void send_or_hold_packets(struct group *group, const struct raft_update *
 
 /* ---- 3: applies, reads, roles ---------------------------------------------------------------- */
 
-/* Adds the committed entries [from, to] to the next disk job, and flags those whose result a call waits for. */
+/* Adds the committed entries [from, to] to the next disk job, which applies them. If a request on this node (a *call*)
+ * has proposed an entry and waits for its result, flags the entry as wanted. */
 static void add_entries_to_apply(struct group *group, raft_index from, raft_index to)
 {
     struct node *node = group->node;
@@ -302,8 +307,9 @@ static void add_entries_to_apply(struct group *group, raft_index from, raft_inde
         return;
     }
 
-    /* Replicas compare hashes (digests) of their rows at certain log indexes. Split the range at such an index,
-     * because the disk thread records the digest only at the end of a run of entries. */
+    /* Replicas compare hashes (digests) of their rows at certain log indexes. The disk thread applies a range of
+     * entries as one *run*, and records the digest only at its end. So if a digest is needed at index 15, the range
+     * [10, 20] becomes the runs [10, 15] and [16, 20]. */
     raft_index digest_index = digest_pause(group, from, to);
     if (digest_index < to) {
         add_entries_to_apply(group, from, digest_index);

@@ -46,7 +46,8 @@ void stats_new(struct node *node)
 
     /* Until the first publication, the node must not look ready. */
     views->readiness.slots_behind = views->readiness.slots_unled = node->groups_count;
-    node->publish = publish_groups;
+
+    node->publish = publish_groups; /* lets other parts of the node update the views between two ticks */
 
     views->slots = alloc_array(node->groups_count, sizeof(*views->slots));
     views->handovers_ms = alloc_array(node->groups_count, sizeof(*views->handovers_ms));
@@ -370,8 +371,9 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
         struct node_admin_item *item = &admin->items[i];
         const struct raft_progress_status *peer = group_find_progress(&status, item->node);
 
-        /* On entry, item->unheard means that the member did not answer this call. In the result that is is_silent, and
-         * `unheard` stays set only if the member has never replied to this leader in Raft either. */
+        /* So far, item->unheard is set for each member that did not answer this call. The result tells two cases apart:
+         *   - is_silent only: the member has replied to this leader in Raft before, so an applied index is known.
+         *   - is_silent and unheard: nothing is known about the member. */
         item->is_silent = item->unheard;
         if (item->unheard && peer != NULL && !peer->unheard) {
             item->unheard = false;
@@ -381,7 +383,10 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
 
     add_returning_nodes(group, admin);
     call->admin = admin;
-    proof_finish_call(group, call); /* ends the call, once the slot has recorded any progress that the answers show */
+
+    /* The slot keeps a record of how far all its replicas have come. If the answers show progress, this updates the
+     * record before it ends the call. */
+    proof_finish_call(group, call);
 }
 
 /* The leader asks all replicas with fan_out, which sends each of them a copy of the call with is_part set. These
@@ -502,7 +507,8 @@ bool node_get_slot_without_counts(struct node *node, uint32_t slot, struct node_
     ret->leader = leader_of(node, ret, now_ms);
     mutex_unlock(&node->view_lock);
 
-    /* Give digest_index a value even without the digest: the store has its last applied index in memory. */
+    /* digest_index is the log index up to which the stored rows are applied. Unlike the digest and the counts, it needs
+     * no read of a row, so it is set here too. */
     store_last_applied(node->store, slot, &applied);
     ret->has_counts = false;
     ret->digest_index = applied.index;
@@ -714,6 +720,7 @@ void node_plan_leaders(struct node *node, struct arena *arena, struct node_leade
     balance_plan(slots, slots_count, capacity, /* moves_max */ slots_count, ret);
 }
 
+/* Copies a histogram that other threads may be updating, so its count and its buckets can differ slightly. */
 static void histogram_copy(struct stat_histogram *from, struct node_histogram *ret)
 {
     ret->count = atomic_load_explicit(&from->count, memory_order_relaxed);

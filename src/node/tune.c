@@ -57,6 +57,7 @@ void tune_apply(struct node *node)
     CONFIG_TABLE(CONFIG_TUNE, CONFIG_SKIP, CONFIG_SKIP)
     mutex_unlock(&node->driver->tune->lock);
 
+    /* Put changed limits into effect: those for requests, and those for disk space. */
     calls_follow_options(node, &before);
     space_follow_options(node, &before);
 }

@@ -75,6 +75,9 @@ void node_update_clock(struct node *node)
         return;
     uint64_t skipped_ticks = due_ticks - NODE_TICKS_MAX;
     node->driver->ticked_ms += skipped_ticks * node->options.tick_ms;
+
+    /* The skipped time must not make the running disk job look slow. But the cores must know that it has passed,
+     * because their replicas may have grown out of date. raft_slept tells them, and starts no election. */
     disk_discount_pause(node, skipped_ticks * node->options.tick_ms);
     for (uint32_t i = 0; i < node->groups_count; i++)
         raft_slept(node->groups[i].raft, skipped_ticks);
@@ -105,11 +108,18 @@ static void run_due_ticks(struct node *node)
 static void start_new_work(struct node *node)
 {
     last_backup_turn(node);
+
+    /* Continue the disk reads that other threads make for the loop, and resume the calls whose rows have arrived. */
     reads_turn(node);
     checked_turn(node);
+
+    /* Start the calls that other threads have queued. A node that was restored from a backup must record its first
+     * write, because from then on it has data that the backup lacks. */
     bool has_new_command = calls_take(node);
     if (has_new_command)
         members_note_write(node);
+
+    /* Start queued maintenance: a compaction job, checks of the slots in which a read has met damage, a check job. */
     compaction_turn(node);
     damage_run(node);
     check_job_turn(node);

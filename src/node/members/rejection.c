@@ -37,7 +37,7 @@ static enum err find_rejection(const struct node *node)
     if (membership->has_old_directory)
         return ERR_OLD_DIRECTORY;
 
-    /* This node has stopped in favour of another cluster after a restore (restored.c). */
+    /* A restore from a backup has made two clusters from one, and this node has given way to the other. */
     if (membership->restored.is_stopped)
         return ERR_REPLACED;
 
@@ -45,6 +45,9 @@ static enum err find_rejection(const struct node *node)
     for (uint32_t i = 0; i < node->peers_count; i++)
         if (membership->notes[i].rejects_directory)
             return ERR_NEW_DIRECTORY;
+
+    /* This node may hold an old directory while its real cluster runs elsewhere (grow.c). The result is
+     * ERR_OLD_DIRECTORY if it seems so, and ERR_STARTING until that is known. */
     return grow_rejection(node);
 }
 
@@ -131,7 +134,8 @@ void members_peer_refused(struct node *node, struct peer *peer, bool is_by_peer,
     /* replace.c probes a peer after a failed handshake, because that peer may have lost its disk. */
     notes_of(node, peer)->was_refused = true;
 
-    /* If this node has refused the peer, note a lost disk. If the peer has refused this node, act on its reason. */
+    /* The error describes the node that was refused. If that is the peer, only note whether it came with a new
+     * directory. If it is this node (is_by_peer), the error may mean that this node must refuse all requests. */
     if (!is_by_peer)
         notes_of(node, peer)->has_new_directory |= err == ERR_NEW_DIRECTORY;
     else if (err == ERR_REMOVED)
@@ -229,9 +233,11 @@ static bool votes_in_slot_0(const struct node *node, node_id id)
            wire_ids_have(status.config.voters_old, status.config.voters_old_count, id);
 }
 
-/* Whether this node accepts Raft packets from the peer. It normally does. The exception is a node that has just been
- * added: until the table records its incarnation, two partitioned nodes could accept different data directories under
- * its id. So its packets are dropped, unless the recording itself may depend on them. */
+/* Whether this node accepts Raft packets from the peer. It normally does.
+ *
+ * The exception is a node that has just been added, and whose incarnation the table has not recorded yet. Any data
+ * directory can still connect under its id. Two members could thus each talk to a different one, and that id could
+ * vote twice. So its packets are dropped, unless they may be needed to commit the table with its incarnation. */
 static bool accepts_peer(const struct node *node, node_id peer)
 {
     const struct members *table = &node->membership->table;

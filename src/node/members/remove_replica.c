@@ -252,7 +252,8 @@ static bool is_idle(const struct group *group)
     struct raft_status status;
     raft_status(group->raft, &status);
 
-    /* The core numbers its writes (seq). All must be durable, and no output, packet or log compaction may wait. */
+    /* The log is idle when the core's latest write (number status.seq) is on the disk, the core has no more output, no
+     * packet waits for a write (held_count), and no old entries are being removed. */
     bool is_log_idle = status.seq == group->durable_seq && !raft_has_update(group->raft) && group->held_count == 0 &&
                        !group_log_is_compacting(group);
 
@@ -331,7 +332,8 @@ static void remove_replica(struct group *group)
     store_put_slot_value(batch, group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
     store_put_slot_value(batch, group->slot, STORE_SLOT_SUSPECT, BYTES_NONE);
 
-    /* Schedule the purge of the data from RocksDB's files, remove the data, and discard the results of its checks. */
+    /* Removed rows stay in RocksDB's files until those are rewritten (purged), so schedule that. The rows are removed
+     * by the code that receives installs, which also stores the marker. Earlier checks of the rows no longer apply. */
     purge_dropped(group);
     receiver_remove(group, &marker, on_removed);
     checks_forget(group);
@@ -368,7 +370,8 @@ void removal_each_second(struct node *node)
         struct group *group = &node->groups[i];
         struct slot_membership *slot = membership_of(group);
 
-        /* For the metrics, record since when a replica that awaits its removal has missed updates. */
+        /* A replica that awaits its removal may get no more entries, and so keeps messages that were deleted since.
+         * Report that in the metrics as overdue work, with the reason "moving". NULL ends the report. */
         bool misses_deletes = is_removable(group) && is_stale(group);
         owed_set(&slot->stale, node->now_ms, misses_deletes ? "moving" : NULL);
         if (!is_removable(group)) {

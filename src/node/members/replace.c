@@ -78,7 +78,9 @@ static bool has_interrupted_earlier(const struct node *node)
     if (table->earlier_count == 0 || table->earlier[table->earlier_count - 1].state == MEMBERS_OPERATION_DONE)
         return false;
 
-    /* If the last operation began with revision 7, look for a slot that was last seen settled before revision 6. */
+    /* Each change of the table raises its revision by one. Say the last operation began with revision 7. If nothing was
+     * moving then, all slots had settled under revision 6. So a slot that was last seen settled under revision 5 or
+     * lower may still have been moving for the earlier operation. */
     for (slot_id slot = 0; slot < node->groups_count; slot++)
         if (node->membership->slots[slot].settled_revision + 1 < table->operation.revision)
             return true;
@@ -97,13 +99,14 @@ static const char *find_blocking_replacement(const struct node *node, const char
     return has_interrupted_earlier(node) ? NULL : other;
 }
 
-/* Checks that every slot has a leader that is up. Only a leader shows that the slot's current configuration has a
- * majority; the table only says where slots should be. */
+/* Checks that every slot has a leader that is up. A replacement changes the Raft configurations of slots, which takes
+ * a majority of their current voters. The member table cannot tell whether these majorities exist, because it only
+ * says where slots should be. A leader shows that its slot has one. */
 static enum err check_leaders(const struct node *node, struct why *why)
 {
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
-        /* Only the leader of slot 0 collects the reports of all leaders. Other nodes fall back on what it has
-         * announced. */
+        /* The leaders of all slots report to the leader of slot 0, and announce_find_leader uses these reports. Other
+         * nodes get none, so they fall back on the leader that was last announced to them (reported_leader). */
         node_id leader = announce_find_leader(node, slot);
         if (leader == 0 && node->groups[0].role != RAFT_LEADER)
             leader = node->groups[slot].reported_leader;
@@ -283,6 +286,8 @@ void replace_each_second(struct node *node)
             continue;
 
         notes->was_refused = false;
+
+        /* The result arrives in replace_found, with this number. Until then, suspect_probe prevents another probe. */
         uint64_t number = ++membership->probes_count;
         if (node->world.probe(node->world.arg, number, peer->member.address)) {
             membership->suspect = peer->member.id;

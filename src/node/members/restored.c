@@ -148,7 +148,10 @@ static void end_turned_away(struct node *node)
     if (!restored->was_turned_away)
         return;
 
-    assert(!restored->is_unused); /* an unused node never stops, and a node that was joined is not unused */
+    /* The same mark also says whether the node is unused, but removing it loses nothing. Either the operator has
+     * cleared the alarm of a stop, and an unused node exits instead of stopping. Or another node has joined, and the
+     * caller has called end_unused. */
+    assert(!restored->is_unused);
     restored->was_turned_away = false;
     store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_UNUSED, BYTES_NONE);
     disk_want_sync(node);
@@ -303,7 +306,8 @@ void restored_found_relative(struct node *node, const struct node_member *member
     if (!must_stop_for(node, identity, standing))
         return;
 
-    /* While meets_rival is set, an operator cannot clear the alarm cluster_replaced. restored_tick resets it. */
+    /* If an operator cleared the alarm cluster_replaced now, both clusters would serve. meets_rival forbids that.
+     * restored_tick resets it when the relative has not been met for GONE_MS. */
     restored->rival_ms = node->now_ms;
     atomic_store(&node->meets_rival, true);
     if (restored->is_stopped)
@@ -370,7 +374,8 @@ static enum err read_unused_mark(struct node *node, struct store_value *value)
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err;
 
-    /* The third value, MARK_UNUSED_TURNED_AWAY, sets both flags. */
+    /* The mark has three values: unused, turned away, or both (MARK_UNUSED_TURNED_AWAY). So each flag is set unless the
+     * mark names only the other state. */
     bool is_only_unused = bytes_is_equal(mark, bytes_of_string(MARK_UNUSED));
     bool is_only_turned_away = bytes_is_equal(mark, bytes_of_string(MARK_TURNED_AWAY));
     node->membership->restored.is_unused = !is_only_turned_away;

@@ -176,8 +176,9 @@ static bool choose_sources(struct node *node)
             has_changed = true;
         }
 
-        /* A replica that can be read, but has lost its leader, has already woken the readers for the entries that it
-         * has applied. So the subscription can begin after these. */
+        /* This node may have a readable replica, and subscribe only because that has lost its leader. If the replica
+         * has applied the log through index 100, it has woken the readers for those entries itself. So ask only for
+         * the changes after 100. The ring does not get the earlier ones, so complete_after moves too. */
         if (subscription->is_active && replica_may(group, REPLICA_READ) && subscription->heard_index < group->applied) {
             mutex_lock(&node->subscriptions->lock);
             subscription->complete_after = subscription->heard_index = group->applied;
@@ -187,7 +188,9 @@ static bool choose_sources(struct node *node)
     return has_changed;
 }
 
-/* Sends each peer one subscription, for all slots of which that peer is the source or the fallback. */
+/* Sends each peer one subscription, for all slots of which that peer is the source or the fallback. A subscription has
+ * the format of a notification. For each slot it has an empty range at heard_index, which asks for the changes after
+ * that index. */
 static void send_subscriptions(struct node *node)
 {
     struct wire_slot_notification *slots = arena_alloc(&node->scratch, node->groups_count * sizeof(*slots));

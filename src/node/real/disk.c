@@ -146,8 +146,9 @@ void real_disk_submit(struct real_disk *disk, struct node_disk_job *job)
     cond_signal(&disk->has_job);
 }
 
-/* For each kind of part, excess_us sums up the time above SHORT_US, and faster parts reduce the sum (a leaky bucket).
- * So the sum exceeds its limit if the part is slow on average, or very slow once. */
+/* One slightly slow part should not move the jobs to the disk thread, but many should, and so should a very slow one.
+ * So for each kind of part, excess_us sums up the time above SHORT_US (3 ms): a part of 10 ms adds 7 ms, and a part of
+ * 1 ms takes 2 ms off. The jobs move when the sum exceeds EXCESS_MAX_US. */
 void real_disk_took(struct real_disk *disk, enum node_disk_part part, uint64_t took_us, uint64_t now_ms)
 {
     uint64_t *excess_us = &disk->excess_us[part];

@@ -397,9 +397,9 @@ static enum err real_open_store(struct real *real, const struct node_options *op
     store.create = true;
     store.test_purge = true; /* test at once that this RocksDB can purge deleted bytes from its files */
 
-    /* Accept a damaged log only if there are other nodes to repair it. The store asks has_peers, which reads the stored
-     * list of members. Only without that list does it use accept_short_log, because the configuration may name more or
-     * fewer nodes than the cluster has. */
+    /* A Raft log that has lost entries is acceptable only if other nodes can supply them. While it opens, the store
+     * calls has_peers, which looks for such nodes in the stored list of members. If no list is stored, accept_short_log
+     * decides. It is only the fallback, because the configuration may name more or fewer nodes than the cluster has. */
     store.accept_short_log = options->members_count > 1;
     store.has_peers = node_has_peers;
 

@@ -93,7 +93,7 @@ void group_release_payloads(struct group *group)
 void group_hold(struct group *group, const struct raft_packet *packet)
 {
     assert(packet->wait_seq > group->durable_seq);
-    assert(packet->entries == NULL);
+    assert(packet->entries == NULL); /* the copy below is shallow; entries are loaded when the packet is sent */
 
     /* Dropping the packet is safe, because Raft tolerates lost packets. */
     if (group->held_count == NODE_HELD_MAX) {

@@ -28,6 +28,7 @@ void tail_done(struct group_log_tail *tail)
     *tail = (struct group_log_tail){0};
 }
 
+/* Doubles the capacity of the ring, or allocates the first one. */
 static void tail_grow(struct group_log_tail *tail)
 {
     uint32_t capacity = tail->capacity == 0 ? TAIL_FIRST_CAPACITY : tail->capacity * 2;

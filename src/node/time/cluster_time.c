@@ -332,8 +332,9 @@ static void apply_rules(struct node *node)
     struct poll poll = take_poll(node);
     bool is_confirmed = follow_majority(node, &poll);
 
-    /* The brake needs a trusted time, and newly added nodes have none. If only such nodes have replied, a silent member
-     * may still have one. So allow no expiry during this node's first TIME_FRESH_MS in the cluster. */
+    /* Newly added nodes have no trusted time. If only such nodes have replied, the brake cannot notice a jump, and a
+     * wrong time would become the trusted one. A member that has not replied yet may know better. So give it
+     * TIME_FRESH_MS from when this node started or joined, and treat the time as unconfirmed meanwhile. */
     bool may_learn_trusted = poll.trusted_ms == 0 && poll.heard < poll.members;
     if (may_learn_trusted && boot_now(node) - time->joined_ms < TIME_FRESH_MS)
         is_confirmed = false;
@@ -377,8 +378,9 @@ bool time_turn(struct node *node)
         time->trusted_ms = node_time_ms(node);
     }
 
-    /* `history` is 0 until the node belongs to a cluster. The rules must wait for that, or the node would trust its own
-     * clock, and bring that trusted time into the cluster. joined_ms advances until the node has joined. */
+    /* A node that belongs to no cluster yet (`history` is 0) must not apply the rules. It would be a majority by
+     * itself, trust its own clock, and later bring that trusted time into the cluster. It only updates joined_ms, which
+     * thus ends up as the time at which it joined. */
     if (atomic_load(&node->history) == 0)
         time->joined_ms = boot_ms;
     else if (is_due || is_cleared || !time->has_time)

@@ -45,6 +45,7 @@ static void measure_slot(struct consumer_lag *lag, const struct consumers *consu
     arena_init(&arena);
     enum err err = node_ask(lag->node, &query, &arena, &answer, NULL); /* node_ask reports damage itself */
 
+    /* Keep the earliest time since which a consumer has owed a confirmation. 0 means that it owes none. */
     for (uint32_t i = 0; err == OK && i < consumers->count; i++) {
         uint64_t since_ms = consumer_pending_since(&consumers->items[i], answer.lags.since_ms[i]);
         if (since_ms != 0 && (lag->found.since_ms == 0 || since_ms < lag->found.since_ms))

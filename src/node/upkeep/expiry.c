@@ -453,8 +453,9 @@ static void move_due_to_query(struct expiry *expiry, struct schedule *schedule)
         struct bytes id = arena_copy(&expiry->arena, bytes_of(item->key + 1, item->key_len - 1));
         channels[query->count++] = (struct msg_due){{item->key[0], id}, item->node.key, item->ttl_from_ms};
 
-        /* The query has taken over ttl_from_ms, the earliest time at which a ttl may end. Reset the item's value, so
-         * that schedule_add can lower it to the step's result, or to that of a message that arrives meanwhile. */
+        /* ttl_from_ms is the time from which a check searches the channel for ended ttls. It should advance with each
+         * check, but schedule_add only ever lowers it. So set it to the maximum, now that the query has the old value.
+         * It then becomes the lower of the step's result and the ttl of any message that arrives during the step. */
         item->ttl_from_ms = MSG_NEVER;
         remove_from_heap(schedule, item);
     }
@@ -579,8 +580,9 @@ void expiry_second(struct node *node)
         else if (!is_leader || node->now_ms - schedule->damage_ms > 2 * DAMAGED_MS)
             owed_set(&schedule->blocked, node->now_ms, NULL);
 
-        /* After a restore, reads wait until this node has deleted what has expired since the backup. End that wait if
-         * it could last forever: another voter may become leader, or expiry is blocked. */
+        /* After a restore from a backup, reads wait until this node, as the leader, has deleted what has expired since.
+         * That may never happen if the slot has other voters, because one of them may lead instead, or if expiry is
+         * blocked. In these cases, let the reads go on. */
         if (!group_is_only_voter(group) || schedule->blocked.blocked_by != NULL)
             end_restore_wait(group);
     }
@@ -601,8 +603,8 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     if (!time_is_trusted(node)) /* an alarm already reports this */
         return;
 
-    /* A new leader has no schedule until its first step. The node runs only one step at a time, so report the age of
-     * the running one as the slot's delay. */
+    /* A new leader has no schedule until its first step, so no due times are known. The node runs one step at a time,
+     * so a step that hangs would hold up this slot unnoticed. Report the age of the running step as the delay. */
     if (schedule->term != group->term) {
         if (expiry->is_busy && may_work(group))
             overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)now_ms - (int64_t)expiry->query.now_ms, NULL);

@@ -104,7 +104,8 @@ static void estimate_samples(struct group *group)
     upkeep->log_bytes = 0;
     add_sample(upkeep, group->base.index, /* time_ms */ 0);
 
-    /* Divide the old entries into parts, and let the last entry of each part stand for all of it. */
+    /* Divide the old entries into parts, and read only the last entry of each part. With 1600 entries and 16 parts,
+     * every 100th entry is read, and its size counts 100 times. */
     uint64_t count = count_from_before_start(group), parts = MIN(count, (uint64_t)ESTIMATED_SAMPLES);
     raft_index previous_index = group->base.index;
     uint64_t time_ms = 0;
@@ -409,15 +410,17 @@ static void reduce_size(struct group *group, raft_index to)
     struct slot_upkeep *upkeep = upkeep_of(group);
     struct group_log_sample end = {.index = group->last.index, .bytes = upkeep->log_bytes};
 
-    /* Without samples, log_bytes is simply the size of the entries after last_at_start, which were appended since the
-     * node started. Subtract the part of them that is removed. */
+    /* Before the first sample is taken, log_bytes counts only the entries that were appended since the node started,
+     * which are those after last_at_start. `start` and `end` enclose them. Subtract the share that is removed. */
     if (upkeep->samples_count == 0) {
         struct group_log_sample start = {.index = MAX(group->base.index, group->last_at_start)};
         upkeep->log_bytes -= removed_bytes(start, end, to);
         return;
     }
 
-    /* With samples, the size is log_bytes minus the bytes of the first sample. So move that sample to the new base. */
+    /* With samples, log_bytes is a running total that never shrinks. The first sample has the total at the base, and
+     * the size of the log is the difference. So move that sample to the new base. For example, with samples of 1000
+     * bytes at index 10 and 3000 at index 20, a compaction through 15 makes the first one 2000 bytes at index 15. */
     drop_samples(upkeep, to);
     struct group_log_sample *first = &upkeep->samples[0];
     first->bytes += removed_bytes(*first, upkeep->samples_count > 1 ? upkeep->samples[1] : end, to);
@@ -480,6 +483,8 @@ static void compact_replica(struct group *group, struct node_call *call)
 
     call->priv.index = to;
     call->priv.stage = WAITER_PENDING;
+
+    /* Prepare the result, with the log's first index before the compaction. end_compact_call fills in the rest. */
     call->admin = alloc_zero(sizeof(*call->admin));
     call->admin->items_count = 1;
     call->admin->items[0] =
