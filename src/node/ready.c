@@ -179,8 +179,9 @@ static uint32_t fill_from_disk(struct group *group, raft_index from, raft_index 
         *bytes += row->payload.len;
     }
 
-    /* An error is about the next entry, at from + count. If that entry is damaged but applied, the rows have its
-     * effect, so the peer can get an install instead. Any other error stops the node. */
+    /* An error concerns the first entry that was not read, at from + count. If that entry is damaged but already
+     * applied, nothing is lost: the slot's rows contain its effect, and the peer can get them by an install. Any other
+     * error stops the node. */
     enum err err = store_iter_done(iter);
     if (err == ERR_CORRUPT && from + count <= group->applied)
         group_log_damaged(group, from + count);
@@ -474,7 +475,8 @@ static void limit_tail_bytes(struct node *node)
         struct group *group = &node->groups[(node->now_ms + i) % node->groups_count];
         struct group_log_tail *tail = &group->tail;
         uint64_t bytes_before = tail->bytes;
-        if (tail->first < tail->next && tail->first <= group->applied)
+        bool has_applied_entries = tail->first < tail->next && tail->first <= group->applied;
+        if (has_applied_entries)
             tail_evict(tail, tail->first + (group->applied - tail->first) / 4);
         node->tail_bytes -= bytes_before - tail->bytes;
     }

@@ -196,8 +196,9 @@ static void update_view(struct group *group, struct node_slot *view)
     struct raft_status status;
     raft_status(group->raft, &status);
 
-    /* The view gets the core's leader, which may be newer than group->leader. So record now whether that change is a
-     * handover, or it would look like a failure. */
+    /* Raft may have changed its leader since group->leader was last updated, and the view shows the newer state. In the
+     * middle of a handover, that state is "no leader", which other threads would take for an outage. So record now
+     * whether a handover is the cause (group->handover_ms, which is published with the view). */
     group_note_leader(group, status.leader, status.term);
 
     view->slot = group->slot;
@@ -219,7 +220,8 @@ static void update_view(struct group *group, struct node_slot *view)
     view->quarantined = status.quarantined;
     view->diverged = atomic_load(&group->is_diverged);
     view->undecided = status.role == RAFT_LEADER && group->is_undecided;
-    view->read_only = view->undecided || (replica_is_halted(group) && group_is_only_voter(group));
+    bool is_only_voter_halted = replica_is_halted(group) && group_is_only_voter(group); /* no other node can lead */
+    view->read_only = view->undecided || is_only_voter_halted;
     view->replaying = is_replaying(group) && !status.installing;
     view->uncopyable = status.role == RAFT_LEADER && group->is_uncopyable;
 
@@ -288,7 +290,11 @@ void stats_publish(struct node *node)
     mutex_lock(&node->view_lock);
     node->driver->views->readiness = readiness;
     fill_gauges(node, &node->driver->views->gauges);
-    node->driver->views->progress_ms = node->disk->in_flight != NULL ? node->disk->in_flight_since_ms : node->now_ms;
+
+    /* Other threads report the node as stalled when progress_ms grows old. That happens if the loop hangs, and no
+     * longer gets here. To show a disk job that hangs as well, the time stays at the start of the running job. */
+    bool has_disk_job = node->disk->in_flight != NULL;
+    node->driver->views->progress_ms = has_disk_job ? node->disk->in_flight_since_ms : node->now_ms;
     mutex_unlock(&node->view_lock);
 }
 
@@ -489,8 +495,8 @@ struct node_copies node_get_copies(struct node *node)
     }
     mutex_unlock(&node->view_lock);
 
-    /* node_history is 0 while the node is in no cluster. There are no copies then. */
-    return (struct node_copies){.wanted = wanted, .up = node_history(node) == 0 ? 0 : fewest};
+    bool is_in_cluster = node_history(node) != 0;
+    return (struct node_copies){.wanted = wanted, .up = is_in_cluster ? fewest : 0};
 }
 
 bool node_get_slot_without_counts(struct node *node, uint32_t slot, struct node_slot *ret)
@@ -560,11 +566,12 @@ enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied
     struct msg_slot_state state;
     enum err err = msg_get_slot_state(node->msg, slot, &state, why);
 
-    /* `applied` can be too low: a new leader has 0 for a replica that is down. The slot has recorded an index that all
-     * nodes have applied (proven.applied), so no replica has missed a delete before that one. */
-    if (err == OK)
-        err = msg_sum_deletes(node->msg, slot, MAX(applied, state.proven.applied), /* through_index */ UINT64_MAX, max,
-                              &sum, why);
+    /* `applied` can be too low: a new leader has 0 for a replica that is down, and all deletes would count as missed.
+     * But the slot has recorded an index that all nodes have applied (proven.applied). So count only after that. */
+    if (err == OK) {
+        raft_index after_index = MAX(applied, state.proven.applied);
+        err = msg_sum_deletes(node->msg, slot, after_index, /* through_index */ UINT64_MAX, max, &sum, why);
+    }
     if (store_would_have_waited())
         err = why_set(why, ERR_WOULD_WAIT, "%s", err_sentence(ERR_WOULD_WAIT));
     store_forbid_waiting(was_forbidden);

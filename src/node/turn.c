@@ -51,12 +51,13 @@ static void run_work_of_each_second(struct node *node)
  * So the difference between the two clocks grows by the length of each suspension. */
 static void count_suspension(struct node *node, uint64_t boot_ms)
 {
-    int64_t suspended_ms = (int64_t)(boot_ms - node->now_ms);
-    int64_t ticks = (suspended_ms - node->suspended_ms) / (int64_t)node->options.tick_ms;
+    int64_t total_suspended_ms = (int64_t)(boot_ms - node->now_ms);
+    int64_t unreported_ms = total_suspended_ms - node->suspended_ms;
+    int64_t ticks = unreported_ms / (int64_t)node->options.tick_ms;
     if (ticks <= 0)
         return;
 
-    node->suspended_ms = suspended_ms;
+    node->suspended_ms = total_suspended_ms;
     for (uint32_t i = 0; i < node->groups_count; i++)
         raft_slept(node->groups[i].raft, (uint64_t)ticks);
 }

@@ -242,7 +242,8 @@ static bool accepts_peer(const struct node *node, node_id peer)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *row = members_find(table, peer);
-    bool is_unrecorded = table->revision != 0 && row != NULL && row->incarnation == 0;
+    bool has_stored_table = table->revision != 0;
+    bool is_unrecorded = has_stored_table && row != NULL && row->incarnation == 0;
     if (!is_unrecorded)
         return true;
 

@@ -56,8 +56,9 @@ static bool is_placed_elsewhere(const struct group *group)
     const struct node *node = group->node;
     const struct members *table = &node->membership->table;
     const struct members_row *self = members_find(table, node->options.id);
-    bool is_placed = table->revision > 0 && group->place.count > 0;
-    if (!is_placed || !members_is_live(self))
+    bool has_stored_table = table->revision > 0;
+    bool is_place_known = has_stored_table && group->place.count > 0;
+    if (!is_place_known || !members_is_live(self))
         return false;
     return !members_has(&group->place, node->options.id);
 }
@@ -173,7 +174,7 @@ static void ask_leader(struct group *group)
     assert(!membership_of(group)->is_asking);
     struct node *node = group->node;
     node_id to = group_route(group);
-    if (to == 0)
+    if (to == 0) /* no node is known that could answer */
         return;
 
     struct question *question = alloc_zero(sizeof(*question));

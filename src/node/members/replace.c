@@ -201,7 +201,8 @@ static void propose_replacement(struct node *node, const struct members_row *row
 bool replace_found(struct node *node, uint64_t number, const struct node_found *found)
 {
     struct membership *membership = node->membership;
-    if (membership->suspect_probe == 0 || membership->suspect_probe != number)
+    bool is_probe_of_suspect = membership->suspect_probe != 0 && membership->suspect_probe == number;
+    if (!is_probe_of_suspect)
         return false;
     membership->suspect_probe = 0;
 

@@ -116,8 +116,8 @@ static bool follows(const struct group *group)
 
 void node_subscribe(struct node *node, uint32_t slot, uint64_t until_ms)
 {
-    /* Extend the subscription, unless it lasts long enough already. Other threads may do the same at once. It is
-     * extended further than needed, so that most calls only read. */
+    /* Extend the subscription, unless it lasts long enough already. Retry if another thread has changed it meanwhile.
+     * Add NODE_SUBSCRIPTION_MS, so that the next readers find it long enough, and need not write the shared value. */
     atomic_uint_fast64_t *wanted = &node->subscriptions->slots[slot].wanted_until_ms;
     uint64_t old_until_ms = atomic_load(wanted);
     do {
@@ -127,7 +127,8 @@ void node_subscribe(struct node *node, uint32_t slot, uint64_t until_ms)
 
     /* The event loop would notice a new subscription only at its next tick. Wake it now if the old one had expired, and
      * the reader depends on other nodes because the replica here cannot be read. */
-    if (old_until_ms <= node_now_us(node) / 1000 && !replica_may(node_group(node, slot), REPLICA_READ)) {
+    bool had_expired = old_until_ms <= node_now_us(node) / 1000;
+    if (had_expired && !replica_may(node_group(node, slot), REPLICA_READ)) {
         atomic_store(&node->subscriptions->is_due, true);
         node->world.wake(node->world.arg);
     }

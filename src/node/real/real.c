@@ -279,9 +279,10 @@ static uint64_t real_turn(void *arg)
         return 0;
     }
 
-    /* 0 would end the loop. 1 is also a time in the past, so the next turn follows at once. */
-    uint64_t next_ms = did_job ? 0 : next_turn_ms(real);
-    return next_ms == 0 ? 1 : next_ms;
+    /* A time in the past asks for the next turn at once. It must not be 0, which would end the loop. */
+    const uint64_t at_once_ms = 1;
+    uint64_t next_ms = did_job ? at_once_ms : next_turn_ms(real);
+    return MAX(next_ms, at_once_ms);
 }
 
 /* Returns the path of a file in the data directory. The caller frees it. */

@@ -67,7 +67,7 @@ void last_backup_hear(struct node *node, enum node_backup_kind kind, uint64_t en
 }
 
 /* Adds the times to the disk thread's next write, as one row. Thread: disk */
-static enum err store_run(struct disk_task *task, struct store_batch *batch, struct why *why)
+static enum err write_times(struct disk_task *task, struct store_batch *batch, struct why *why)
 {
     (void)why;
     const struct last_backup *backup = CONTAINER_OF(task, struct last_backup, task);
@@ -79,9 +79,9 @@ static enum err store_run(struct disk_task *task, struct store_batch *batch, str
     return OK;
 }
 
-/* Called on the node's event loop when the write of store_run is durable. Only now do other threads see the new
+/* Called on the node's event loop when the row of write_times is durable. Only now do other threads see the new
  * times. */
-static void store_done(struct disk_task *task)
+static void on_times_written(struct disk_task *task)
 {
     struct last_backup *backup = CONTAINER_OF(task, struct last_backup, task);
     for (enum node_backup_kind kind = 0; kind < NODE_BACKUP_KINDS; kind++)
@@ -93,8 +93,8 @@ static void store_done(struct disk_task *task)
     time_exchange_soon(backup->node);
 }
 
-/* Called instead of store_done if the node stops first. */
-static void store_forget(struct disk_task *task)
+/* Called instead of on_times_written if the node stops first. */
+static void on_write_abandoned(struct disk_task *task)
 {
     CONTAINER_OF(task, struct last_backup, task)->is_storing = false;
 }
@@ -118,7 +118,7 @@ void last_backup_turn(struct node *node)
     for (enum node_backup_kind kind = 0; kind < NODE_BACKUP_KINDS; kind++)
         backup->times[kind].storing_ms = backup->times[kind].known_ms;
     backup->is_storing = true;
-    backup->task = (struct disk_task){.run = store_run, .done = store_done, .forget = store_forget};
+    backup->task = (struct disk_task){.run = write_times, .done = on_times_written, .forget = on_write_abandoned};
     disk_add_task(node, NODE_DISK_WRITE, &backup->task);
     disk_want_sync(node);
 }

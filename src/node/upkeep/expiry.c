@@ -313,11 +313,12 @@ static void advance_scan(struct group *group, const struct msg_expired *found, u
     struct schedule *schedule = schedule_of(group);
     struct bytes id = found->next.id;
 
-    /* The scan has skipped damaged rows. Begin another one after DAMAGED_MS. SCAN_EARLY_MS is added because a scan
-     * begins that long before unscheduled_due_ms. */
+    /* If the scan has skipped damaged rows, another one must try them again. A scan begins SCAN_EARLY_MS before an
+     * unscheduled channel is due. So pretend that one is due that long after the time of the retry. */
     if (found->has_damage) {
         note_damage(group);
-        schedule->unscheduled_due_ms = MIN(schedule->unscheduled_due_ms, now_ms + SCAN_EARLY_MS + DAMAGED_MS);
+        uint64_t rescan_ms = now_ms + DAMAGED_MS;
+        schedule->unscheduled_due_ms = MIN(schedule->unscheduled_due_ms, rescan_ms + SCAN_EARLY_MS);
     }
 
     free((void *)schedule->after.id.data);
@@ -352,7 +353,8 @@ static void use_step_result(struct group *group)
     /* The channels of the query come first in the result. The others were found by the scan. */
     for (uint32_t i = 0; i < found->count; i++) {
         bool was_due = i < expiry->query.count;
-        propose_and_reschedule(group, &found->channels[i], was_due ? expiry->query.channels[i].due_ms : now_ms, now_ms);
+        uint64_t old_due_ms = was_due ? expiry->query.channels[i].due_ms : now_ms;
+        propose_and_reschedule(group, &found->channels[i], old_due_ms, now_ms);
     }
 
     /* If the stale rows of the ttl index could not be dropped, check their channels again. */
@@ -451,7 +453,8 @@ static void move_due_to_query(struct expiry *expiry, struct schedule *schedule)
     while (query->count < STEP_CHANNELS && heap_first_ms(heap) <= query->now_ms) {
         struct scheduled_channel *item = CONTAINER_OF(heap_peek(heap), struct scheduled_channel, node);
         struct bytes id = arena_copy(&expiry->arena, bytes_of(item->key + 1, item->key_len - 1));
-        channels[query->count++] = (struct msg_due){{item->key[0], id}, item->node.key, item->ttl_from_ms};
+        channels[query->count++] = (struct msg_due){
+            .channel = {.type = item->key[0], .id = id}, .due_ms = item->node.key, .ttl_from_ms = item->ttl_from_ms};
 
         /* ttl_from_ms is the time from which a check searches the channel for ended ttls. It should advance with each
          * check, but schedule_add only ever lowers it. So set it to the maximum, now that the query has the old value.
@@ -459,6 +462,30 @@ static void move_due_to_query(struct expiry *expiry, struct schedule *schedule)
         item->ttl_from_ms = MSG_NEVER;
         remove_from_heap(schedule, item);
     }
+}
+
+/* Gives a new leader an empty schedule. It does not know when its channels are due, so it assumes that some are due
+ * now, which makes a scan begin. */
+static void schedule_restart(struct schedule *schedule, raft_term term, uint64_t now_ms)
+{
+    schedule_discard(schedule);
+    schedule->term = term;
+    schedule->items = map_new();
+    schedule->unscheduled_due_ms = now_ms;
+    schedule->running_scan_due_ms = MSG_NEVER; /* no scan is running */
+}
+
+/* Begins a scan if none is running, and a channel outside the schedule will soon be due. */
+static void begin_scan_if_due(struct schedule *schedule, uint64_t now_ms)
+{
+    bool is_scanning = schedule->running_scan_due_ms != MSG_NEVER;
+    if (is_scanning || schedule->unscheduled_due_ms > now_ms + SCAN_EARLY_MS)
+        return;
+
+    /* The scan visits all channels, and so computes unscheduled_due_ms afresh from those that it leaves out. The old
+     * value is kept until the scan ends, so that the metrics can show if the scan is late. */
+    schedule->running_scan_due_ms = schedule->unscheduled_due_ms;
+    schedule->unscheduled_due_ms = MSG_NEVER;
 }
 
 /* Starts a step for the slot in the background. Returns false if the slot has nothing to do now. */
@@ -471,20 +498,9 @@ static bool begin_step(struct group *group)
     if (!may_work(group) || node->now_ms < schedule->retry_ms || waits_for_apply(group))
         return false;
 
-    /* A new leader has no schedule, and begins with a scan. */
-    if (schedule->term != group->term) {
-        schedule_discard(schedule);
-        schedule->term = group->term;
-        schedule->items = map_new();
-        schedule->unscheduled_due_ms = now_ms;
-        schedule->running_scan_due_ms = MSG_NEVER;
-    }
-
-    /* Begin a scan if none is running, and a channel outside the schedule will soon be due. */
-    if (schedule->running_scan_due_ms == MSG_NEVER && schedule->unscheduled_due_ms <= now_ms + SCAN_EARLY_MS) {
-        schedule->running_scan_due_ms = schedule->unscheduled_due_ms;
-        schedule->unscheduled_due_ms = MSG_NEVER;
-    }
+    if (schedule->term != group->term)
+        schedule_restart(schedule, group->term, now_ms);
+    begin_scan_if_due(schedule, now_ms);
 
     /* After a restore from a backup, reads wait until the messages that have expired meanwhile are deleted. */
     bool is_scanning = schedule->running_scan_due_ms != MSG_NEVER;

@@ -155,37 +155,56 @@ static raft_index minus_or_zero(raft_index index, uint64_t keep)
     return index > keep ? index - keep : 0;
 }
 
+/* Returns the index through which log_keep_hours allows the log to be removed: that of the newest sample that is old
+ * enough, or 0 if none is. */
+static raft_index removable_by_age(const struct group *group, uint64_t time_ms)
+{
+    const struct slot_upkeep *upkeep = upkeep_of(group);
+    uint64_t keep_ms = group->node->options.log_keep_hours * 3600000ull;
+    if (keep_ms == 0) /* no entry is kept for its age */
+        return group->applied;
+
+    raft_index through = 0;
+    for (uint32_t i = 0; i < upkeep->samples_count; i++)
+        if (upkeep->samples[i].time_ms + keep_ms <= time_ms)
+            through = upkeep->samples[i].index;
+    return through;
+}
+
+/* Returns the index through which the log must be removed to fit into log_max_bytes, or 0 if it fits already. */
+static raft_index required_by_size(const struct group *group)
+{
+    const struct slot_upkeep *upkeep = upkeep_of(group);
+    uint64_t max_bytes = group->node->options.log_max_bytes;
+    if (max_bytes == 0) /* no limit */
+        return 0;
+
+    /* Try the samples from the oldest on. log_bytes is a running total of appended bytes, and a sample has the total of
+     * its time. So the difference is the size of the entries after the sample. */
+    raft_index through = 0;
+    uint64_t kept_bytes = group_log_bytes(group);
+    for (uint32_t i = 0; i < upkeep->samples_count && kept_bytes > max_bytes; i++) {
+        through = upkeep->samples[i].index;
+        kept_bytes = upkeep->log_bytes - upkeep->samples[i].bytes;
+    }
+    return through;
+}
+
 /* Returns the index through which the options want the log to be removed. time_ms is the current wall-clock time of
  * the cluster. */
 static raft_index find_target(const struct group *group, uint64_t time_ms)
 {
     const struct node_options *options = &group->node->options;
-    const struct slot_upkeep *upkeep = upkeep_of(group);
 
-    raft_index by_age = 0, by_bytes = 0;
-    uint64_t keep_ms = options->log_keep_hours * 3600000ull;
-
-    /* The newest sample that is older than log_keep_hours. */
-    for (uint32_t i = 0; i < upkeep->samples_count; i++)
-        if (upkeep->samples[i].time_ms + keep_ms <= time_ms)
-            by_age = upkeep->samples[i].index;
-
-    /* The oldest sample after which the log fits into log_max_bytes. */
-    uint64_t kept_bytes = group_log_bytes(group);
-    uint64_t max_bytes = options->log_max_bytes == 0 ? UINT64_MAX : options->log_max_bytes;
-    for (uint32_t i = 0; i < upkeep->samples_count && kept_bytes > max_bytes; i++) {
-        by_bytes = upkeep->samples[i].index;
-        kept_bytes = upkeep->log_bytes - upkeep->samples[i].bytes;
-    }
-
-    /* Remove only what none of the three options keeps. But log_max_bytes overrides them. */
-    raft_index to = minus_or_zero(group->applied, options->log_keep_applied);
+    /* Three options keep entries. Each allows a removal up to some index, and the lowest one counts. */
+    raft_index by_age = removable_by_age(group, time_ms);
+    raft_index by_applied = minus_or_zero(group->applied, options->log_keep_applied);
     raft_index by_count = minus_or_zero(group->last.index, options->log_min_keep);
-    if (keep_ms == 0) /* no entry is kept for its age */
-        by_age = group->applied;
-    to = MIN(by_age, to);
-    to = MIN(by_count, to);
-    return MAX(by_bytes, to);
+    raft_index allowed = MIN(by_age, MIN(by_applied, by_count));
+
+    /* The limit on the size overrides all three. */
+    raft_index required = required_by_size(group);
+    return MAX(required, allowed);
 }
 
 /* Returns `to`, or a lower index if entries up to `to` are still needed: they are not applied yet, or an install
@@ -465,8 +484,10 @@ const char *group_log_shorten(struct group *group, raft_index to, bool waits_for
     if (waits_for_members && raft_shared(group->raft) < to) /* a member lacks some of the entries */
         return "replica_behind";
 
-    /* Begin to remove as much as is allowed. Even without an obstacle, the caller must still wait for the disk. */
-    if (compact_through(group, limit_target(group, to, &why), /* min_entries */ 1))
+    /* Begin to remove as much as is allowed. If some entries must stay, `why` says what needs them. Otherwise the only
+     * obstacle is that the removal is not written yet, which is reported as "raft_log". */
+    raft_index allowed = limit_target(group, to, &why);
+    if (compact_through(group, allowed, /* min_entries */ 1))
         disk_want_sync(group->node);
     return why == NULL ? "raft_log" : why;
 }
