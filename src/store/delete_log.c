@@ -200,9 +200,12 @@ static enum err read_is_first_delete(struct store *store, const struct store_sna
 enum err store_find_delete_of(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                               struct channel channel, uint64_t seq, struct range deleted_range, uint64_t *ret_log_index)
 {
-    /* Several records can contain seq, each in a block of any level. So look at the block around seq in each level,
-     * and keep the lowest log index; UINT64_MAX: none yet. Stop early at a record that is known to be the first. */
-    uint64_t earliest_index = UINT64_MAX;
+    /* Deletes can overlap, so several records can contain seq. The one with the lowest log index has deleted the
+     * message; the others found it gone. Each has seq in a block of some level, so look at one block per level: for seq
+     * 5, at 5, 4-5, 4-7, 0-7, and so on.
+     *
+     * Stop early at a record that found none of its seqs gone (is_first), because no earlier one can contain seq. */
+    uint64_t earliest_index = UINT64_MAX; /* no record found yet */
     bool is_first = false;
     enum err err = OK;
     for (uint8_t level = 0; err == OK && !is_first && level <= LEVEL_MAX; level++) {

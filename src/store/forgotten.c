@@ -13,8 +13,9 @@
 
 struct channel pseudonym_of(struct channel channel, uint64_t key, struct pseudonym *space)
 {
-    /* row_dedup_id is a SHA-256 hash of a channel, a sender and a client's message number. Reuse it, with the
-     * little-endian key as the sender. No dedup row has an empty number, so no such row has the same hash. */
+    /* The hash must cover the channel and the key. row_dedup_id can do that, although its own purpose is to identify a
+     * retried send: it hashes a channel and two strings with SHA-256. Pass the little-endian key as the first string,
+     * and leave the second empty. For a send it is never empty, so the two uses share no hash. */
     uint8_t encoded[sizeof(key)];
     for (size_t i = 0; i < sizeof(key); i++)
         encoded[i] = (uint8_t)(key >> 8 * i);
@@ -29,12 +30,13 @@ struct channel pseudonym_of(struct channel channel, uint64_t key, struct pseudon
 struct forgotten forgotten_sealed(struct forgotten forgotten, struct delete_demand demand)
 {
     bool is_all_sealed = forgotten.sealed_seq >= forgotten.last_seq;
-    bool demands_nothing = demand.last_seq == 0;
+    bool demands_nothing = demand.last_seq == 0; /* seqs begin at 1 */
     if (is_all_sealed || demands_nothing)
         return forgotten;
 
-    /* A demand without a time seals seqs. One with a time seals the messages from before that time, rounded up to an
-     * hour so that repeated requests seldom change the row. */
+    /* The seal has two limits, a seq and a time, which only rise. A demand without a time raises the seq, but not
+     * beyond the end of the channel: "up to 90" seals 1-70 if the last seq was 70. A demand with a time raises only the
+     * time. That is rounded up to an hour, so that repeated requests seldom change the row. */
     if (demand.before_ms == 0)
         forgotten.sealed_seq = MAX(forgotten.sealed_seq, MIN(demand.last_seq, forgotten.last_seq));
     else
@@ -49,7 +51,8 @@ enum err store_get_forgotten(struct store *store, const struct store_snapshot *s
     struct buf raw = BUF_INIT;
     struct row_deleted row = {0};
 
-    /* The row is stored as a deleted range that starts at seq 1. */
+    /* A forgotten channel has no row format of its own. It uses that of a range of deleted messages, from seq 1 to its
+     * last seq. The key of such a range has its first seq. */
     key_channel_seq(&key, slot, pseudonym, 1);
 
     enum err err =
@@ -58,8 +61,8 @@ enum err store_get_forgotten(struct store *store, const struct store_snapshot *s
         err = record_deleted_decode(key_bytes(&key), buf_bytes(&raw), &row);
     buf_done(&raw);
 
-    /* The range ends at the last seq, and its two byte totals carry the seal (row_forgotten). Without a row, all are
-     * 0. */
+    /* In an ordinary range, before_start.bytes and at_end.bytes count bytes of messages. A forgotten channel has none
+     * to count, so row_forgotten stores the seal in these two fields. If no row was found, `row` is still all zero. */
     *ret = (struct forgotten){row.end, .sealed_seq = row.before_start.bytes, .sealed_ms = row.at_end.bytes};
     return err == ERR_NOT_FOUND ? OK : err;
 }

@@ -184,7 +184,7 @@ struct store_iter *store_iter_channels(struct store *store, const struct store_s
 
     /* Keys sort by type first. So in a search of all types, the ids with the prefix are not adjacent: the bounds are
      * the whole slot, and match_prefix_or_seek skips the other ids. */
-    if (type < 0) {
+    if (type < 0) { /* all types */
         bound_slot(iter, slot);
         iter->filters_by_prefix = prefix.len > 0;
     } else {
@@ -368,7 +368,7 @@ static void key_of_seq(const struct store_iter *iter, uint64_t seq, struct store
     uint32_t slot;
     uint64_t unused_seq;
     bool parsed = key_channel_seq_parse(bytes_of(iter->upper.data, iter->upper.len - 1), &slot, &channel, &unused_seq);
-    assert(parsed);
+    assert(parsed); /* this file has built the bound itself */
     key_channel_seq(ret, slot, channel, seq);
 }
 
@@ -393,7 +393,8 @@ void store_iter_expect_deleted_range(struct store_iter *iter, struct range delet
  * engine's iterator. */
 static uint64_t find_start_after_known(struct store_iter *iter)
 {
-    /* The key of a range has its start, so a seek to the end of this long range finds the next one. */
+    /* Ranges are stored under their first seq. If the known range is 10-500, its row is at 10, so the first row at or
+     * after 500 is that of the next range. */
     seek_to(iter, iter->known_range.end);
     if (!iter->engine_iter->valid)
         return UINT64_MAX;
@@ -471,7 +472,9 @@ static void step_to_next_row(struct store_iter *iter)
 {
     const struct engine_ops *ops = iter->store->engine->ops;
     if (iter->descending) {
-        /* Going backwards, the known range comes next if the current row is the range that follows it. */
+        /* Suppose that the known range is 10-500, and the current row is the next range, at 600. A step back would pass
+         * all removed rows from 500 down to 11, so seek to 10 instead. start_after_known is 600 here; it is 0 if no
+         * earlier seek has looked it up. */
         bool is_known_next = iter->start_after_known != 0 && iter->seq == iter->start_after_known;
         if (is_known_next)
             seek_to(iter, iter->known_range.start);
@@ -603,7 +606,8 @@ static bool match_prefix_or_seek(struct store_iter *iter)
     if (bytes_has_prefix(channel.id, iter->prefix))
         return true;
 
-    /* If this id sorts after the prefix, the rest of its type does too. The next candidate then has the next type. */
+    /* Keys sort by type, and then by id. Suppose that the prefix is "m". From the id "c", seek to "m" in the same type.
+     * At the id "x", this type has no more matches, so seek to "m" in the next type. */
     uint32_t type = channel.type;
     if (bytes_compare(channel.id, iter->prefix) > 0)
         type++;
@@ -655,9 +659,10 @@ static bool next_row(struct store_iter *iter)
     if (iter->kind != KIND_DELETED || !iter->descending)
         return true;
 
-    /* A deleted range can start before `from` and still reach it, so the lower bound of this iterator is the
-     * beginning of the channel. Going backwards, it must therefore stop by itself: the first range that starts at or
-     * before `from` is the last candidate, and counts only if it reaches `from`. */
+    /* Only a backward iteration over deleted ranges gets here. If the caller has asked for the seqs from 50 on, it must
+     * also get the range 40-60, which is stored under 40. So the engine's iterator has no bound at 50, and this code
+     * must stop it: the first range that starts at or before 50 is the last to look at. It is returned if it is 40-60,
+     * but not if it is 40-45. */
     iter->has_ended = iter->row.deleted.start <= iter->from;
     return iter->row.deleted.end >= iter->from;
 }

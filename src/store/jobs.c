@@ -13,6 +13,7 @@
 
 #include "store/internal.h"
 
+/* Returns whether the job, in its present state, has an entry in this index. */
 static bool is_listed_in(const struct row_delete_job *row, enum job_index index)
 {
     switch (index) {
@@ -50,7 +51,8 @@ static bool entry_key(uint32_t slot, const struct row_delete_job *row, enum job_
     return true;
 }
 
-/* Adds a job's entry with this key to an index. */
+/* Adds a job's entry with this key to an index. The value repeats three fields of the job, so that a scan of the index
+ * can use them without reading the job's row. */
 static void put_entry(struct store_batch *batch, const struct store_key *key, const struct row_delete_job *row)
 {
     struct buf fields = BUF_INIT;
@@ -85,7 +87,7 @@ void store_put_delete_job(struct store_batch *batch, uint32_t slot, const struct
                           const struct row_delete_job *row)
 {
     struct store_key key;
-    assert(old == NULL || old->log_index == row->log_index);
+    assert(old == NULL || old->log_index == row->log_index); /* two versions of the same job */
 
     key_delete_job(&key, slot, row->log_index);
     record_delete_job_encode(&batch->value, key_bytes(&key), row);
@@ -115,6 +117,7 @@ uint32_t store_count_job_entries(const struct row_delete_job *row)
     return count;
 }
 
+/* Decodes an index entry that put_entry has written. ret->name points into `key`. */
 static enum err decode_entry(struct bytes key, struct bytes value, struct job_entry *ret)
 {
     struct reader reader;

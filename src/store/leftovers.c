@@ -26,6 +26,7 @@ static bool is_unused_table(const rocksdb_livefiles_t *tables, const char *name)
     return true;
 }
 
+/* Removes the tables in the directory of the database that are not live. */
 static enum err remove_unused_tables(struct rocks *rocks, struct why *why)
 {
     struct file_names names = {0};
@@ -68,7 +69,7 @@ enum err store_remove_leftovers(const char *dir, struct why *why)
     int fd;
     enum err err = store_lock(dir, &fd, why);
     if (err != OK)
-        return err == ERR_NOT_FOUND ? OK : err;
+        return err == ERR_NOT_FOUND ? OK : err; /* without a store, there is nothing to remove */
 
     err = open_and_remove_unused_tables(dir, why);
     (void)close(fd);

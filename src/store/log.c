@@ -65,7 +65,7 @@ void store_put_slot_value(struct store_batch *batch, uint32_t slot, enum store_s
 {
     struct store_key key;
     key_slot_value(&key, slot, (uint8_t)which);
-    if (value.len == 0) {
+    if (value.len == 0) { /* an empty value is stored as no row */
         store_batch_remove(batch, STORE_SLOTS, &key);
         return;
     }
@@ -219,8 +219,11 @@ static enum err fit_slot(struct store *store, uint32_t slot, bool accepts_loss, 
                        slot, lost_index);
 
     if (applied->index < bounds.base || applied->index == 0) {
-        /* The log has no entry to compare with: the slot has applied nothing, or a full install is in progress. Keep
-         * the log, unless the record of its base was lost. A real base always has a term. */
+        /* The applied position is not within the log, so the two cannot be compared. Either the slot has applied
+         * nothing yet, or an unfinished install has removed its rows and set the position back.
+         *
+         * Keep the log, unless it no longer knows the term of its base. A base above 0 was once an entry, and no entry
+         * has term 0. So that term means that the stored base was lost. */
         bool has_lost_base = bounds.base > 0 && bounds.base_term == 0;
         fit = has_lost_base ? FIT_NEEDS_RESET : FIT_OK;
     } else {
@@ -267,6 +270,8 @@ static bool was_log_used(struct store *store)
 enum err store_open_log(struct store *store, const struct store_options *options, struct why *why)
 {
     struct engine *engine = store->engine;
+    /* A missing log normally means lost data. An empty one may be created only for a new database, or if the caller
+     * accepts the loss. */
     bool may_be_missing = store->identity.created || options->accept_short_log;
     enum err err =
         raftlog_open(engine->ops->log_files(engine), store->identity.slot_count, store->identity.incarnation,

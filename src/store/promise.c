@@ -138,6 +138,7 @@ static void pad_with_zeros(struct buf *buf, size_t len)
     memset(buf_extend(buf, more), 0, more);
 }
 
+/* Writes the header of a new promise file to `buf`, which must be empty. */
 static void encode_head(struct buf *buf, const struct store_identity *identity)
 {
     buf_append(buf, HEAD_MAGIC, HEAD_MAGIC_BYTES);
@@ -421,7 +422,7 @@ static enum err write_page(struct promise *promise, uint32_t page_index, struct 
     uint8_t place = 0;
     while (place == page->newest || place == page->synced)
         place++;
-    assert(place < PLACES);
+    assert(place < PLACES); /* at most two of the three were skipped */
 
     uint64_t record_number = page->numbers[page->newest] + 1;
     if (record_number > RECORD_NUMBER_MAX) /* decode_record would reject the record */

@@ -285,25 +285,28 @@ struct store_raw {
     struct store_key lower, upper;
 };
 
-/* Sets [raw->lower, raw->upper) to the keys that `range` selects. The bounds leave out the indexes that the receiver
- * of an install builds itself: those of ttls, of delete records and of jobs. Sets raw->err if range->after is too
- * long. */
+/* Sets [raw->lower, raw->upper) to the keys that `range` selects. Most indexes are left out, because the receiver of an
+ * install builds them itself. Sets raw->err if range->after is too long. */
 static void set_bounds(struct store_raw *raw, const struct store_raw_range *range)
 {
     if (range->channel != NULL) {
+        /* The dedup rows of one channel in one generation, from from_id on. */
         assert(range->family == STORE_DEDUP);
         key_dedup(&raw->lower, range->slot, range->generation, *range->channel, range->from_id);
         key_dedup_channel(&raw->upper, range->slot, range->generation, *range->channel);
         key_end_of_prefix(&raw->upper);
     } else if (range->family == STORE_INDEXES) {
+        /* Only the index of edited messages, not that of expiry times. */
         key_edits(&raw->lower, range->slot);
         raw->upper = raw->lower;
         key_end_of_prefix(&raw->upper);
     } else if (range->family == STORE_DELETE_LOG) {
+        /* Only the delete records, not their indexes. */
         key_delete_record(&raw->lower, range->slot, 0);
         key_delete_record(&raw->upper, range->slot, UINT64_MAX);
         key_just_after(&raw->upper);
     } else if (range->family == STORE_USERS) {
+        /* Proofs, delete jobs and user rows, but not the indexes of jobs, which follow them. */
         key_slot(&raw->lower, range->slot);
         key_job_index(&raw->upper, range->slot, 0); /* sorts before the first index of jobs */
     } else {

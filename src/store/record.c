@@ -93,6 +93,7 @@ static void totals_fields(struct codec *codec, struct totals *totals)
 }
 
 /* ---- default ---------------------------------------------------------------------------------- */
+/* The row that says to which cluster and node the data directory belongs, and which format it has. */
 static void identity_fields(struct codec *codec, void *row)
 {
     struct store_identity *identity = row;
@@ -249,6 +250,7 @@ enum err record_edit_decode(struct bytes key, struct bytes value, struct row_edi
     return err == OK && ret->log_index == 0 ? ERR_CORRUPT : err;
 }
 
+/* The row of a message. Only a message that has been edited has the fields about its last edit. */
 static void message_row_fields(struct codec *codec, void *row)
 {
     struct row_message *message = row;
@@ -285,6 +287,7 @@ enum err record_message_decode(struct bytes key, struct bytes value, struct row_
 }
 
 /* ---- channels --------------------------------------------------------------------------------- */
+/* The row that each channel has besides its messages, with its counters and settings. */
 static void channel_fields(struct codec *codec, void *row)
 {
     struct row_channel *channel = row;
@@ -369,6 +372,7 @@ static void range_fields(struct codec *codec, struct range *range, uint64_t prev
         *range = (struct range){previous_end + gap, previous_end + gap + length_minus_one};
 }
 
+/* A delete record. `arg` is a struct delete_record. The log index is in the key. */
 static void delete_record_fields(struct codec *codec, void *arg)
 {
     struct delete_record *record = arg;
@@ -377,7 +381,8 @@ static void delete_record_fields(struct codec *codec, void *arg)
     codec_u8(codec, &row->channel.type, UINT8_MAX);
     codec_block(codec, &row->channel.id, CHANNEL_ID_MAX_BYTES);
 
-    /* The record of a forgotten channel, whose name was removed, identifies it by a trace instead. */
+    /* The id is empty if the channel's name has been erased. The record then has another field, `trace`, to tell which
+     * channel it is about. */
     if (row->channel.id.len == 0)
         codec_trace(codec, &row->trace);
 
@@ -493,6 +498,7 @@ static bool are_users_valid(struct bytes users)
     return true;
 }
 
+/* The row of a delete job: what it selects, who has asked for it, and how far it has come. */
 static void delete_job_fields(struct codec *codec, void *row)
 {
     struct row_delete_job *job = row;
@@ -519,8 +525,13 @@ static void delete_job_fields(struct codec *codec, void *row)
     /* When reading, check that the three lists consist of whole 8-byte numbers, and that the job is valid. */
     codec_check(codec, job->user_channels.len % sizeof(uint64_t) == 0);
     codec_check(codec, job->channel_numbers.len % sizeof(uint64_t) == 0 && job->left_rows.len % sizeof(uint64_t) == 0);
-    codec_check(codec, !delete_is_edit(&job->origin)); /* a job passes its origin to its deletes, which are no edits */
-    /* The name of each user becomes a part of a key, so its length is limited. A job that blocks has only one user. */
+
+    /* The origin (who has asked, and why) is copied to the job's delete records. An origin can also mark a record as
+     * that of an edit, but a job never edits. */
+    codec_check(codec, !delete_is_edit(&job->origin));
+
+    /* from_uid is a list of users. Each name becomes a part of a key, so its length is limited. A job that blocks
+     * (refuses a user's new messages) has only one user, so there the limit applies to the whole list. */
     codec_check(codec, are_users_valid(job->selection.from_uid));
     codec_check(codec, !job->blocks || job->selection.from_uid.len <= MESSAGE_FROM_UID_MAX_BYTES);
 }

@@ -538,14 +538,18 @@ static void iter_move(struct engine_iter *iter, enum move move, const struct roc
 {
     struct rocks_iter *it = iter_of(iter);
 
-    /* Try the move in the cache first. If it succeeds there, the real move needs no file either. */
+    /* cache_probe is a second iterator that reads only the block cache. It exists if this thread had to avoid files
+     * when the iterator was opened. If the move succeeds there, the real move needs no file either. If the disk has
+     * become slow only since then, there is no probe to ask, so assume that the move would wait. */
     if (it->err == OK && it->cache_probe != NULL) {
         move_rows(it->cache_probe, move, full_key);
         it->err = iter_error(it, it->cache_probe);
     } else if (it->err == OK && rocks_avoids_files(it->rocks)) {
-        it->err = engine_would_wait(); /* file reads have become slow since the iterator was opened */
+        it->err = engine_would_wait();
     }
 
+    /* Make the real move. The sample measures its use of the cache. The two engine_* calls mark its beginning and its
+     * end, so that other threads can see a read that hangs. */
     if (it->err == OK) {
         struct sample sample = sample_begin(/* is_lookup */ !is_step(move));
         engine_begin_read();

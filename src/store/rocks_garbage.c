@@ -53,8 +53,12 @@ static bool can_span_names(struct bytes start)
     return start.len > 0 && (start.data[0] == STORE_DEDUP || start.data[0] == STORE_USERS);
 }
 
-/* Called for each range tombstone [start, end) of a table. If it overlaps the range of the search, adds it to the
- * result: as garbage if it is older than the snapshot, or as a later piece if it is newer and can span names. */
+/* Called for each range tombstone [start, end) of a table. Adds it to the result if it overlaps the range of the
+ * search.
+ *
+ * A tombstone from before the purge's snapshot is garbage, and goes to found->keys. A later one is not, but it can
+ * preserve a name that is to be purged: RocksDB may cut [ann, zoe) at the removed key "bob", into [ann, bob) and [bob,
+ * zoe). So it goes to found->later_pieces, unless all keys that it covers have the same name. */
 static void note_range_tombstone(void *arg, struct bytes start, struct bytes end, uint64_t sequence)
 {
     struct garbage_search *search = arg;
@@ -93,8 +97,11 @@ static enum err search_table(struct garbage_search *search, const rocksdb_livefi
     return err == ERR_CORRUPT ? rocks_found_damage(search->rocks, "cannot read the range tombstones of a table") : err;
 }
 
-/* Searches all tables for range tombstones. A compaction can replace a table after it was listed. Then the tables
- * are listed again, and the new ones are read. It is an error if the same table is missing twice in a row. */
+/* Searches all tables for range tombstones.
+ *
+ * A compaction can replace a table between listing and reading it, which gives ERR_NOT_FOUND. Its tombstones may then
+ * be in new tables, so list the tables again, and read those not yet searched. A replaced table is not in the new list.
+ * So if the same table is missing again, its file is really lost, and the error is returned. */
 static enum err find_range_tombstones(struct garbage_search *search, struct why *why)
 {
     struct map *searched = map_new(); /* the numbers of the tables that were searched */
@@ -132,8 +139,11 @@ static bool has_passed_garbage(rocksdb_perfcontext_t *counters, uint64_t steps_s
            rocksdb_perfcontext_metric(counters, rocksdb_internal_key_skipped_count) != steps_since_reset;
 }
 
-/* Walks over the live rows of the range, and notes where the iterator passes garbage. That garbage lies between the
- * key of the row before and that of the current row. The bounds of the range stand in for a missing row. */
+/* Walks over the live rows of the range, and adds the places of garbage to search->found->keys.
+ *
+ * The iterator never shows garbage, but RocksDB's performance `counters` tell whether a move has skipped some. If the
+ * move from "c" to "f" has, the garbage lies in the span from "c" to "f". The first move counts as coming from the
+ * start of the range, and the move past the last row as going to its end. */
 static void scan_rows(struct garbage_search *search, rocksdb_iterator_t *rows, rocksdb_perfcontext_t *counters)
 {
     struct buf previous_key = BUF_INIT;
@@ -148,8 +158,8 @@ static void scan_rows(struct garbage_search *search, rocksdb_iterator_t *rows, r
         if (has_row)
             key.data = (const uint8_t *)rocksdb_iter_key(rows, &key.len);
 
-        /* A search that was given up counts the rest of the range as garbage, so that the purge does not end as
-         * complete. */
+        /* After store_stop_compacting, the search gives up. It then counts the unread rest of the range as garbage, or
+         * the purge would be taken for complete. */
         if (is_given_up || has_passed_garbage(counters, steps_since_reset)) {
             rocks_span_include(&search->found->keys, buf_bytes(&previous_key));
             rocks_span_include(&search->found->keys, key);

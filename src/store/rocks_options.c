@@ -265,8 +265,9 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
     rocksdb_options_set_max_total_wal_size(ret->db, options->memtable_bytes / 2);
     rocksdb_options_set_db_write_buffer_size(ret->db, options->memtable_bytes);
 
-    /* Each column family has up to three memtables. Those of `default` take 3/4 of the memory, those of the delete
-     * log 1/4. */
+    /* The database has two parts with memtables of their own (column families): one for the delete log, and `default`
+     * for all other rows. Each has up to three memtables, which RocksDB calls write buffers. So `default` gets 3 * 1/4
+     * of the memory, and the delete log 3 * 1/12. */
     uint64_t write_buffer_bytes = options->memtable_bytes / 4;
     ret->levels = (struct rocks_levels){.base_bytes = MAX(LEVEL0_FILES * write_buffer_bytes, LEVEL_BASE_LEAST_BYTES),
                                         .table_bytes = TABLE_LEAST_BYTES,
@@ -282,9 +283,12 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
 
 enum err rocks_options_keep_wal(struct rocks_options *options, uint64_t wal_bytes, struct why *why)
 {
-    /* Despite avoid_flush_during_recovery, RocksDB writes a table when it reaches the limit of the write-ahead log,
-     * of all memtables, or of one memtable. Raise each limit by what the old log takes of it, so that only new rows
-     * count. The smallest rows take four times as much in a memtable as in the log. */
+    /* The disk has no space for new tables, so the open must leave the rows of the write-ahead log in memtables.
+     * avoid_flush_during_recovery asks for that. But RocksDB still flushes at three size limits: that of the log, that
+     * of all memtables, and that of one memtable.
+     *
+     * So raise the first limit by the size of the existing log, and the other two by the memory that its rows can need.
+     * The worst case is the smallest rows, which take four times as much in a memtable as in the log. */
     uint64_t memtable_bytes = 4 * wal_bytes;
     rocksdb_options_t *db = options->db;
     rocksdb_options_set_max_total_wal_size(db, rocksdb_options_get_max_total_wal_size(db) + wal_bytes);

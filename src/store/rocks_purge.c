@@ -114,14 +114,16 @@ static bool is_in_last_level(struct rocks *rocks, const rocksdb_livefiles_t *fil
     return rocks_table_is_in(files, i, cf) && rocksdb_livefiles_level(files, i) == last_level;
 }
 
-/* Appends `range` to `parts`, split into parts of about part_bytes. Each split is at the first key of a table.
- * `starts` has the tables of the last level that begin after range->start, in order. Returns how many of them begin
- * inside the range. */
+/* Appends `range` to `parts`, split into parts of about part_bytes. Each split is at the first key of a table. For
+ * example, if tables of 2 MiB begin at c, f and k, and part_bytes is 4 MiB, [a, z) becomes [a, k) and [k, z).
+ *
+ * `starts` has the first keys and sizes of the `count` tables that begin after range->start, in order. Returns how many
+ * of them begin inside the range, so that the caller can skip them for its next range. */
 static uint32_t append_parts(const struct store_purge_range *range, const struct table_start *starts, uint32_t count,
                              uint64_t part_bytes, struct store_purge *parts)
 {
     struct bytes from = range->start;
-    uint64_t bytes = 0;
+    uint64_t bytes = 0; /* of the part that begins at `from` */
     uint32_t inside_count = 0;
     for (; inside_count < count && bytes_compare(starts[inside_count].key, range->end) < 0; inside_count++) {
         if (bytes >= part_bytes) {
@@ -261,8 +263,10 @@ static bool has_no_other_snapshot(struct rocks *rocks)
 }
 
 /* Compacts a range until a search finds no garbage in it, at most COMPACTIONS_MAX times. Sets *ret to the outcome.
- * If the only things left are pieces of range tombstones that are newer than the snapshot, the range is replaced by
- * their keys, to be cleaned with a new snapshot. */
+ *
+ * A removed key can outlive the garbage: RocksDB may have cut a newer range tombstone into *pieces* at that key, which
+ * is then one of their bounds. No compaction drops them while the purge holds its older snapshot. So if only such
+ * pieces are left, *range is set to their keys, for a later call with a new snapshot. */
 static enum err clean_range(struct rocks *rocks, struct store_purge *purge, struct store_purge_range *range,
                             enum cleaning *ret, struct why *why)
 {
@@ -273,12 +277,12 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
 
     enum err err = rocks_find_garbage(rocks, purge, range, &found, why);
 
-    /* The search of a long range takes a while, and more rows are deleted meanwhile. A compaction must keep the
-     * tombstones that are newer than a snapshot, and RocksDB would later rewrite those tables again to drop them. So
-     * take a new snapshot; it still shows all garbage that the old one did.
+    /* Renew the purge's snapshot before compacting, to save work. The search of a long range takes a while, and more
+     * rows are deleted meanwhile. The old snapshot still sees those rows, so the compaction would keep them, and
+     * RocksDB would have to rewrite the same tables again later. What was garbage before stays garbage.
      *
-     * Do not do so if someone else has a snapshot. That one would then be older than the purge's, and the purge would
-     * have to wait for it (stage 1). */
+     * Do not renew it if someone else has a snapshot. That one would then be older than the purge's, and the purge
+     * would have to wait for it (stage 1). */
     if (err == OK && purge->takes_steps && !rocks_span_is_empty(garbage) && has_no_other_snapshot(rocks))
         take_snapshot(rocks, purge);
 
@@ -381,6 +385,7 @@ static enum err rewrite_tables(struct rocks *rocks, struct store_purge *purge, e
 {
     uint64_t errors_before = rocks_background_errors(rocks);
     *ret = CLEAN_NOT_YET;
+    /* Choose the sizes of the tables that the compactions will write. A purge without ranges compacts nothing. */
     if (purge->ranges_count > 0)
         rocks_levels_begin_purge(rocks, purge->takes_steps);
 
@@ -433,9 +438,11 @@ static const char *find_reason_for_old_files(const struct rocks *rocks, const st
     struct map *live = index_tables(files);
     const char *kept = NULL;
 
-    /* A table that was replaced is no longer live, but its file stays while an iterator uses it. It may have purged
-     * rows if it was created before the compactions ended. Files are numbered in order, and purge->manifest dates
-     * from that moment, so its number is the limit. A purge without ranges waits for no table. */
+    /* A table that a compaction has replaced is no longer live, but its file stays while an iterator uses it. It may
+     * have purged rows if it was created before the end of stage 3. Tables and MANIFESTs take their numbers from one
+     * counter, and purge->manifest was the newest MANIFEST at that moment. So it is the limit for tables too.
+     *
+     * A purge without ranges only replaces the write-ahead log. Its limit is 0, which matches no table. */
     uint64_t number, newest = purge->ranges_count > 0 ? purge->manifest : 0;
 
     for (size_t i = 0; i < names->count && kept == NULL; i++)
@@ -457,7 +464,9 @@ static enum err try_rewrite(struct rocks *rocks, struct store_purge *purge, cons
     if (purge->snapshot == NULL)
         take_snapshot(rocks, purge);
 
-    /* A snapshot from before the purge began can still see the rows, so a compaction would keep them. */
+    /* Stage 1. RocksDB numbers all writes, and purge->change is the sequence number at the purge's own snapshot. A
+     * snapshot with a lower number may still see the deleted rows, so a compaction would keep them. The property is 0
+     * if there is no snapshot. */
     uint64_t oldest_sequence = rocks_property(rocks, "rocksdb.oldest-snapshot-sequence");
     if (oldest_sequence != 0 && oldest_sequence < purge->change) {
         *ret_kept = "snapshot";
@@ -467,8 +476,8 @@ static enum err try_rewrite(struct rocks *rocks, struct store_purge *purge, cons
     enum cleaning cleaning;
     enum err err = rewrite_tables(rocks, purge, &cleaning, why);
 
-    /* If a range still has garbage, the next call tries it again with the same snapshot. A new one would add the
-     * latest deletes to the garbage each time. In all other cases the next call, if any, takes a new snapshot. */
+    /* Only what was deleted before the purge's snapshot counts as garbage. So keep the snapshot if the next call must
+     * try the same range again: each new one would add the latest deletes, and the range might never become clean. */
     if (cleaning != CLEAN_NOT_YET)
         store_purge_free_snapshot(purge);
     if (!purge->is_rewritten)

@@ -124,7 +124,7 @@ bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t 
         atomic_store(&rocks->has_background_failure, true);
         rocksdb_free(error);
     }
-    return true;
+    return true; /* also after an error: false means only that the disk is too full to try */
 }
 
 void rocks_switch_compactions(struct rocks *rocks)

@@ -37,7 +37,7 @@ static _Thread_local struct {
 bool rocks_avoids_files(struct rocks *rocks)
 {
     uint64_t section = engine_no_wait_section();
-    if (section == 0)
+    if (section == 0) /* outside a section, the thread may wait */
         return false;
 
     /* The debt is the time from now until paid_us. While it is too high, this thread reads no files, and times
@@ -87,6 +87,7 @@ void rocks_time_reads(void)
 
 bool rocks_begin_timed_read(void)
 {
+    /* Timing a single read has a cost, so it is done only for the TIMED_READS reads that follow a long sleep. */
     if (timer.timed_reads == 0 || !is_timer_running())
         return false;
 

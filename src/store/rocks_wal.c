@@ -158,14 +158,16 @@ bool rocks_find_common_gap(struct engine *engine, uint64_t *ret_last_before)
 enum err rocks_accept_wal(struct engine *engine, uint64_t last_batch, bool *ret_is_intact, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
-    assert(rocks->is_read_only);
+    assert(rocks->is_read_only); /* RocksDB must not write to the files while they are cut */
     *ret_is_intact = false;
     if (rocks->has_gap)
         return rocks_make_cut(&rocks->gap_cut, why);
 
-    /* Without a gap, nothing needs to be cut: RocksDB skips a damaged end by itself. Plan a cut all the same, because
-     * it would remove bytes only if there is such an end. An intact log also has at least one file, for the next
-     * batch. */
+    /* Without a gap, the files stay as they are: RocksDB skips a damaged end by itself. It remains to find out whether
+     * there is such an end. rocks_plan_cut tells that without changing anything: if a cut after last_batch would remove
+     * bytes, something follows that batch.
+     *
+     * RocksDB always keeps a file for the next batch, so a log without files is not intact either. */
     struct rocks_wal_cut cut;
     enum err err = rocks_plan_cut(rocks, last_batch, &cut, why);
     *ret_is_intact = cut.files.count > 0 && !cut.removes_bytes;

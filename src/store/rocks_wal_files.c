@@ -204,9 +204,11 @@ enum err rocks_plan_cut(const struct rocks *rocks, uint64_t last_batch, struct r
     *ret = (struct rocks_wal_cut){0};
     enum err err = list_files(rocks->path, &ret->files, why);
 
-    /* Go back from the newest file, until a file has a batch that stays; last_file_bytes is then no longer 0. A
-     * search from the oldest file could stop too early: an old file may end with batches that an earlier start has
-     * skipped, and whose numbers were then used again. */
+    /* Find the file in which the cut falls: the newest one that keeps a batch. last_file_bytes is 0 until then.
+     *
+     * The search must go backwards. Suppose that an old file ends with a damaged batch 7. The next start has skipped
+     * it, and written new batches 7 to 9 to a new file. A forward search for batch 9 would stop at the damage, and cut
+     * off those three. */
     ret->last_file = ret->files.count;
     while (err == OK && ret->last_file > 0 && ret->last_file_bytes == 0) {
         const char *path = ret->files.items[--ret->last_file];
