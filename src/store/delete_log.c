@@ -218,9 +218,10 @@ enum err store_find_delete_of(struct store *store, const struct store_snapshot *
         struct store_key lower, upper;
         key_delete_block(&lower, slot, channel, level, block.start, 0);
         key_delete_block(&upper, slot, channel, level, block.start, earliest_index);
-        uint64_t earliest_before = earliest_index;
+        uint64_t previous_earliest = earliest_index;
         err = read_first_log_index(store, snapshot, &lower, &upper, &earliest_index);
-        if (err == OK && earliest_index != earliest_before)
+        bool has_found_earlier = earliest_index != previous_earliest;
+        if (err == OK && has_found_earlier)
             err = read_is_first_delete(store, snapshot, slot, earliest_index, &is_first);
     }
 

@@ -436,12 +436,16 @@ static void seek_before(struct store_iter *iter, uint64_t seq)
 /* Moves to the deleted range that contains iter->at, or else to the next range. For ascending iteration. */
 static void seek_deleted_range(struct store_iter *iter)
 {
+    /* Ranges are stored under their first seq. So go to the last one that starts at or before iter->at, and see whether
+     * it reaches that far. */
     seek_before(iter, iter->at);
     if (iter->engine_iter->valid) {
         struct row_deleted row;
         iter->err = record_deleted_decode(iter->engine_iter->key, iter->engine_iter->value, &row);
-        if (iter->err != OK || row.end >= iter->at)
+        if (iter->err != OK)
             return;
+        if (row.end >= iter->at)
+            return; /* it does, so stay on this row */
     }
 
     /* No range contains iter->at. */
@@ -638,18 +642,21 @@ static bool next_entry(struct store_iter *iter)
     return iter->err == OK;
 }
 
+/* In a search for channels by a prefix of their ids, moves on until the current row has that prefix. For other
+ * iterators every row matches. Returns false if no row is left, or after an error. */
+static bool skip_to_matching_row(struct store_iter *iter)
+{
+    while (!iter->has_ended && iter->err == OK && iter->engine_iter->valid)
+        if (match_prefix_or_seek(iter))
+            return true;
+    return false;
+}
+
 /* Moves to the next row, and decodes it. Returns false at the end, or after an error, which it stores in iter->err. */
 static bool next_row(struct store_iter *iter)
 {
     move_to_next_row(iter);
-    if (iter->has_ended)
-        return false;
-
-    /* Skip the channels that lack the requested prefix. Each failed match moves the iterator on. */
-    while (iter->err == OK && iter->engine_iter->valid && !match_prefix_or_seek(iter))
-        if (iter->has_ended)
-            return false;
-    if (iter->err != OK || !iter->engine_iter->valid)
+    if (!skip_to_matching_row(iter))
         return false;
 
     iter->err = decode_current_row(iter);

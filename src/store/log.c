@@ -178,27 +178,31 @@ static enum err compare_with_applied(struct store *store, uint32_t slot, const s
                                      enum fit *ret)
 {
     const struct row_applied *applied = &store->applied[slot];
-    *ret = FIT_NEEDS_RESET;
-    if (applied->index > bounds->last)
+    if (applied->index > bounds->last) { /* the log ends too early */
+        *ret = FIT_NEEDS_RESET;
         return OK;
+    }
     if (applied->index == bounds->base) {
         *ret = bounds->base_term == applied->term ? FIT_OK : FIT_NEEDS_RESET;
         return OK;
     }
 
+    /* Entries that are applied are no longer needed. So if one of them is lost, it is enough to trim the log: to remove
+     * its entries up to the applied position. first_lost is 0 if no entry is lost. */
     uint64_t first_lost = raftlog_find_lost(store->log, slot, /* after */ 0);
     bool has_lost_applied = first_lost != 0 && first_lost <= applied->index;
 
-    /* The log has an entry at the applied index. Its term shows whether it is the entry that was applied. If not,
-     * *ret stays FIT_NEEDS_RESET. */
+    /* The log has an entry at the applied index. Its term shows whether it is the entry that was applied. */
     struct store_value value;
     struct raftlog_entry entry;
     store_value_init(&value);
     enum err err = store_get_entry(store, slot, applied->index, &value, &entry);
-    if (err == ERR_CORRUPT)
+    if (err == ERR_CORRUPT) /* this entry is itself lost */
         *ret = FIT_NEEDS_TRIM;
     else if (err == OK && entry.term == applied->term)
         *ret = has_lost_applied ? FIT_NEEDS_TRIM : FIT_OK;
+    else
+        *ret = FIT_NEEDS_RESET;
     store_value_done(&value);
     return err == ERR_CORRUPT ? OK : err;
 }

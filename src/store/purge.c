@@ -134,9 +134,11 @@ void store_purge_add_messages(struct store_purge *purge, uint32_t slot, struct c
 void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store_family family)
 {
     assert(family < STORE_FAMILIES);
-    if (family < STORE_MESSAGES) {
-        /* The keys of these families do not begin with the slot, so take the whole family, which is small. That also
-         * covers the names of this slot's channels in the retention rules, of which every slot has a copy. */
+    bool keys_begin_with_slot = family != STORE_DEFAULT && family != STORE_SLOTS;
+    if (!keys_begin_with_slot) {
+        /* No single range has just this slot's rows, so take the whole family, which is small. The rows of other slots
+         * matter here too: every slot stores a copy of the rules for how long messages are kept, and those rules can
+         * name this slot's channels. */
         append_range(purge, make_engine_key((uint8_t)family, BYTES_NONE),
                      make_engine_key((uint8_t)(family + 1), BYTES_NONE));
         return;

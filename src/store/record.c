@@ -442,15 +442,18 @@ static void user_channel_fields(struct codec *codec, void *row)
     struct row_user_channel *channel = row;
     CODEC_NUMBERS(codec, &channel->log_index, &channel->first_seq);
 
-    /* The two fields about idleness are stored only if the row has ever been idle (idle_index is not 0). */
+    /* The last two fields are stored only if the row has ever been idle. A writer sees that from idle_index, and a
+     * reader from whether any bytes are left. */
+    bool was_ever_idle;
     if (codec_is_reading(codec)) {
+        was_ever_idle = reader_left(&codec->in) > 0;
         channel->idle_index = 0;
         channel->is_idle = false;
-        if (reader_left(&codec->in) == 0)
-            return;
-    } else if (channel->idle_index == 0) {
-        return;
+    } else {
+        was_ever_idle = channel->idle_index != 0;
     }
+    if (!was_ever_idle)
+        return;
 
     CODEC_NUMBERS(codec, &channel->idle_index);
     codec_bool(codec, &channel->is_idle);

@@ -151,14 +151,17 @@ static void split_large_ranges(struct rocks *rocks, struct store_purge *purge)
                 (struct table_start){rocks_table_first_key(files, i), rocksdb_livefiles_size(files, i)};
     qsort(starts, starts_count, sizeof(*starts), compare_starts);
 
-    /* Walk through the ranges and the sorted tables together. The ranges of the delete log come last. They get no
-     * tables, and so stay whole. */
+    /* Walk through the ranges and the sorted tables together. next_start is the first table that begins after the start
+     * of the current range. */
     struct store_purge parts = {0};
     uint64_t part_bytes = rocks_levels_step_bytes(rocks);
     for (uint32_t i = 0, next_start = 0; i < purge->ranges_count; i++) {
         const struct store_purge_range *range = &purge->ranges[i];
-        if (rocks_column_family_of_range(range) != ROCKS_DEFAULT)
-            next_start = starts_count;
+        if (rocks_column_family_of_range(range) != ROCKS_DEFAULT) {
+            /* `starts` has no tables of the delete log, so its ranges stay whole. */
+            store_purge_add_engine_keys(&parts, range->start, range->end);
+            continue;
+        }
         while (next_start < starts_count && bytes_compare(starts[next_start].key, range->start) <= 0)
             next_start++;
         next_start += append_parts(range, starts + next_start, starts_count - next_start, part_bytes, &parts);
@@ -443,15 +446,18 @@ static const char *find_reason_for_old_files(const struct rocks *rocks, const st
      * counter, and purge->manifest was the newest MANIFEST at that moment. So it is the limit for tables too.
      *
      * A purge without ranges only replaces the write-ahead log. Its limit is 0, which matches no table. */
-    uint64_t number, newest = purge->ranges_count > 0 ? purge->manifest : 0;
+    uint64_t last_old_table = purge->ranges_count > 0 ? purge->manifest : 0;
 
-    for (size_t i = 0; i < names->count && kept == NULL; i++)
-        if (is_numbered_up_to(names->items[i], "", ".sst", newest, &number) && map_find_u64(live, number) == NULL)
+    for (size_t i = 0; i < names->count && kept == NULL; i++) {
+        uint64_t number;
+        bool is_old_table = is_numbered_up_to(names->items[i], "", ".sst", last_old_table, &number);
+        if (is_old_table && map_find_u64(live, number) == NULL)
             kept = kept_by_iterator;
         else if (is_old_wal(names->items[i], purge->log))
             kept = kept_by_log;
         else if (is_numbered_up_to(names->items[i], "MANIFEST-", "", purge->manifest, &number))
             kept = "manifest";
+    }
 
     map_free(live, NULL);
     rocksdb_livefiles_destroy(files);

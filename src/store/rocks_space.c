@@ -86,13 +86,16 @@ static uint64_t top_levels_bytes(struct rocks *rocks, enum rocks_column_family c
  * level 0 with the next level, and for smaller ones that run beside it. Level 0 grows while compactions are off. */
 static uint64_t compaction_space_needed(struct rocks *rocks, enum rocks_column_family cf)
 {
-    /* Assume the two top levels, but at least twice the limit of the level below level 0. No compaction needs more
-     * than the size of all tables. */
-    uint64_t tables_bytes = rocks_property_of(rocks, cf, "rocksdb.live-sst-files-size");
-    uint64_t estimate = 2 * rocks->options.levels.base_bytes;
+    uint64_t all_tables_bytes = rocks_property_of(rocks, cf, "rocksdb.live-sst-files-size");
+
+    /* The largest compaction writes a new copy of the two top levels. They can grow until it starts, so assume at
+     * least base_bytes for each: the highest size limit that is ever set for them. */
+    uint64_t full_top_bytes = 2 * rocks->options.levels.base_bytes;
     uint64_t top_bytes = top_levels_bytes(rocks, cf);
-    estimate = MAX(top_bytes, estimate);
-    return MIN(tables_bytes, estimate);
+    uint64_t estimate = MAX(top_bytes, full_top_bytes);
+
+    /* In a small database that is too much: compactions write no more than all tables contain. */
+    return MIN(all_tables_bytes, estimate);
 }
 
 static uint64_t all_compaction_space_needed(struct rocks *rocks)

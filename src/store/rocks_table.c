@@ -57,10 +57,14 @@ static enum err read_block(struct table_file *file, struct bytes handle, struct 
     enum err err = read_at(file, offset, len + TRAILER_BYTES, why);
     if (err != OK)
         return err;
-    /* A block ends with an array of le32 offsets and their le32 count, which are not needed here. The trailer
-     * follows: u8 compression, and le32 checksum, the low half of the block's hash. */
+
+    /* The `len` bytes of the block are: the entries, an array of le32 offsets, and the le32 count of those offsets. The
+     * trailer follows: u8 compression, and le32 checksum, the low half of the block's hash.
+     *
+     * Read from the count on. The offsets are not used, but their size tells where the entries end. */
     struct reader end = reader_of(bytes_of(file->read.data + len - OFFSET_BYTES, OFFSET_BYTES + TRAILER_BYTES));
-    uint64_t array_bytes = OFFSET_BYTES * (reader_le32(&end) + UINT64_C(1));
+    uint64_t offsets_count = reader_le32(&end);
+    uint64_t array_bytes = OFFSET_BYTES * (offsets_count + 1); /* with the count itself */
     bool is_compressed = reader_u8(&end) != 0;
     bool is_intact = reader_le32(&end) == (uint32_t)hash64_of(bytes_of(file->read.data, len), 0);
 

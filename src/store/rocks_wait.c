@@ -34,26 +34,38 @@ static _Thread_local struct {
     uint32_t timed_reads; /* reads that remain to be timed individually */
 } timer;
 
+/* Returns whether recent reads were so slow that files must be avoided. Also clears a debt that is paid off, so that
+ * later calls need not read the clock. */
+static bool is_debt_too_high(struct rocks *rocks)
+{
+    uint64_t paid_us = atomic_load_explicit(&rocks->slow_reads_paid_us, memory_order_relaxed);
+    if (paid_us == 0) /* no debt */
+        return false;
+
+    uint64_t now_us = clock_mono_us();
+    if (paid_us <= now_us) {
+        /* The exchange does nothing if another thread has just added a new debt. */
+        atomic_compare_exchange_strong(&rocks->slow_reads_paid_us, &paid_us, 0);
+        return false;
+    }
+
+    uint64_t debt_us = paid_us - now_us;
+    return debt_us > DEBT_ALLOWED_US;
+}
+
 bool rocks_avoids_files(struct rocks *rocks)
 {
     uint64_t section = engine_no_wait_section();
     if (section == 0) /* outside a section, the thread may wait */
         return false;
 
-    /* The debt is the time from now until paid_us. While it is too high, this thread reads no files, and times
-     * nothing. */
-    uint64_t paid_us = atomic_load_explicit(&rocks->slow_reads_paid_us, memory_order_relaxed);
-    uint64_t now_us = paid_us == 0 ? 0 : clock_mono_us();
-    if (paid_us > now_us + DEBT_ALLOWED_US) {
-        timer.section = 0; /* stops the timer */
+    if (is_debt_too_high(rocks)) {
+        timer.section = 0; /* stops the timer: there will be no file reads to time */
         return true;
     }
 
-    /* Reset a debt that is paid off, so that later calls need not read the clock. */
-    if (paid_us != 0 && paid_us <= now_us)
-        atomic_compare_exchange_strong(&rocks->slow_reads_paid_us, &paid_us, 0);
-
-    /* Start the timer at the first read since store_forbid_waiting, or since files were avoided. */
+    /* The thread may read files, so its timer must run, to notice slow reads. Start it unless it already runs for this
+     * section. */
     if (timer.section != section) {
         timer.section = section;
         timer.sleeps = thread_block_count();
