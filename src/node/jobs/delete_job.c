@@ -394,9 +394,10 @@ static void propose_deletes(struct group *group, const struct task *task)
     const struct running_job *job = task->job;
     const struct msg_selected *found = &task->found;
 
-    /* If the job *erases*, the deleted bytes must also be purged from the files soon. Normally its END starts that
-     * purge. But the END is far off if channels must be forgotten first, or rows repaired. The last DELETE of each
-     * sweep then starts a purge too (COMMAND_ERASE). */
+    /* A deleted message stays in the database files until a *purge* rewrites them. A job that *erases* wants that purge
+     * soon, and normally its END starts it. But the END is far off if the job must first forget channels, or wait for
+     * the repair of damaged rows. In those cases the sweep's last DELETE gets the flag COMMAND_ERASE, which starts a
+     * purge too. */
     bool purges_now = task->stored.erases && (job->wants_forget || job->sweep.has_damage);
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
@@ -488,15 +489,18 @@ static void propose_forgets(struct group *group, const struct task *task)
                                   .flags = task->stored.erases && is_last ? COMMAND_ERASE : 0,
                                   .forget = forgets->commands[i]};
 
-        /* The plan has only what was found in the rows, so add what the job knows: who has asked for it, and two hints
-         * that stay in place of the channel's name. They tell which consumers (registered readers) the channel may have
-         * concerned: a prefix of its id, but never the whole id, and a list of those that it has not. */
+        /* The command records who has asked for the job. */
         command.forget.origin = task->stored.origin;
+
+        /* A *consumer* is a registered reader that must confirm the deletes in the channels that it follows. Once the
+         * channel's name is gone, nothing would show which consumers those are. So two hints stay: the start of the
+         * name (never all of it), and the *foreign* consumers, which are known not to follow the channel. */
         if (command_may_keep_prefix(command.forget.channel, task->stored.selection.token_prefix))
             command.forget.token_prefix = task->stored.selection.token_prefix;
         command.forget.foreign_consumers = task->stored.selection.foreign_consumers;
 
-        /* The slot's first FORGET stores this number as the slot's key for pseudonyms. */
+        /* The slot remembers a forgotten channel only under a keyed hash of its name (store/forgotten.h). All replicas
+         * need the same random key, so each FORGET carries one, and the slot keeps the first. */
         command.forget.name_key = group->node->world.random_u64(group->node->world.arg);
 
         if (!propose(group, &command))
@@ -715,7 +719,7 @@ static bool are_user_rows_needed(const struct led_slot *slot, const struct runni
 static enum err propose_end(struct group *group, const struct running_job *job)
 {
     assert(job->state == JOB_CLEAN);
-    assert(led_slot_of(group)->listed_term == group->term);
+    assert(led_slot_of(group)->listed_term == group->term); /* jobs from an earlier term may be out of date */
 
     bool is_held = job->held.messages > 0 || job->held.has_empty_channel;
     struct command command = {.kind = COMMAND_DELETE_JOB,
@@ -800,7 +804,7 @@ static bool start_next_task(struct group *group, struct task *task)
     if (needs_list(group)) {
         slot->listed_term = group->term;
         slot->must_list = false;
-        slot->last_proposed_index = 0;
+        slot->last_proposed_index = 0; /* the jobs begin again, and wait for no earlier step */
         start_task(group, task, TASK_LIST_JOBS);
         return true;
     }
@@ -884,18 +888,22 @@ static bool ends_job(enum delete_job_step step)
 
 void delete_job_changed(struct group *group, raft_index index, const struct blob *encoded)
 {
-    /* A listing replaces the jobs up to the applied index (list_jobs_done), so the next one must cover this job. */
+    /* The job may be added to the list in memory below. When the jobs are next read from the store, list_jobs_done
+     * replaces only those up to the applied index. This job must be among them. */
     assert(index <= group->applied);
     struct delete_jobs_work *work = group->node->delete_jobs;
     struct led_slot *slot = led_slot_of(group);
 
-    /* Have the next turn look for work. If the command is an END, the ENDs that ENDS_MAX has held back can follow, and
-     * the job's deleted bytes may now have to be purged from the files. */
+    /* Have the next turn look for work. The command may be an END. That makes room for the ENDs that have waited
+     * because too many were in flight (has_more_ends), so propose them in that turn. */
     work->is_active = true;
     work->is_time_to_end |= slot->has_more_ends;
+
+    /* After an END, the job's deleted messages may have to be purged from the database files. Have that checked. */
     purge_reread(group);
 
-    /* Follow the change in memory if possible. Otherwise the jobs are read from the store again. */
+    /* Add the job to the lists in memory, or remove it. That needs the command, and lists that were read in this term.
+     * Without either, have all jobs of the slot read from the store again. */
     struct command command;
     bool can_follow = slot->listed_term == group->term && encoded != NULL;
     if (!can_follow || command_decode(blob_bytes(encoded), &group->node->scratch, &command, NULL) != OK) {

@@ -81,9 +81,12 @@ static void set_reported_leader(struct group *group, node_id id)
     if (group->reported_leader == id)
         return;
 
-    /* Reports arrive at different times, so a healthy slot can seem leaderless for a second or two. A node without a
-     * replica cannot ask Raft, so it assumes a transfer of leadership, which does not count as an outage. handover_ms
-     * is the start of that transfer: now, or the last contact with the former leader if that is down. */
+    /* When a slot changes its leader, the old leader can report that it no longer leads before the new one reports that
+     * it does. The slot is then announced without a leader for a second or two. A node without a replica has no other
+     * source, and would show an outage. So it sets handover_ms, which makes the slot count as changing its leader for a
+     * short time (stats.c).
+     *
+     * That time begins now. If the former leader is down, it has begun at the last contact with that node. */
     const struct peer *former = node_find_peer(group->node, group->reported_leader);
     bool loses_leader = id == 0 && former != NULL;
     if (loses_leader && !atomic_load(&group->holds)) {
@@ -219,7 +222,8 @@ static void announce(struct node *node, struct report *report)
     bool is_blank = peer != NULL && notes_of(node, peer)->is_blank;
     bool may_lack_table = is_blank || report->revision != revision;
 
-    /* The cluster identity, which a blank node gets, includes the table of revision 0. So that is never sent alone. */
+    /* The table of revision 0 need not be attached. Only a blank node can lack it, and that node gets it as a part of
+     * the cluster identity. */
     bool has_table = may_lack_table && revision != 0;
 
     struct announcement *announcement = alloc_zero(sizeof(*announcement));

@@ -149,7 +149,8 @@ static void check_transfer_results(struct node *node)
 
         raft_status(group->raft, &status);
 
-        /* A transfer is still open while the leader says so, or while this replica waits to learn the next leader. */
+        /* The result is not known yet if this node still leads and Raft is still transferring, or if this node has
+         * stepped down and its replica has not heard from the next leader. */
         bool awaits_leader = group->leader == 0 && atomic_load(&group->holds);
         bool is_open = group->role == RAFT_LEADER ? status.transferring : awaits_leader;
         if (is_open)
@@ -261,9 +262,10 @@ static bool count_leaders(const struct node *node, struct balance_slot *slots, s
         const struct group *group = &node->groups[i];
         bool holds = atomic_load(&group->holds);
 
-        /* For a slot of which it has no replica, this node learns the leader from reports (announce.c). These can be
-         * missing for a moment, and handover_ms says since when. The other nodes would then seem to lead too few slots,
-         * and would be given more without need. */
+        /* If this node has no replica of the slot, it knows the leader only from the reports of other nodes
+         * (announce.c). While the leader changes, the reports name none; handover_ms is when that gap began. The slot
+         * would be counted for no node, so its real leader would seem to lead too few slots, and would be given more.
+         * So wait for the next report, but for no longer than UP_MS. */
         bool is_unreported = !holds && group->reported_leader == 0;
         bool is_recent = group->handover_ms != 0 && node->now_ms - group->handover_ms < UP_MS;
         if (is_unreported && is_recent)

@@ -119,7 +119,8 @@ static void join_cluster(struct node *node, node_id id, const struct cluster_ide
         *first = (struct members){0};
     }
 
-    /* The groups were booted without members. They get their first configurations from membership->first. */
+    /* While this node was blank, its Raft groups had no voters. Start them again, so that each takes its voters from
+     * the first table. */
     for (uint32_t i = 0; i < node->groups_count && err == OK; i++)
         err = node->boot_again(&node->groups[i], &why);
     if (err != OK) {
@@ -134,7 +135,7 @@ static void join_cluster(struct node *node, node_id id, const struct cluster_ide
     members_notice(node, "");
     node->world.set_identity(node->world.arg, identity);
     table_set(node, table);
-    replace_raise_alarm(node);
+    replace_raise_alarm(node); /* only if this node replaces an earlier member with its name */
 }
 
 /* Returns the identity for a new cluster: a random id, and the current time. */
@@ -283,6 +284,7 @@ static void report_why_blank(struct node *node, node_id blocking_id, bool has_da
 {
     char text[NODE_NOTICE_MAX_BYTES];
     const struct peer *peer = node_find_peer(node, blocking_id);
+    /* ERR_NEW_DIRECTORY means that a peer knows this node with another data directory. Show that peer's text. */
     if (node_rejection(node) == ERR_NEW_DIRECTORY) {
         (void)snprintf(text, sizeof(text), "%s", node->membership->rejected_for);
     } else if (node->membership->growth.caller[0] != 0 && !has_data) {
@@ -290,7 +292,7 @@ static void report_why_blank(struct node *node, node_id blocking_id, bool has_da
                        "the data directory is empty, but node %.30s has data and calls this node a member: no cluster "
                        "begins. To give up that data, stop its nodes and restart this one",
                        node->membership->growth.caller);
-    } else if (peer == NULL) {
+    } else if (peer == NULL) { /* no node blocks */
         (void)snprintf(text, sizeof(text), "the data directory is empty, and the cluster is about to begin");
     } else if (has_data) {
         (void)snprintf(text, sizeof(text),
@@ -387,7 +389,9 @@ enum err offer_take(struct node *node, struct bytes cluster, struct members *tab
         members_copy(&next.first, &next.table);
     }
 
-    /* Only a founder keeps the first table. A node that joins later gets its Raft configurations from the leaders. */
+    /* The first table gives each slot its initial voters, and only a founder starts with those. A node that was added
+     * later drops that table, and learns the voters from the slots' leaders. This node is a founder if the first table
+     * has its id, either with this data directory or with none recorded (incarnation 0). */
     const struct members_row *founder = members_find(&next.first, next.id);
     bool is_founder = founder != NULL && (founder->incarnation == 0 || founder->incarnation == incarnation);
     if (!is_founder)

@@ -67,6 +67,7 @@ static const struct members_row *find_namesake(const struct members *table, cons
     return strcmp(row->name, change->name) == 0 ? row : NULL;
 }
 
+/* Whether the text is a decimal number from 1 to 65535. */
 static bool is_port(const char *text)
 {
     unsigned port = 0;
@@ -231,7 +232,8 @@ static enum err edit_row(struct members *table, node_id id, enum err (*edit)(str
 /* Lets the member `id` take over from `old`, which has the same name. In `next`, `id` gets the state and the slots of
  * `old`, and its zone if `id` has none.
  *
- * A new plan could also move replicas to other nodes, which may have lost their disks too, so none is made. */
+ * Other changes spread the slots over all nodes anew (place_slots). That could move replicas to other nodes, which may
+ * have lost their disks too. So here only the replicas of `old` move. */
 static void inherit_slots(const struct node *node, const struct members_row *old, struct members *next, node_id id)
 {
     assert(old->id != id);
@@ -380,9 +382,11 @@ static bool is_leaving(const struct members *table, node_id id)
     return members_find(table, id)->state == MEMBERS_LEAVING;
 }
 
-/* Checks `next`, the table after a cancel, for replacements under the same name that the cancel takes back. The old
- * member gets its slots again, so it must be up. And its successor must leave: the two have the same address, so they
- * cannot both run. */
+/* Refuses a cancel that would give slots back to a member that cannot take them. `next` is the table after the cancel.
+ *
+ * For example, node "a" was member 1, has lost its disk, and is being replaced by its successor, member 4. The cancel
+ * makes member 1 stay, with its old slots. So member 1 must be up, which shows that its disk is back. And member 4 must
+ * be leaving in `next`, because the two have the same address and cannot both run. */
 static enum err check_old_member_can_return(const struct node *node, const struct members *next, struct why *why)
 {
     const struct members *table = &node->membership->table;
@@ -552,8 +556,8 @@ static enum err check_no_running_operation(const struct node *node, const struct
     if (change->dry_run || may_interrupt(node, change))
         return OK;
 
-    /* A new leader of slot 0 does not know yet which slots are settled, and would count them as moving below. But if
-     * no operation is unfinished, none is moving. */
+    /* Slots move only while an operation runs, or back after it was cancelled. Check that first, because the count
+     * below can be too high: a new leader of slot 0 counts each slot as moving until it hears that it is settled. */
     if (operation->state == MEMBERS_OPERATION_NONE || operation->state == MEMBERS_OPERATION_DONE)
         return OK;
 
@@ -903,7 +907,8 @@ enum err change_add_configured(struct node *node, const bool *is_chosen, struct 
     copy_as_next_revision(node, &next);
     (void)change_update_row(node, members_find(&next, node->options.id));
 
-    /* Add a row for each chosen node. The operation below can name only one node, and gets the last one in `change`. */
+    /* Add a row for each chosen node. They all share one operation, whose record has room for only one node id. It gets
+     * the id of the last node, which `change` has after the loop. */
     for (uint32_t i = 0; i < node->options.members_count && err == OK; i++) {
         const struct node_member *member = &node->options.members[i];
         if (is_chosen[i] && !table_knows_name(table, member->name)) {
@@ -969,6 +974,7 @@ static bool make_first_revision(const struct node *node, struct members *next)
 static bool record_developments(const struct node *node, struct members *next)
 {
     bool has_changed = update_rows(node, next);
+    /* The cluster's feature level is 0 until it is first set. That needs the builds of all members to be known. */
     bool needs_level = next->feature_level == 0 && have_all_connected(next);
     has_changed |= end_operations_if_settled(node, next);
     if (needs_level)

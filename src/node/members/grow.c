@@ -150,7 +150,8 @@ static void add_one(struct node *node, const struct node_member *member)
 static void add_found(struct node *node)
 {
     const struct growth *growth = &node->membership->growth;
-    assert(growth->unknown_member.id == 0); /* this data directory might be an old one */
+    /* A node whose data may be outdated must not spread it to others. */
+    assert(growth->unknown_member.id == 0);
     assert(!node->membership->restored.is_stopped);
 
     uint32_t at = next_missing(node, 0);
@@ -253,8 +254,12 @@ static void raise_other_cluster(struct node *node, const char *name, const struc
     buf_done(&text);
 }
 
-/* Handles another node that has data, if this node is the only member. `theirs` is the identity of that node's
-     * cluster. is_probed says that a probe has found the node; otherwise it has called. */
+/* Reacts to another node that is not blank, while this node believes that it is the only member. Either node may have
+ * the wrong data directory. Records a node of this cluster as an unknown member, and begins a dispute with a node of
+ * another cluster.
+ *
+ * `theirs` is the identity of that node's cluster. is_probed says that a probe has found the node; otherwise it has
+ * called. */
 static void handle_node_with_data(struct node *node, node_id id, const char *name,
                                   const struct cluster_identity *theirs, bool is_probed)
 {
@@ -295,7 +300,8 @@ void node_called(struct node *node, node_id from, const char *name, const struct
     struct growth *growth = &membership->growth;
 
     /* If all listed nodes have lost their disks, they would begin a new cluster, although a member that was added later
-     * still has the data. So a node that is blank, or was a moment ago, remembers a caller that its table lacks. */
+     * still has the data. The caller may be that member, so remember it. If this node is still blank, it then begins no
+     * cluster (bootstrap.c). If it has just begun one, check_earlier_caller starts a dispute. */
     bool has_just_started_blank = growth->was_blank && node->now_ms - membership->started_ms < YOUNG_MS;
     bool is_new = members_is_blank(node) || has_just_started_blank;
     if (is_new && !table_knows_name(&membership->table, name)) {
@@ -378,8 +384,9 @@ static void finish_round(struct node *node)
     if (may_have_old_directory || node->membership->restored.is_stopped || node->is_failed)
         return;
 
-    /* A restored cluster that a node has joined may stop the old cluster (restored.c). An unused node must not gain
-     * that right before the wait after startup is over (may_serve), because the old nodes may still call. */
+    /* This node may have been restored by mistake, while the old cluster still runs. As long as it is unused, it exits
+     * when it meets an old node. Once it has added a node, the old nodes stop instead (restored.c). So add none before
+     * the wait after startup is over (may_serve), which gives the old nodes time to call. */
     if (node->membership->restored.is_unused && !growth->may_serve)
         return;
 
@@ -441,13 +448,15 @@ enum err grow_rejection(const struct node *node)
     return is_in_doubt ? ERR_STARTING : OK;
 }
 
-/* Returns whether this node's data directory is outdated, because the member table still lacks the unknown member.
- * If so, logs that, and makes it permanent if a probe has found that member. Drops the record of the unknown member
- * if it no longer applies. */
+/* Called at each tick while an unknown member is recorded. Returns whether this node's data directory is an old copy,
+ * from before that member was added. If so, logs that. If a probe has found the member, also stores the result, so that
+ * this node refuses requests after a restart too. */
 static bool detect_old_directory(struct node *node)
 {
     struct unknown_member *unknown_member = &node->membership->growth.unknown_member;
     char text[NODE_NOTICE_MAX_BYTES];
+    /* Drop the suspicion if the table has the node by now, if the node has only called and no longer does, or if this
+     * node is no longer the only member. */
     table_refresh(node);
 
     bool is_member = members_find(&node->membership->table, unknown_member->id) != NULL;
@@ -463,7 +472,8 @@ static bool detect_old_directory(struct node *node)
         if (!replica_is_halted(group))
             return false;
 
-        /* The wait would never end. Refuse requests, but store nothing, because the rest of the log is unknown. */
+        /* The replica is *halted*: damaged data keeps it from applying the rest of the log, so the wait would never
+         * end. Refuse requests, but do not store that result, because the rest may have a table with the member. */
         log_every(LOG_EVERY_MS, LOG_LEVEL_ERROR, "node",
                   "the member table lacks a node of this cluster, and this node refuses all requests; either the data "
                   "directory is an older copy, or a damaged row keeps slot 0 from applying a newer table; keep this "
@@ -506,7 +516,8 @@ static void end_obsolete_dispute(struct node *node)
         alarm_end(node, NODE_ALARM_OTHER_CLUSTER);
     match_dispute_to_alarm(node);
 
-    /* An operator can also decide for this node's data: by adding nodes to it, or by letting it listen for no peers. */
+    /* The dispute also ends if an operator has shown that this node's data is the right one. Either the operator has
+     * added nodes to what began as a single node, or has configured this node not to listen for peers. */
     bool has_grown = !is_alone(node) && !began_with_others(node);
     bool runs_alone = node->options.listen[0] == 0;
     if (atomic_load(&node->is_disputed) && (has_grown || runs_alone))
@@ -531,7 +542,8 @@ void grow_tick(struct node *node)
     struct growth *growth = &node->membership->growth;
     end_obsolete_dispute(node);
 
-    /* A node that called around a blank start can be compared with this node's cluster only once there is one. */
+    /* growth->caller is a node with data that has called while this node was blank, or just after. As soon as this node
+     * belongs to a cluster, check whether the caller belongs to the same one. */
     if (growth->caller[0] != 0 && !members_is_blank(node))
         check_earlier_caller(node);
 

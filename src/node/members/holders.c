@@ -101,8 +101,9 @@ void members_config_changed(struct group *group)
 
     group->place = place_of(node, group->slot);
 
-    /* The member table must agree. A replica that is removed from the configuration may never receive the entry that
-     * says so, and would go on finding itself in its own copy. */
+    /* This node's copy of the Raft configuration is not enough to tell whether it holds the slot. When the leader
+     * removes a replica, that replica may never receive the entry that says so, and its copy lists it for ever. So the
+     * member table must assign the slot to this node too. */
     bool holds = is_member && is_assigned_here(group) && !replica_is_removed(group);
     if (holds != atomic_load(&group->holds)) {
         atomic_store(&group->holds, holds);

@@ -124,7 +124,8 @@ static void table_of_one(const struct node *node, struct members *ret)
     table_from_options(node, &all);
     *ret = (struct members){.replica_count = all.replica_count};
 
-    /* Take this node's row from the options, but with its stored id, because the ids in the options are provisional. */
+    /* Take this node's row from `all`, but not its id. The ids in `all` are only derived from the names in
+     * 'cluster.members'. node->options.id is the real one, which was read from the data directory. */
     struct members_row *row = members_insert(ret, node->options.id);
     *row = *members_find_named(&all, node->options.name, /* incarnation: any */ 0);
     row->id = node->options.id;
@@ -292,7 +293,8 @@ void table_update_peers(struct node *node)
 
         notes[count].needs_table = true; /* the table is new, so announce it */
 
-        /* Only a blank node believes a peer that refuses its data directory. Once it has joined, that is forgotten. */
+        /* rejects_directory says that the peer has refused this node, because it knows this node with another data
+         * directory. That counts only while this node is blank (rejection.c), so clear it once the node has joined. */
         if (!members_is_blank(node))
             notes[count].rejects_directory = false;
         copy_row_to_peer(node, row, &peers[count]);
@@ -419,8 +421,9 @@ static bool may_have_changed(const struct node *node)
     return !is_current && replica_is_complete(group);
 }
 
-/* Reads the table only to bring it into the cache, so that table_refresh does not block the event loop on the disk.
- * Called by reads_pass, also on a read thread. Errors are ignored, because table_refresh gets them too. */
+/* Reads the stored table and discards it. That brings it into the store's cache, so that table_refresh can then read it
+ * without blocking the event loop on the disk. Errors are ignored, because table_refresh gets them too. Thread: the
+ * loop or a read thread (see reads_pass) */
 static void read_table_ahead(struct node *node, slot_id slot, uint64_t arg)
 {
     (void)arg;

@@ -86,7 +86,8 @@ static void note_stuck_operation(struct node *node)
     bool is_stuck = is_moving && settled_count == membership->settled_count;
     bool is_leader = node->groups[0].role == RAFT_LEADER;
 
-    /* owed_set takes what the work waits for, and keeps the time at which that began. NULL resets it. */
+    /* The metrics show "moving" as the cause of the delay. owed_set keeps the time of the first call with a cause, and
+     * forgets it when the cause is NULL. */
     owed_set(&membership->operation, node->now_ms, is_leader && is_stuck ? "moving" : NULL);
     membership->settled_count = settled_count;
 }
@@ -102,8 +103,9 @@ void members_get_overdue(const struct node *node, struct node_metrics *ret)
         if (slot->settled_revision != membership->table.revision)
             overdue_offer_owed(ret, NODE_WORK_JOB, (int32_t)i, &membership->operation, node->now_ms);
 
-        /* A replica that awaits its removal and gets no updates is *stale*: it keeps messages that were deleted
-         * meanwhile. After allowed_ms, they should have been erased from the disk (purged). */
+        /* When a slot has moved away, its replica here is *stale* until it is removed: it gets no updates, and so keeps
+         * messages that were deleted meanwhile. Those must leave the disk (be purged) within allowed_ms: the deadline
+         * for erasures, plus the delay before a removed replica is purged. due_for_ms is negative until then. */
         bool is_stale = slot->stale.blocked_by != NULL;
         if (is_stale) {
             int64_t due_for_ms = (int64_t)node->now_ms - slot->stale.since_ms - allowed_ms;

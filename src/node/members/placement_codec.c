@@ -161,8 +161,8 @@ static struct node_placement *placement_of(const struct members *from, const str
     add_nodes(ret, from, to);
     add_moves(ret, from, to);
 
-    /* In a plan, and in a table that has never changed, no move has started yet. So exactly the slots that stay
-     * where they are count as settled. */
+    /* Two different tables describe a *plan*: a change whose moves have not started. All slots except those that it
+     * will move count as settled. The initial table (revision 0) is treated as a plan without moves. */
     bool is_plan = from != to || to->revision == 0;
     ret->settled = is_plan ? progress->slots - ret->moves_count : progress->settled;
 

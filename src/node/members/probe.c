@@ -93,8 +93,7 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
     if (call == NULL || !placement_read_change(blob_bytes(call->command), &change))
         return;
 
-    /* Take the call out of the list in which it has waited. member_change validates it again from the start, because
-     * the member table may have changed during the probe. */
+    /* The call no longer waits for its probe, so take it out of the list of pending calls. */
     list_remove(&call->priv.link);
     call->priv.is_probed = true;
     enum err err = probe_check(node, change.name, change.address, found, &why);
@@ -102,5 +101,7 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
         waiter_finish(node, call, err, why.text);
         return;
     }
+    /* Handle the request again from the start, because the member table may have changed during the probe. is_probed
+     * prevents a second probe. */
     member_change(&node->groups[0], call);
 }

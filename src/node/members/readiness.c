@@ -105,8 +105,7 @@ static bool lacks_leader(struct group *group)
     if (group->holds)
         return !slot_lacks_majority(group);
 
-    /* A node without a replica learns the leaders from the leader of slot 0, which announces them to all nodes. If that
-     * has announced "no leader" (0), or slot 0 has no majority and so announces nothing, other nodes know no more. */
+    /* This node has no replica, so it knows the leader only from the announcements of slot 0's leader. */
     return group->reported_leader != 0 && !slot_lacks_majority(&node->groups[0]);
 }
 
@@ -119,9 +118,14 @@ static bool is_needed_here(const struct group *group)
     if (node->membership->was_up_to_date)
         return false;
 
-    /* A node that has not been up to date since its start may not know how far a move has come. So a slot also counts
-     * if it is assigned to this node, or if it moves away and its leader has not confirmed that yet (remove_replica.c).
-     * For an empty replica, no such confirmation is ever requested. */
+    /* This node has not been up to date since its start. The slot may have been moving while the node was down, so
+     * group->holds may be wrongly false. The replica therefore also counts in two cases.
+     *
+     * The slot moves here: the member table assigns it to this node.
+     *
+     * The slot moves away: this node still finds itself among the voters, and the leader has not yet confirmed that it
+     * is not needed (remove_replica.c). An empty replica is left out, because it never asks for that confirmation, and
+     * would count for ever. */
     bool is_placed = members_has(&group->place, node->options.id);
     bool votes = raft_is_voter(group->raft, node->options.id);
     bool is_empty = group->last.index == 0;
@@ -136,8 +140,9 @@ static bool is_behind(const struct group *group, uint64_t max_ticks)
     const struct node *node = group->node;
     bool was_up_to_date = node->membership->was_up_to_date; /* at any time since this node started */
 
-    /* A slot that is moving here normally does not count, or removing one node would make all others unready. It does
-     * count after a start, because this node may then be a voter without knowing it yet. */
+    /* A slot that is moving here has no complete replica here yet. That normally does not count: when a node is
+     * removed, its slots move to all other nodes, which would all become unready at once. It does count after a start,
+     * because this node may have been made a voter without knowing it yet. */
     bool is_moving_here = members_has(&group->place, node->options.id) && !raft_is_voter(group->raft, node->options.id);
     if (is_moving_here)
         return !was_up_to_date;

@@ -53,10 +53,8 @@ static bool has_recorded_incarnation(const struct node *node, node_id id)
     return row != NULL && row->incarnation != 0;
 }
 
-/* Whether the replica on node `id` is complete. The leader's own always is.
- *
- * A peer's applied index is only as recent as its last packet, so it is compared with the leader's applied index of
- * two seconds ago (applied[2]). Until that is known, the commit index is used. */
+/* Whether the replica on node `id` is complete. `status` is that of this node, which leads the slot, and whose own
+ * replica always is complete. */
 static bool is_complete(const struct group *group, const struct raft_status *status, node_id id)
 {
     if (id == status->self)
@@ -67,6 +65,9 @@ static bool is_complete(const struct group *group, const struct raft_status *sta
     if (peer == NULL || !peer->active || peer->amnesia || peer->state != RAFT_REPLICATE)
         return false;
 
+    /* The leader knows the peer's applied index only from the peer's last packet. In a busy slot, that number is behind
+     * even if the peer keeps up. So expect only what the leader had applied two seconds ago (applied[2]). If that is
+     * not known yet (0), expect all committed entries. */
     raft_index applied_before = membership_of(group)->applied[2];
     raft_index expected = applied_before == 0 ? status->commit : applied_before;
     bool has_stored = peer->match + MOVE_LAG_MAX >= status->last.index;
@@ -141,7 +142,8 @@ static uint32_t make_learner_config(const struct group *group, const struct raft
     for (uint8_t i = 0; i < group->place.count; i++) {
         node_id id = group->place.ids[i];
 
-        /* If the other one of two voters is damaged, this leader votes alone, and that node becomes a learner below. */
+        /* A damaged node acknowledges no entries during its repair. If it is one of only two voters, nothing could be
+         * committed. So this leader becomes the only voter, and that node becomes a learner below. */
         if (must_give_up_vote(status, id)) {
             ret->voters[0] = status->self;
             ret->voters[1] = 0;
@@ -286,8 +288,9 @@ static void transfer_leadership(struct group *group, const struct raft_status *s
         (void)balance_hand_over(group, best);
 }
 
-/* If this leader is the only voter and the slot has learners, records in group->reliance whether one of them is
- * complete, so that the slot has a second copy. */
+/* Updates group->reliance, which tells other modules how much the slot depends on this node, its leader. The Raft
+ * configuration decides that, except if this node is the only voter and has learners. Then it has the only copy of the
+ * data until one of the learners is complete. */
 static void update_reliance(struct group *group, const struct raft_status *status)
 {
     bool has_only_copy = group_is_only_voter(group);
@@ -329,8 +332,8 @@ void reconfigure_each_second(struct node *node)
         if (!may_change_config(group, &status))
             continue;
 
-        /* A node that may not lead first tries to give the slot away. If that transfer starts, the next leader goes
-         * on. */
+        /* A node that is draining or leaving first tries to give its leadership away. If that transfer starts, it
+         * leaves the change of the configuration to the next leader. */
         if (!may_lead && status.peers_count > 0) {
             transfer_leadership(group, &status);
             raft_status(group->raft, &status);
