@@ -180,8 +180,8 @@ enum err node_start_compaction(struct node *node, const char *family, char *ret_
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return why_set(why, ERR_STOPPING, "%s", err_sentence(ERR_STOPPING));
 
-    err = jobs_add(node->job_table, NODE_JOB_COMPACTION, wanted, wanted == STORE_FAMILIES ? STORE_FAMILIES : 1,
-                   node_time_ms(node), ret_id, why);
+    uint64_t families_count = wanted == STORE_FAMILIES ? STORE_FAMILIES : 1;
+    err = jobs_add(node->job_table, NODE_JOB_COMPACTION, wanted, families_count, node_time_ms(node), ret_id, why);
     if (err == OK) {
         atomic_store(&node->compaction->may_be_queued, true);
         node->world.wake(node->world.arg);

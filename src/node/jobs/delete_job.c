@@ -439,7 +439,8 @@ static void find_messages_done(struct group *group, struct task *task)
         job->damage_retry_ms = job->sweep.has_damage ? group->node->now_ms + NODE_SECOND_MS : 0;
 
     /* After a sweep that has found nothing, all messages are deleted, and the totals for the END are final. */
-    if (end_step(&job->sweep, found->more, found->next, found->next_seq)) {
+    bool is_all_deleted = end_step(&job->sweep, found->more, found->next, found->next_seq);
+    if (is_all_deleted) {
         job->deletes = task->stored.deletes;
         job->messages = task->stored.messages;
         job->last_index = task->stored.last_index;
@@ -530,9 +531,12 @@ static void find_channels_done(struct group *group, struct task *task)
     if (task->plan->step_end < forgets->count) { /* the next step continues this plan */
         job->plan = task->plan;
         task->plan = NULL;
-    } else if (end_step(&job->sweep, forgets->more, forgets->last, /* next_seq */ 0)) {
-        enter_next_state(group, job);
+        return;
     }
+
+    bool is_all_forgotten = end_step(&job->sweep, forgets->more, forgets->last, /* next_seq */ 0);
+    if (is_all_forgotten)
+        enter_next_state(group, job);
 }
 
 static const struct {

@@ -66,6 +66,13 @@ static void set_id(struct node *node, node_id id)
     jobs_set_self(node->job_table, id);
 }
 
+/* Lets other threads see the id of the cluster's history, by which readers notice a restore (node_history). The id is
+ * a part of the cluster identity, so call this whenever that is set. */
+static void publish_history_id(struct node *node)
+{
+    atomic_store(&node->history, cluster_identity_history(&node->membership->identity));
+}
+
 /* Stores the cluster identity, the first member table and this node's id, and syncs them to disk. Afterwards the
  * node may vote and store entries. Also stores the current `table`, if it is not NULL and is newer than the first
  * table. */
@@ -113,7 +120,7 @@ static void join_cluster(struct node *node, node_id id, const struct cluster_ide
     enum err err = save_membership(node, identity, first, table, &why);
     if (err == OK) {
         membership->identity = *identity;
-        atomic_store(&node->history, cluster_identity_history(identity));
+        publish_history_id(node);
         members_done(&membership->first);
         membership->first = *first;
         *first = (struct members){0};
@@ -195,7 +202,7 @@ enum err bootstrap_boot(struct node *node, struct why *why)
 
     /* A node that already belongs to a cluster needs only its stored identity and id. */
     err = bootstrap_read(node->store, &membership->identity, &membership->first, why);
-    atomic_store(&node->history, cluster_identity_history(&membership->identity));
+    publish_history_id(node);
     if (err == OK)
         set_id(node, store_identity(node->store)->node_id);
     if (err != ERR_NOT_FOUND)
@@ -211,7 +218,7 @@ enum err bootstrap_boot(struct node *node, struct why *why)
     bool is_placed = placement_plan(&membership->first, node->options.slot_count);
     assert(is_placed);
     membership->identity = new_identity(node);
-    atomic_store(&node->history, cluster_identity_history(&membership->identity));
+    publish_history_id(node);
     return save_membership(node, &membership->identity, &membership->first, /* table */ NULL, why);
 }
 

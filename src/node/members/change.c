@@ -524,7 +524,9 @@ static enum err check_clocks(const struct node *node, const struct members *from
         return OK;
 
     /* A cluster that lacks a majority already may make any change that does not make this worse. */
-    bool is_worse = after.up - after.down < before.up - before.down;
+    int margin_before = before.up - before.down;
+    int margin_after = after.up - after.down;
+    bool is_worse = margin_after < margin_before;
     if (!is_worse)
         return OK;
     return why_set(why, ERR_CONFLICT,

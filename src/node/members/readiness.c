@@ -106,7 +106,12 @@ static bool lacks_leader(struct group *group)
         return !slot_lacks_majority(group);
 
     /* This node has no replica, so it knows the leader only from the announcements of slot 0's leader. */
-    return group->reported_leader != 0 && !slot_lacks_majority(&node->groups[0]);
+    if (group->reported_leader == 0)
+        return false; /* all nodes were told that the slot has no leader */
+
+    /* This node does not reach the announced leader. If slot 0 has no majority, no new leader is announced to any
+     * node, so that affects all nodes alike. */
+    return !slot_lacks_majority(&node->groups[0]);
 }
 
 /* Whether the slot's voters may depend on this node's replica, so that its state matters for readiness. */
@@ -130,7 +135,8 @@ static bool is_needed_here(const struct group *group)
     bool votes = raft_is_voter(group->raft, node->options.id);
     bool is_empty = group->last.index == 0;
     bool is_move_confirmed = replica_is_leaving(group) || replica_is_removed(group);
-    return is_placed || (votes && !is_empty && !is_move_confirmed);
+    bool may_still_be_voter = votes && !is_empty && !is_move_confirmed;
+    return is_placed || may_still_be_voter;
 }
 
 /* Whether the slot keeps this node from being ready, because its replica here is missing, incomplete or older than

@@ -296,7 +296,8 @@ static void update_reliance(struct group *group, const struct raft_status *statu
     bool has_only_copy = group_is_only_voter(group);
     for (uint32_t i = 0; i < status->peers_count; i++)
         has_only_copy &= !is_complete(group, status, status->peers[i].peer);
-    if (group_is_only_voter(group) && !group_is_alone(group))
+    bool has_other_replicas = !group_is_alone(group);
+    if (group_is_only_voter(group) && has_other_replicas)
         group->reliance = has_only_copy ? RELIANCE_ONLY_COPY : RELIANCE_ONLY_VOTER;
 
     /* is_uncopyable says that the only copy is too damaged to be sent. That ends when there is another copy. */
