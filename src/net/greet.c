@@ -151,7 +151,7 @@ static enum err check_compatible(struct net *net, const struct hello *hello, con
         return net_count_refusal(net, NET_REFUSAL_SELF, ERR_WRONG_IDENTITY);
     }
 
-    /* Each side must have reached the node that it wanted to reach: first this node, then the sender. */
+    /* If this node made the connection, the node that answers must be the one that it wanted to reach. */
     bool is_blank = cluster_identity_is_none(&net->identity);
     bool is_peer_blank = cluster_identity_is_none(&hello->identity);
     if (expected != NULL && strcmp(sender, expected->name) != 0) {
@@ -159,6 +159,8 @@ static enum err check_compatible(struct net *net, const struct hello *hello, con
                                  is_peer_blank && !is_blank, why);
         return net_count_refusal(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
     }
+
+    /* Likewise, if the sender names the node that it wanted to reach, that must be this node. */
     if (hello->to_name[0] != 0 && strcmp(hello->to_name, self) != 0) {
         explain_address_conflict(net, self, hello->to_name, hello->to, bytes_of_string(net->peer_address),
                                  is_blank && !is_peer_blank, why);
@@ -233,18 +235,20 @@ static enum err check_data_directory(struct net *net, const struct net_peer *pee
     const char *sender = hello->name;
     uint64_t seen_incarnation = COUNT_OF(peer->incarnation), seen_boot = COUNT_OF(peer->boot);
 
-    /* The top of this file explains the four checks. */
+    /* The directory has another random id, so it was emptied or exchanged. seen_incarnation is 0 if this node knows no
+     * directory of the peer yet. */
     if (seen_incarnation != 0 && hello->incarnation != seen_incarnation) {
         (void)why_set(why, ERR_NEW_DIRECTORY,
                       "node %s has a new data directory (%016" PRIx64 ", was %016" PRIx64 "): " DIRECTORY_ADVICE,
                       sender, hello->incarnation, seen_incarnation);
 
-        /* For a blank node, the owner may replace the advice in `why`. */
+        /* A member has come back with an empty directory. Tell the owner, which may put its own advice into `why`. */
         if (cluster_identity_is_none(&hello->identity) && !peer->is_newer && net->events.on_blank != NULL)
             net->events.on_blank(peer->id, why, net->events.arg);
         return net_count_refusal(net, NET_REFUSAL_INCARNATION, ERR_NEW_DIRECTORY);
     }
 
+    /* The start counter is stored in the directory and only grows, so a lower one comes from an old copy. */
     if (hello->boot < seen_boot) {
         (void)why_set(why, ERR_OLD_DIRECTORY,
                       "node %s is at start %" PRIu64 ", but was at %" PRIu64
@@ -253,6 +257,7 @@ static enum err check_data_directory(struct net *net, const struct net_peer *pee
         return net_count_refusal(net, NET_REFUSAL_ROLLED_BACK, ERR_OLD_DIRECTORY);
     }
 
+    /* Each start chooses one nonce. Two nonces for the same start mean that two copies were started. */
     if (hello->boot == seen_boot && peer->has_nonce && memcmp(hello->nonce, peer->nonce, sizeof(peer->nonce)) != 0) {
         (void)why_set(why, ERR_OLD_DIRECTORY,
                       "two processes have the name %s and are at start %" PRIu64
@@ -261,6 +266,7 @@ static enum err check_data_directory(struct net *net, const struct net_peer *pee
         return net_count_refusal(net, NET_REFUSAL_COPIED, ERR_OLD_DIRECTORY);
     }
 
+    /* An old copy may have been started so often that its counter has passed seen_boot. */
     if (!has_last_seen_start(peer, seen_boot, hello)) {
         (void)why_set(why, ERR_OLD_DIRECTORY,
                       "node %s does not know its own start %" PRIu64

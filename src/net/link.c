@@ -435,6 +435,8 @@ struct net_link *net_link_accept_take(struct net *net, const struct net_link_own
 {
     struct net_link *link = link_new_take(net, owner, fd, /* is_outgoing */ false);
     net_address_format(remote, remote_len, link->remote);
+
+    /* With TLS (link->session), the TLS handshake must finish before the HELLO can arrive. */
     link->state = link->session == NULL ? NET_LINK_GREETING : NET_LINK_CONNECTING;
     (void)bufferevent_enable(link->bev, EV_READ | EV_WRITE);
     return link;
@@ -453,8 +455,9 @@ void net_link_open(struct net_link *link)
     /* The other side is known, so it may send all kinds of frames, and more bytes at a time. */
     frame_reader_trust(&link->reader);
 
-    /* A node that this node's member table lacks (is_newer) is admitted only to deliver a newer table. Its frames that
-     * are too large to be one are skipped. For a member nothing is skipped (0). */
+    /* The other side may be missing from this node's member table (is_newer). It is then admitted only so that it can
+     * send a newer table. A table fits into NET_NEWER_MAX_BYTES, so the reader discards larger frames from such a node.
+     * skip_above 0 discards nothing. */
     link->reader.skip_above = link->peer->is_newer ? NET_NEWER_MAX_BYTES : 0;
     (void)bufferevent_set_max_single_read(link->bev, NET_READ_BYTES);
 }

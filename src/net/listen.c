@@ -174,7 +174,7 @@ static void close_oldest_pending(struct net *net)
             oldest = link;
     }
 
-    assert(oldest != NULL);
+    assert(oldest != NULL); /* the caller has found NET_PENDING_MAX pending links */
     log_every(NET_LOG_EVERY_MS, LOG_LEVEL_WARN, "net", "too many connections without a handshake, closing one",
               "address=%s connections=%u", oldest->remote, net->pending_count);
     net_link_free(oldest);

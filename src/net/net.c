@@ -89,8 +89,9 @@ static void close_idle_install_link(struct net_peer *peer, uint64_t now_ms)
 
 static void drop_peer(struct net *net, uint32_t at);
 
-/* Drops the newer peers that have disconnected. For each of the others, reminds the user of this module (on_called)
- * that a node which its member table lacks regards it as a member. */
+/* Checks the peers that have connected although this node's member table lacks them (is_newer). Drops those that have
+ * disconnected. Reports each of the others through the callback on_called, at every check, so that the user of this
+ * module knows that its table may still be out of date. */
 static void check_newer_peers(struct net *net)
 {
     /* Go backwards, because dropping a peer moves those after it. */
@@ -169,6 +170,8 @@ static enum err check_options(const struct net_options *options, struct why *why
  * first bytes of each earlier one, newest first. */
 static void copy_start_nonces(struct net *net, const struct net_options *options)
 {
+    /* options->starts has the nonce of this start, followed by the earlier ones. If it is empty, choose a nonce
+     * here. */
     if (options->starts_count == 0) {
         random_fill(net->nonce, sizeof(net->nonce));
         return;
@@ -495,11 +498,13 @@ bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body
            kind == FRAME_CLOCK || kind == FRAME_NOTIFICATION);
     assert(body.len <= frame_max_bytes(kind));
 
+    /* Choose the connection: copies of a slot's data have their own. */
     enum hello_lane lane = kind == FRAME_INSTALL ? HELLO_LANE_INSTALL : HELLO_LANE_MAIN;
     struct net_outlet *outlet = outlet_for_sending(net, to, lane);
     if (outlet == NULL)
         return false;
 
+    /* Choose the priority on that connection: only the frames with which nodes compare their clocks overtake others. */
     enum net_lane queue = kind == FRAME_CLOCK ? NET_URGENT : NET_BULK;
     return count_added(outlet,
                        net_sendq_add_frame(&outlet->sendq, queue, kind, body, bytes_beyond_queue(outlet, queue)));

@@ -148,7 +148,8 @@ static void on_addresses(const struct net_addresses *found, const struct why *wh
     struct net_outlet *outlet = arg;
     outlet->lookup = NULL;
 
-    /* If no lookup has ever succeeded, only the address that the peer connects from is left. */
+    /* peer->known has the result of the last successful lookup. If there was none, only the address that the peer
+     * connects from is left. */
     if (found == NULL && outlet->peer->known.count == 0) {
         outlet->addresses.count = 0;
         if (outlet_add_source_address(outlet))
@@ -246,14 +247,15 @@ static void outlet_handle_refusal(struct net_outlet *outlet, const struct hello_
               "peer=%" PRIu64 " address=%s error=%s detail=%s", peer_id_of(outlet), link->remote, err_slug(reply->err),
               LOG_QUOTED(why.text));
 
-    /* A node with another name may have inherited the peer's old address, so the next address is worth a try.
-     * Otherwise is_refused makes the outlet wait for its back-off once the link is closed. */
+    /* Decide what follows when the link has closed: the next address, or, with is_refused, a wait. If the peer itself
+     * has refused, its other addresses would not help. But another node may have taken over this address, and then the
+     * peer may be at the next one. */
     bool is_from_peer = strcmp(reply->hello.name, outlet->peer->name) == 0;
     outlet->is_refused = is_from_peer || !outlet_find_next_address(outlet);
     outlet->backoff_ms = NET_BACKOFF_MAX_MS;
 
-    /* The owner acts on a peer's refusal, which may say that this node was removed. A node of another cluster must not
-     * have that power, so it does not count as the peer. */
+    /* The owner believes a refusal that is reported with is_by_peer, even if it says that this node was removed from
+     * the cluster. So set that flag only if the refusal comes from this node's own cluster. */
     bool is_by_peer = is_from_own_cluster(link->net, &reply->hello);
     net_report_refused(link->net, outlet->peer->id, is_by_peer, reply->err, why.text);
 
@@ -464,13 +466,16 @@ void net_peer_update(struct net_peer *peer, const struct net_member *member)
     uint64_t known_incarnation = COUNT_OF(peer->incarnation);
     peer->is_leaving = member->is_leaving;
 
-    /* Take over what the member table knows about the peer's data directory. */
+    /* The member table may name another data directory for the peer than the one known here. The table then wins. On
+     * both sides, the incarnation 0 means that no directory is known. */
     if (member->incarnation != 0 && member->incarnation != known_incarnation) {
         /* If another directory was known, the start counter and the open connections belong to that one. */
         if (known_incarnation != 0)
             net_peer_reset(peer);
         COUNT_SET(peer->incarnation, member->incarnation);
     }
+
+    /* Both handshakes and the table tell of starts of the peer. Keep the latest one. */
     if (member->boot > COUNT_OF(peer->boot))
         copy_boot_and_nonce(peer, member);
 

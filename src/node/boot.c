@@ -322,8 +322,10 @@ static enum err read_suspect_flag(struct node *node, slot_id slot, struct loaded
     if (err != OK)
         return slot_error(slot, err, "cannot read whether the log is complete", 0, why);
 
-    /* The only voter has no other leader to get an install from, so it would wait forever. It clears the flag, because
-     * the promise file still reveals lost entries. If that file was lost too, the flag must stay. */
+    /* An install comes from another node that leads the slot. If this node is the only voter, there is no such node,
+     * and the amnesia would never end. So the only voter clears the flag. That is safe because the core still compares
+     * the log with the promise file, and so notices if acknowledged entries are missing. If the promise file was lost
+     * too, nothing would notice, so the flag stays. */
     const struct raft_config *config = &loaded->configs[loaded->configs_count - 1].config;
     bool is_only_voter = config->voters_count == 1 && config->voters[0] == node->options.id;
     if (is_suspect && !are_promises_lost && is_only_voter)

@@ -41,8 +41,9 @@ bool checked_allows(struct group *group, struct node_call *call)
 {
     struct group_calls *calls = group->calls;
 
-    /* Two kinds of commands pass at once: one that has already waited here (is_checked), and one that needs no check
-     * because the slot has other voters, if it overtakes no waiting command. */
+    /* A command that has waited here comes back with is_checked set, and passes. If the slot has other voters, a new
+     * command needs no check. It passes too, but only if no earlier command still waits here (is_first), because
+     * commands must keep their order. */
     bool is_first = list_is_empty(&calls->unchecked);
     if (call->priv.is_checked || (is_first && !group_is_only_voter(group)))
         return true;
@@ -78,8 +79,9 @@ static void wait_for_rows(struct group *group, struct node_call *call)
 
 bool checked_has_rows(struct group *group, struct node_call *call, reads_function *read, uint64_t arg)
 {
-    /* A restarted call comes here again, and its rows may have left the cache meanwhile. They may never be there
-     * together, if they are too many or one is damaged. So at some point, let the loop read them itself. */
+    /* After each prefetch the call starts again and comes back here. By then some rows may have left the cache, which
+     * takes another prefetch. That would never end if the rows do not all fit into the cache, or if one is damaged. So
+     * stop after a few rounds, and let the loop read the rows even if it blocks. */
     if (call->priv.fetches >= NODE_PREFETCH_ROUNDS)
         return true;
 
@@ -92,9 +94,10 @@ bool checked_has_rows(struct group *group, struct node_call *call, reads_functio
 
 struct blob *checked_payload(struct group *group, struct node_call *call)
 {
-    /* Both branches set `stripped` to a copy of the command without those payloads, and leave it NULL if there are
-     * none. That may need rows from disk. reads_withhold then starts a prefetch instead. msg_withhold blocks the loop,
-     * and so is used only after the last allowed prefetch. */
+    /* `stripped` becomes a copy of the command without the payloads that must not enter the log. It stays NULL if the
+     * command has no such payload. Finding them may need rows that are not in memory. Normally reads_withhold then
+     * starts a prefetch, and the call comes back here later. After too many such rounds, msg_withhold reads the rows
+     * directly, even though that blocks the loop. */
     struct blob *stripped = NULL;
     if (call->priv.fetches >= NODE_PREFETCH_ROUNDS)
         stripped = msg_withhold(group->node->msg, group->slot, blob_bytes(call->command));

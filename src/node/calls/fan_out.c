@@ -55,8 +55,9 @@ static void add_item(struct fan *fan, const struct node_admin_item *item)
     fan->admin->items[fan->admin->items_count++] = *item;
 }
 
-/* Adds the item of a former replica to the result, if its files may still have the deleted messages, and the result has
- * room. */
+/* For a call that asks whether the delete at the log index delete_index is purged everywhere: adds the answer of a
+ * former replica to the result. The answer is left out if that node's files cannot have the deleted messages any more,
+ * or if the result is full. */
 static void add_former_item(struct fan *fan, struct node_admin_item item)
 {
     raft_index delete_index = fan->call->replicas.delete_index;
@@ -65,8 +66,10 @@ static void add_former_item(struct fan *fan, struct node_admin_item item)
     if (has_purged || has_no_rows || fan->free_items == 0)
         return;
 
-    /* A node that has left the slot will never apply the delete, but it serves no reads of the slot either. So report
-     * the delete as applied there, and only the purge as pending. Do the same if the node has not answered. */
+    /* item.applied tells the client whether reads on that node can still return the deleted messages. A node that has
+     * left the slot never applies the delete, so it would seem to lag forever, although it serves no reads of the slot.
+     * So report the delete as applied there; only the purge is pending. A former replica that has not answered
+     * (unheard) is reported in the same way. */
     if (item.unheard || strcmp(item.skipped_reason, NODE_FORMER_REPLICA) == 0)
         item.applied = delete_index;
 

@@ -24,13 +24,15 @@ static bool is_between_leaders(const struct group *group)
     if (status.leader != 0 && status.leader != group->leader)
         return true; /* a new leader has just been elected */
     if (status.role == RAFT_LEADER)
-        return status.transferring;
+        return status.transferring; /* this node leads, but may be handing over to another */
     if (status.leader != 0 && status.leader != node->options.id)
         return false; /* another node still leads */
 
-    /* There is no leader now. It was lost either just now, so that the copy still has it, or at leader_since_ms. */
+    /* The core knows no leader. If the copy still names one, that leader was lost only a moment ago. */
     if (group->leader != 0)
         return true;
+
+    /* Otherwise it was lost at leader_since_ms, when the copy last changed. 0: this node has not seen a leader yet. */
     return group->leader_since_ms != 0 && node->now_ms - group->leader_since_ms <= NODE_LEADERLESS_MS;
 }
 
@@ -42,6 +44,7 @@ static bool try_to_wait(struct group *group, struct node_call *call)
     assert(call->kind != NODE_CALL_COMMAND || call->priv.stage != WAITER_PROPOSED);
     struct node *node = group->node;
 
+    /* A call may wait several times. Only the first time sets the limit. */
     if (call->priv.wait_until_ms == 0)
         call->priv.wait_until_ms = node->now_ms + NODE_LEADERLESS_MS;
     if (call->priv.is_remote) /* a forwarded call waits on the node that it came from */

@@ -64,6 +64,7 @@ static bool send_to_some_member(struct group *group, struct node_call *call)
     if (leader != 0 && leader != call->priv.avoided && send_read(group, call, leader))
         return true;
 
+    /* group->place lists the nodes to which the slot is assigned. */
     const struct members_place *place = &group->place;
     for (uint8_t i = 0; i < place->count; i++) {
         node_id id = place->ids[i];
@@ -108,7 +109,9 @@ void query_elsewhere(struct group *group, struct node_call *call)
     /* A local read must be answered here, and a call without queries has nothing to send. */
     bool is_forwardable = call->read.consistency != NODE_LOCAL && call->read.queries_count > 0;
 
-    /* The cursors that clients get contain an id of the cluster, its *history*. A new node may not know it yet. */
+    /* Even if another node reads the rows, this node builds the reply to the client. A reply may have a cursor, with
+     * which the client continues to read, and a cursor contains an id of the cluster (node_history). So a new node that
+     * does not know this id yet must refuse the read. */
     bool knows_history = node_history(group->node) != 0;
     if (!is_forwardable || !knows_history) {
         refuse_unready(group, call, ERR_UNREADY, "");
@@ -244,7 +247,7 @@ void query_response(struct group *group, struct node_call *call, const struct ca
     /* The slot has no leader, so other members would fail too. Wait for the next one. */
     if (err == ERR_NO_LEADER) {
         stop_waiting_for_node(node, call);
-        call->priv.avoided = 0;
+        call->priv.avoided = 0; /* the node that was asked may become that leader */
         if (leaderless_wait_to_retry(group, call))
             return;
     }

@@ -68,6 +68,7 @@ static void wait_until_applied(struct group *group, struct node_call *call)
 {
     assert(call->kind == NODE_CALL_READ);
 
+    /* Do not wait on an unreadable replica either: read_end then sends the read to another member. */
     if (!replica_may(group, REPLICA_READ) || is_satisfied(group, call)) {
         read_end(group, call);
         return;
@@ -163,6 +164,7 @@ void read_start(struct group *group, struct node_call *call)
     } else if (!replica_may(group, REPLICA_READ) || prefers_leader(group, call)) {
         query_elsewhere(group, call);
     } else if (call->read.consistency == NODE_LEADER && is_current_leader(group)) {
+        /* The client accepts what the leader has applied, so no read index is needed. */
         set_staleness(group, call);
         call->priv.index = call->read.min_index;
         wait_until_applied(group, call);
@@ -199,7 +201,7 @@ static void request_read_index(struct group *group)
         struct list *item = list_first(&group->calls->reads_new);
         struct node_call *call = WAITER_OF(item);
         if (err != OK) {
-            read_index_refused(group, call, err);
+            read_index_refused(group, call, err); /* removes the call from reads_new */
             continue;
         }
 

@@ -27,8 +27,10 @@ static enum err propose(struct group *group, struct blob *payload, struct raft_p
     struct raft_entry entry = {.kind = RAFT_ENTRY_DATA, .size_bytes = payload->len, .payload = payload};
     enum err err = raft_propose(group->raft, &entry, 1, ret_pos);
     if (err == OK) {
-        /* These two commands erase names of users or channels. Background work (upkeep/sender_sweep.c) reads such
-         * names, and later puts them into a command. This index tells it that what it has read may be erased since. */
+        /* These two commands erase names of users or channels. A background task (upkeep/sender_sweep.c) reads such
+         * names from the store, and later proposes a command that contains them. If an erasure came in between, that
+         * command would put an erased name back into the log. So record the index of the erasure. The task reads the
+         * names again if it has read them before that index was applied. */
         uint8_t kind = command_kind_of(blob_bytes(payload));
         if (kind == COMMAND_DELETE_JOB || kind == COMMAND_FORGET)
             group->last_name_removal = ret_pos->index;
@@ -124,8 +126,9 @@ static void propose_call(struct group *group, struct node_call *call)
         return;
     }
 
-    /* Some payloads must not reach the log, such as those of blocked users. A restarted leader knows all blocks and
-     * deletes again only when it has applied its old log. */
+    /* A user can be blocked from writing, and the payloads of that user's messages must then not even reach the log.
+     * checked_payload, below, removes such payloads from an append, but it knows only the blocks and deletes that are
+     * applied. So after a restart, appends wait until the old log is applied. */
     if (is_replaying_log(group) && command_kind_of(blob_bytes(call->command)) == COMMAND_APPEND) {
         route_postpone(group, call, ERR_BUSY, "the leader has just started, and is still applying its log");
         return;

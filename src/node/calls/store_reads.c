@@ -33,6 +33,7 @@ static enum err check_read(struct node *node, uint32_t slot, enum err err, struc
     if (err == ERR_CORRUPT)
         damage_found(node, slot);
 
+    /* A slot that does not exist has no replica to check, and no other error may hide a failed disk. */
     if (slot >= node->groups_count || err == ERR_DISK_FAILED)
         return err;
 
@@ -137,8 +138,8 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
 
     enum err err = msg_ask(node->msg, &completed, arena, ret, why);
 
-    /* If the caller has forbidden disk reads (node_try_ask), rows that are not in memory were skipped. They are not
-     * damaged, whatever the answer says. */
+    /* node_try_ask calls this function with disk reads forbidden. The read of a row that is not in memory then fails,
+     * and the answer may list that row as damaged although it is intact. So discard the answer. */
     if (store_would_have_waited()) {
         *ret = (struct msg_answer){.err = ERR_WOULD_WAIT};
         return why_set(why, ERR_WOULD_WAIT, "%s", err_sentence(ERR_WOULD_WAIT));

@@ -52,7 +52,8 @@ static enum err check_call(const struct node *node, struct node_call *call, stru
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return refuse(call, ERR_STOPPING, NULL, why);
 
-    /* A node that the cluster does not accept refuses all calls, except those that can end this state. */
+    /* The cluster may have rejected this node, for example because its data directory is new (ERR_NEW_DIRECTORY). The
+     * node then refuses all calls, except those that can end this state. */
     enum err err = node_rejection(node);
     if (err == ERR_NEW_DIRECTORY && call->kind == NODE_CALL_ANNOUNCE)
         return OK; /* the announced member table may make this node a new member */

@@ -580,9 +580,13 @@ static void handle_rows_result(struct group *group, struct sink_op *op)
         STAT_ADD(group->node, refused_chunks_total, 1);
         log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node", "cannot write a chunk: fetching it again",
                   "slot=%u error=%s detail=%s", group->slot, err_slug(op->err), LOG_QUOTED(op->why.text));
+
+        /* The install cannot finish without this chunk. So forget the sender's END chunk, if it has arrived; the sender
+         * repeats it after the rows. */
         receiver->has_end = false;
 
-        /* Go back to the failed chunk, unless later ones still wait for the disk thread. receiver_tick fetches it. */
+        /* Expect the failed chunk as the next one, unless later chunks still wait for the disk thread. No FETCH is sent
+         * here: receiver_tick sends it when it sees that the install makes no progress. */
         if (receiver->pending_ops == 0)
             receiver->next_to_receive = receiver->next_to_write;
 
@@ -675,9 +679,10 @@ static void sink_op_done(struct disk_task *task)
 
 /* ---- the end of an install ------------------------------------------------------------------- */
 
-/* Makes the install's Raft configuration (the slot's members) the oldest stored one, by adding to `batch`. Each
- * configuration is stored under its log index, and group->config_rows lists these indexes in ascending order.
- * keeps_log: the log entries after the install's target stay, and so must their configurations. */
+/* Adds to `batch` the Raft configuration (the slot's members) that came with the install, and the removal of the stored
+ * configurations that it replaces. Normally it replaces all. With keeps_log, the log entries after the install's target
+ * stay, and so do the configurations among them. Each configuration is stored under its log index. Also updates
+ * group->config_rows, which lists these indexes in ascending order. */
 static void receiver_put_configs(struct group *group, struct store_batch *batch, bool keeps_log)
 {
     const struct raft_install *install = &catchup_of(group)->receiver.install;
@@ -698,8 +703,8 @@ static void receiver_put_configs(struct group *group, struct store_batch *batch,
     store_put_config(batch, group->slot, install->config_pos.index, install->config_pos.term, buf_bytes(&encoded));
     buf_done(&encoded);
 
-    /* Insert the new index at the front of config_rows. */
-    group_add_config_row(group, 0); /* grows the array by one element */
+    /* The install's configuration is older than those that stay, so its index goes to the front of config_rows. */
+    group_add_config_row(group, 0); /* appends a placeholder, only to grow the array */
     memmove(group->config_rows + 1, group->config_rows, kept_count * sizeof(raft_index));
     group->config_rows[0] = install->config_pos.index;
 }

@@ -379,6 +379,7 @@ static bool session_offer(struct session *session)
     session->install.target =
         (struct raft_pos){.term = session->info.applied_term, .index = session->info.applied_index};
 
+    /* An offer needs a target, so at least one entry must be applied, and the Raft configuration at that target. */
     struct why why = {0};
     if (session->info.applied_index == 0 || load_target_config(session, &why) != OK) {
         log_error("node", "cannot offer a catch-up", "slot=%u detail=%s", group->slot, LOG_QUOTED(why.text));
@@ -502,6 +503,7 @@ static void queue_need(struct group *group, const struct raft_need *need)
             return;
     }
 
+    /* If the queue is full, drop the need. The core repeats it. */
     if (catchup->waiting_count < NODE_CATCHUP_NEEDS_MAX) {
         catchup->waiting[catchup->waiting_count++] =
             (struct waiting_need){.slot = group->slot, .term = raft_current_term(group->raft), .need = *need};
@@ -690,8 +692,9 @@ static bool link_is_sending(const struct session *session)
  * cursor if the peer asks for a chunk again, or for one that this session has not reached. */
 static void session_fetch(struct session *session, const struct chunk_fetch *fetch)
 {
-    /* The peer repeats a FETCH when a chunk has not arrived. After a broken link, any FETCH counts as a repeat, because
-     * chunks may have been lost. */
+    /* Normally each FETCH has a higher number than the one before: after writing chunk 4, the peer asks for 5. If it
+     * asks for 5 again, that chunk has not arrived. After a broken link, any FETCH counts as such a repeat, because the
+     * chunks that were under way may be lost. */
     bool is_repeat = session->was_fetched && (fetch->number <= session->last_fetched_chunk || session->has_lost_link);
     bool is_in_transit = is_repeat && !session->has_lost_link && link_is_sending(session);
 
@@ -711,8 +714,10 @@ static void session_fetch(struct session *session, const struct chunk_fetch *fet
         return;
     }
 
-    /* Normally the session just continues. It moves to the peer's position after a repeat, or if the peer is further
-     * on: it asks for a later chunk, or already has a cursor although the session is at its start. */
+    /* Normally the session is ahead of the peer and just continues: the peer asks for chunk 5 while 5 and 6 are under
+     * way, and the session reads 7. It jumps to the peer's position in three cases: a chunk was lost (is_repeat), the
+     * peer asks for a chunk that the session has not reached (is_ahead), or the session has sent nothing yet and the
+     * peer's cursor shows that it already has some rows (starts_at_cursor). */
     bool is_ahead = fetch->number > session->next_chunk;
     bool starts_at_cursor = session->next_chunk == 0 && fetch->cursor.len != 0;
     if (is_repeat || is_ahead || starts_at_cursor) {
