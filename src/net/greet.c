@@ -431,14 +431,19 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
     if (err != OK)
         return err;
 
-    /* The sender must be of this cluster, have the right ids, and be the very peer that this node connected to. */
+    /* The sender must not belong to another cluster, and both sides must agree on their ids. */
     err = check_cluster_identity(net, hello, why);
     if (err == OK && has_ids)
         err = check_ids(net, hello, peer, why);
-    if (err == OK && expected != NULL && peer != expected)
-        err = refuse_id(net, hello->name, peer != NULL ? peer->id : hello->node, expected->id, why);
     if (err != OK)
         return err;
+
+    /* If this node made the connection, the sender has the expected name (check_compatible). It may still be the wrong
+     * peer: a member and its replacement can share a name, and differ only in their ids. */
+    if (expected != NULL && peer != expected) {
+        node_id sender_id = peer != NULL ? peer->id : hello->node;
+        return refuse_id(net, hello->name, sender_id, expected->id, why);
+    }
 
     if (peer == NULL) {
         err = admit_non_member(net, hello, ret_peer, why);

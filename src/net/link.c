@@ -499,20 +499,21 @@ void net_link_pump(struct net_link *link, struct net_sendq *sendq)
     if (link->state != NET_LINK_OPEN || link->is_closed)
         return;
 
-    /* Write directly to the socket while it takes everything. If the bufferevent has data, new frames must go behind
-     * it. */
+    /* Write directly to the socket, for as long as the queue has frames and the socket takes them all. */
     struct evbuffer *output = bufferevent_get_output(link->bev);
     for (unsigned round = 0; round < WRITE_ROUNDS_MAX; round++) {
-        bool is_direct = evbuffer_get_length(output) == 0;
-        size_t moved_bytes = pump_into(link, sendq, is_direct ? link->direct_output : output);
-        if (moved_bytes == 0 || !is_direct)
+        if (evbuffer_get_length(output) > 0)
+            break;
+        size_t moved_bytes = pump_into(link, sendq, link->direct_output);
+        if (moved_bytes == 0)
             return;
         bool has_taken_all = write_direct_output(link);
         if (!has_taken_all)
             return;
     }
 
-    /* The socket could take more, but leave the rest to the event loop, so that other links are not starved. */
+    /* Either older data waits in the output buffer, and new frames must go behind it. Or this link has used up its
+     * rounds, and must not starve the others. In both cases fill the output buffer, which libevent writes later. */
     (void)pump_into(link, sendq, output);
 }
 
@@ -565,11 +566,13 @@ bool net_link_is_drained(const struct net_link *link)
 /* Closes an open link that has been silent for too long, and otherwise sends a ping if one is due. */
 static void check_open_link(struct net_link *link, uint64_t now_ms)
 {
-    /* A long transfer delays the pings and so their replies. Progress in writing a full buffer therefore counts as a
-     * sign of life. */
+    /* During a long transfer, pings wait behind the data, so no pong arrives although the peer is alive. But if data
+     * waits in the output buffer, the socket is full, and takes more only when the peer receives some. So such progress
+     * counts as hearing from the peer. */
     size_t waiting_bytes = net_link_waiting_bytes(link);
     uint64_t written_bytes = link->given_bytes - waiting_bytes;
-    if (waiting_bytes > 0 && written_bytes > link->written_bytes)
+    bool has_written_since_last_check = written_bytes > link->written_bytes;
+    if (waiting_bytes > 0 && has_written_since_last_check)
         link->heard_ms = now_ms;
     link->written_bytes = written_bytes;
 

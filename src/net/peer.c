@@ -250,8 +250,8 @@ static void outlet_handle_refusal(struct net_outlet *outlet, const struct hello_
     /* Decide what follows when the link has closed: the next address, or, with is_refused, a wait. If the peer itself
      * has refused, its other addresses would not help. But another node may have taken over this address, and then the
      * peer may be at the next one. */
-    bool is_from_peer = strcmp(reply->hello.name, outlet->peer->name) == 0;
-    outlet->is_refused = is_from_peer || !outlet_find_next_address(outlet);
+    bool has_expected_name = strcmp(reply->hello.name, outlet->peer->name) == 0;
+    outlet->is_refused = has_expected_name || !outlet_find_next_address(outlet);
     outlet->backoff_ms = NET_BACKOFF_MAX_MS;
 
     /* The owner believes a refusal that is reported with is_by_peer, even if it says that this node was removed from

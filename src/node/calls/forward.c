@@ -131,6 +131,26 @@ void forward_end(struct node *node, enum node_call_kind kind)
     }
 }
 
+/* Ends a forwarded call with the result or the error text in `response`. err takes the place of response->err. */
+static void finish_with_response(struct node *node, struct node_call *call, const struct call_response *response,
+                                 enum err err)
+{
+    call->served_by = response->served_by;
+    call->applied_index = response->applied_index;
+    if (err == OK && call->kind == NODE_CALL_TRANSFER)
+        call->transfer.to = response->leader; /* the new leader */
+    if (err == OK && !admin_decode_result(response->result, call))
+        err = ERR_OUTCOME_UNKNOWN; /* carried out, but the result cannot be decoded */
+
+    /* The text of the error in the response has no terminating NUL. */
+    char text[256];
+    size_t len = response->text.len < sizeof(text) ? response->text.len : sizeof(text) - 1;
+    if (len > 0)
+        memcpy(text, response->text.data, len);
+    text[len] = 0;
+    waiter_finish(node, call, err, len == 0 ? NULL : text);
+}
+
 void node_receive_response(struct node *node, node_id from, const struct call_response *response)
 {
     ASSERT_THREAD(&node->loop);
@@ -170,21 +190,7 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
     if (is_for_leader && starts_or_stops)
         err = ERR_NO_LEADER; /* the client must not think that this node is starting or stopping */
 
-    /* The response is final: end the call with its result. */
-    call->served_by = response->served_by;
-    call->applied_index = response->applied_index;
-    if (err == OK && call->kind == NODE_CALL_TRANSFER)
-        call->transfer.to = response->leader; /* the new leader */
-    if (err == OK && !admin_decode_result(response->result, call))
-        err = ERR_OUTCOME_UNKNOWN; /* carried out, but the result cannot be decoded */
-
-    /* The text of the error in the response has no terminating NUL. */
-    char text[256];
-    size_t len = response->text.len < sizeof(text) ? response->text.len : sizeof(text) - 1;
-    if (len > 0)
-        memcpy(text, response->text.data, len);
-    text[len] = 0;
-    waiter_finish(node, call, err, len == 0 ? NULL : text);
+    finish_with_response(node, call, response, err);
 }
 
 /* ---- requests from other nodes --------------------------------------------------------------- */

@@ -164,10 +164,14 @@ void query_leader_changed(struct group *group, struct node_call *call)
     struct node *node = group->node;
     node_id leader = group_route(group);
 
-    /* Ask the new leader only if another of the QUERY_HOPS_MAX hops remains after that, in case the new leader
-     * fails. */
-    if (leader == 0 || leader == call->priv.forwarded_to || call->priv.hops >= QUERY_HOPS_MAX - 1)
-        return; /* the node that was asked may still answer */
+    if (leader == 0 || leader == call->priv.forwarded_to)
+        return;
+
+    /* A read is sent at most QUERY_HOPS_MAX times. The node that was asked may still answer, so do not spend the last
+     * hop here. Keep it for the case that a node fails. */
+    bool has_spare_hop = call->priv.hops < QUERY_HOPS_MAX - 1;
+    if (!has_spare_hop)
+        return;
 
     node_id old_target = call->priv.forwarded_to;
     stop_waiting_for_node(node, call);

@@ -35,10 +35,13 @@ void read_publish_current(struct node *node)
         if (status.stale_ticks >= limit_ms / tick_ms)
             continue;
 
-        /* The replica stays current for the rest of the limit. node_is_current compares with a clock that also advances
-         * while the machine is suspended, so convert to that clock. */
+        /* For example, with a limit of 5 s, a replica that was up to date 2 s ago stays current for 3 s more. */
+        uint64_t remaining_ms = limit_ms - status.stale_ticks * tick_ms;
+
+        /* A replica also grows stale while the machine is suspended, but now_ms stands still then. So current_until_ms
+         * uses the time since boot, which includes suspensions. */
         uint64_t boot_now_ms = node->now_ms + node->suspended_ms;
-        atomic_store(&group->current_until_ms, boot_now_ms + limit_ms - status.stale_ticks * tick_ms);
+        atomic_store(&group->current_until_ms, boot_now_ms + remaining_ms);
     }
 }
 

@@ -90,22 +90,21 @@ static bool is_replaying_log(const struct group *group)
     return group->last_at_start > 0 && group->applied <= group->last_at_start;
 }
 
-/* Proposes the command of a call on the leader, or else refuses the call or makes it wait. */
-static void propose_call(struct group *group, struct node_call *call)
+/* Refuses the call if this leader lacks the memory or disk space for its command, or if the slot's rows cannot be
+ * trusted. Returns true if it has ended the call. */
+static bool refuse_if_unable(struct group *group, struct node_call *call)
 {
-    assert(group->role == RAFT_LEADER);
-    assert(call->command != NULL && call->priv.stage != WAITER_PROPOSED);
     struct node *node = group->node;
 
     /* open_bytes is the size of the commands of all open calls. Check the core's backlog too: a call that has timed
      * out no longer counts in open_bytes, but its entry stays in memory until it is applied. */
     if (node->calls->open_bytes > OPEN_BYTES_FACTOR * node->options.buffer_bytes || raft_has_backlog(group->raft)) {
         waiter_finish(node, call, ERR_BUSY, "too many bytes of commands are waiting to be applied");
-        return;
+        return true;
     }
     if (msg_lacks_memory_for(node->msg, blob_bytes(call->command))) {
         waiter_finish(node, call, ERR_BUSY, "the users of the running jobs take too much memory: retry later");
-        return;
+        return true;
     }
 
     /* Only the leader refuses for lack of space. A follower with a full disk still forwards appends, because the
@@ -114,17 +113,29 @@ static void propose_call(struct group *group, struct node_call *call)
         struct why why;
         space_explain(group, &why);
         waiter_finish(node, call, ERR_DISK_FULL, why.text);
-        return;
+        return true;
     }
 
     if (group->is_undecided && command_stores(command_kind_of(blob_bytes(call->command)))) {
         waiter_finish(node, call, ERR_UNREADY, "the replicas of this slot differ and no state has a majority");
-        return;
+        return true;
     }
     if (replica_is_halted(group)) { /* a halted replica leads only if there is no other voter */
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
-        return;
+        return true;
     }
+    return false;
+}
+
+/* Proposes the command of a call on the leader, or else refuses the call or makes it wait. */
+static void propose_call(struct group *group, struct node_call *call)
+{
+    assert(group->role == RAFT_LEADER);
+    assert(call->command != NULL && call->priv.stage != WAITER_PROPOSED);
+    struct node *node = group->node;
+
+    if (refuse_if_unable(group, call))
+        return;
 
     /* A user can be blocked from writing, and the payloads of that user's messages must then not even reach the log.
      * checked_payload, below, removes such payloads from an append, but it knows only the blocks and deletes that are

@@ -114,14 +114,14 @@ uint64_t node_history(const struct node *node)
     return atomic_load(&node->history);
 }
 
-enum err node_ask(struct node *node, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
-                  struct why *why)
+/* Returns a copy of the query with the fields that depend on the state of this node. */
+static struct msg_query complete_query(struct node *node, const struct msg_query *query, uint32_t slot)
 {
-    uint32_t slot = query_slot(node, query);
-
-    /* Complete a copy of the query with what only the node knows. The flags lists_damaged and takes_damaged allow an
-     * answer despite damaged rows. That is only for the slot's only copy, since another member may have them intact. */
     struct msg_query completed = *query;
+
+    /* A read normally fails at a damaged row, and the client then asks another node, which may have the row intact.
+     * With lists_damaged or takes_damaged, the read returns what is readable instead. Allow that only if no other node
+     * has a copy of the slot. For a page of messages, the caller must also have asked for it. */
     bool has_only_copy = slot < node->groups_count && group_has_only_copy(&node->groups[slot]);
     if (query->kind == MSG_QUERY_PAGE)
         completed.page.lists_damaged &= has_only_copy;
@@ -135,7 +135,15 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
         completed.rules.now_ms = node_time_ms(node);
     else if (query->kind == MSG_QUERY_DELETE_JOBS)
         completed.jobs.recent = query_recent_proofs(node);
+    return completed;
+}
 
+enum err node_ask(struct node *node, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
+                  struct why *why)
+{
+    uint32_t slot = query_slot(node, query);
+
+    struct msg_query completed = complete_query(node, query, slot);
     enum err err = msg_ask(node->msg, &completed, arena, ret, why);
 
     /* node_try_ask calls this function with disk reads forbidden. The read of a row that is not in memory then fails,

@@ -47,26 +47,15 @@ static void set_error_text(const struct node *node, struct node_call *call, enum
         (void)why_set(&call->why, err, "%s", text);
 }
 
-void waiter_finish(struct node *node, struct node_call *call, enum err err, const char *text)
+/* Removes an ending call from the deadlines, from the list of its stage, and from all counts of open calls. Releases
+ * its command. */
+static void stop_tracking(struct node *node, struct node_call *call)
 {
     struct calls *calls = node->calls;
     assert(calls->open_count > 0);
     assert(call->command == NULL || calls->open_bytes >= call->command->len);
     assert(call->priv.stage != WAITER_LEADERLESS || calls->leaderless_count > 0);
 
-    /* A node that has just failed must not report a success. */
-    if (node->is_failed && err == OK) {
-        err = ERR_OUTCOME_UNKNOWN;
-        text = "this node has failed and is about to stop";
-    }
-
-    /* A local read needs a leader only if the replica may be out of date. So report that as the cause. */
-    if (err == ERR_NO_LEADER && call->kind == NODE_CALL_READ && call->read.consistency == NODE_LOCAL) {
-        err = ERR_TOO_STALE;
-        text = "this node's replica may have missed deletes, and it reaches no leader: ask another node";
-    }
-
-    /* Remove the call from all that tracks it: the deadlines, the list of its stage, and the counts. */
     heap_remove(&calls->deadlines, &call->priv.deadline);
     list_remove(&call->priv.link);
     if (call->priv.stage == WAITER_FORWARDED)
@@ -83,22 +72,46 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
     }
     admission_note_latency(node, call);
     admission_release(node, call);
+}
 
-    /* Fill in the results. A node without a replica of the slot knows the leader only from other nodes
-     * (group_route). */
+/* Sets the fields that on_done reads: the error, the node that has served the call, and the slot's leader. */
+static void set_outcome(struct node *node, struct node_call *call, enum err err, const char *text)
+{
     const struct group *group = &node->groups[call->slot];
     call->err = err;
     if (err != OK || call->served_by == 0) { /* otherwise the response of another node has set both fields */
         call->served_by = node->options.id;
         call->applied_index = group->applied;
     }
+
+    /* A node that holds a replica of the slot knows the leader from Raft. Any other node knows only what other nodes
+     * have told it (group_route). */
     call->leader = atomic_load(&group->holds) ? group->leader : group_route(group);
     if (err == OK && call->kind == NODE_CALL_TRANSFER && call->transfer.to != 0)
         call->leader = call->transfer.to; /* this node's core may not know the new leader yet */
+
     if (err != OK) {
         node_call_free_result(call);
         set_error_text(node, call, err, text);
     }
+}
+
+void waiter_finish(struct node *node, struct node_call *call, enum err err, const char *text)
+{
+    /* A node that has just failed must not report a success. */
+    if (node->is_failed && err == OK) {
+        err = ERR_OUTCOME_UNKNOWN;
+        text = "this node has failed and is about to stop";
+    }
+
+    /* A local read needs a leader only if the replica may be out of date. So report that as the cause. */
+    if (err == ERR_NO_LEADER && call->kind == NODE_CALL_READ && call->read.consistency == NODE_LOCAL) {
+        err = ERR_TOO_STALE;
+        text = "this node's replica may have missed deletes, and it reaches no leader: ask another node";
+    }
+
+    stop_tracking(node, call);
+    set_outcome(node, call, err, text);
 
     /* Count failures for the metrics. ANNOUNCE and GONE are left out, because no client makes these calls. */
     if (err == ERR_OUTCOME_UNKNOWN && call->kind != NODE_CALL_ANNOUNCE && call->kind != NODE_CALL_GONE)
