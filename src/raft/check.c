@@ -40,6 +40,7 @@ static void check_indexes(const struct raft *raft)
 
     assert(raft->durable_seq <= raft->seq);
     assert(raft->hard_seq <= raft->seq);
+    /* No entry is from a later term than the node's own, unless the node has lost state. */
     assert(raft_log_term(&raft->log, raft->log.last) <= raft->term || raft->log.last == 0 || raft->amnesia);
 }
 
@@ -50,6 +51,7 @@ static void check_configs(const struct raft *raft)
     for (uint32_t i = 0; i < raft->configs_count; i++) {
         const struct raft_config_at *at = &raft->configs[i];
 
+        /* The first configuration is the one in effect at the base, so its entry is not in the log. */
         if (i > 0) {
             assert(at->pos.index > raft->configs[i - 1].pos.index);
             assert(at->pos.index > raft->log.base.index);

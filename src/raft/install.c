@@ -33,10 +33,12 @@ void install_list_needs(struct raft *raft)
         if (!p->needs_install || p->offered || raft->tick < p->retry_tick)
             continue;
 
-        /* A delta starts at the peer's applied index. That index is unknown until the peer's first reply, which sets
-         * p->boot. And while the peer is still applying its own log, waiting makes the delta smaller. */
+        /* A delta has the rows that have changed since the peer's applied index. So wait until the peer has reported
+         * that index: p->boot, its start counter, is 0 until its first reply. */
         if (p->boot == 0)
             continue;
+
+        /* If the peer is still applying its own log, waiting makes the delta smaller. */
         if (p->is_applying && !p->ordered)
             continue;
 
@@ -93,7 +95,7 @@ void install_succeed(struct raft *raft, struct progress *p, raft_index target_in
 
     p->match = target_index;
     p->next = target_index + 1;
-    p->match_boot = p->boot;
+    p->match_boot = p->boot; /* the peer's current process has confirmed `match` */
     end_install(p);
 
     raft->replicate_wanted = true;

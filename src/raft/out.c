@@ -196,8 +196,9 @@ static raft_index apply_limit(const struct raft *raft)
     if (raft->installing || raft->suspect || limit <= raft->handed)
         return raft->handed;
 
-    /* Hand out nothing if even the next entry would take the driver beyond apply_max_bytes. An idle driver is exempt,
-     * or an entry above that size would never be applied. hand_out_entries cuts the range to the bytes that fit. */
+    /* The entries that are handed out and not yet applied may have apply_max_bytes in all. Hand out nothing if even the
+     * next entry would exceed that. But if the driver has no entries to apply, it always gets one: otherwise an entry
+     * larger than the limit would never be applied. */
     uint64_t applying_bytes = raft_log_bytes(&raft->log, raft->applied, raft->handed);
     uint64_t next_entry_bytes = raft_log_bytes(&raft->log, raft->handed, raft->handed + 1);
     if (raft->handed > raft->applied && applying_bytes + next_entry_bytes > raft->options.apply_max_bytes)

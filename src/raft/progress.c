@@ -114,8 +114,9 @@ bool progress_refuse(struct progress *p, raft_index refused_index, raft_index hi
         if (refused_index <= p->match)
             return false; /* the peer has acknowledged that entry since */
 
-        /* Normally repeat everything after match. If those entries are compacted, that would take an install. The
-         * hint may show that the peer has more than it has acknowledged, so try there first. */
+        /* Normally repeat everything after match. If those entries are compacted, that would take an install. But the
+         * peer may have more entries than it has acknowledged. For example, with match 10, base 20 and hint 25, a probe
+         * after entry 25 can avoid the install. */
         p->next = p->match + 1;
         bool is_next_compacted = p->match < base;
         if (is_next_compacted && hint > p->match && hint < refused_index)
@@ -127,8 +128,8 @@ bool progress_refuse(struct progress *p, raft_index refused_index, raft_index hi
     if (p->state != RAFT_PROBE || refused_index != p->next - 1)
         return false; /* not a reply to the last probe */
 
-    /* Continue after the hint, but go back by at least one entry, and never to entries that the peer has
-     * acknowledged. */
+    /* The last probe was refused. Let the next one follow the hint. It must begin at least one entry earlier than the
+     * refused one, but after the entries that the peer has acknowledged. */
     raft_index old_next = p->next;
     raft_index before_refused = refused_index > 0 ? refused_index - 1 : 0;
     raft_index next = MIN(hint, before_refused) + 1;

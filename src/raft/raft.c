@@ -97,13 +97,17 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
     raft->may_lead = RAFT_LEAD_YES;
     raft->disk_free_mb = UINT32_MAX; /* plenty, until the driver reports the real value */
 
-    /* Restore the state on disk. The applied index can be beyond the log only during an install, or after damage. */
+    /* Load the state that was on disk. */
     raft->term = boot->term;
     raft->vote = boot->vote;
     raft_log_init(&raft->log, boot);
+
+    /* During an install, or after damage, the stored applied index can be beyond the end of the log. Use the end of
+     * the log then: raft_log_init has put log.floor there. */
     bool is_applied_beyond_log = boot->applied > boot->last;
     raft->applied = is_applied_beyond_log ? raft->log.floor : boot->applied;
     raft->handed = raft->applied;
+
     /* The entries up to log.floor (those compacted or applied) are committed, even if the stored commit index is
      * lower (R8). */
     raft->commit = MIN(boot->commit, boot->last);
@@ -317,7 +321,8 @@ static bool adopt_term(struct raft *raft, const struct raft_packet *packet)
     if (packet->kind == RAFT_PREVOTE_REPLY && !(packet->flags & RAFT_REFUSED))
         return true;
 
-    /* The packet has a higher term, so this node becomes a follower (thesis 3.3). */
+    /* The packet has a higher term, so this node becomes a follower (thesis 3.3). The sender of a TAKE_OVER is giving
+     * up its leadership, and is not recorded as the leader. */
     bool sender_leads = is_leader_only(packet->kind) && packet->kind != RAFT_TAKE_OVER;
     state_become_follower(raft, packet->term, sender_leads ? packet->from : 0);
     return true;

@@ -132,7 +132,8 @@ static enum err queue_read(struct raft *raft, struct read_wait wait)
     return OK;
 }
 
-/* On a follower, asks the leader for a read index. */
+/* On a follower, asks the leader for the log index that must be applied before the read `tag` is served. Returns
+ * ERR_BUSY if too many reads wait for an answer. */
 static enum err forward_read(struct raft *raft, uint64_t tag)
 {
     struct raft_reads *reads = &raft->reads;

@@ -66,7 +66,8 @@ static void acknowledge(struct raft *raft, const struct raft_packet *request, ra
     reply->wait_seq = out_ticket_of(raft, index);
 }
 
-/* Refuses an APPEND. hint is the last entry at which this log can match the leader's. */
+/* Refuses an APPEND. hint is the last entry at which this log can match the leader's. The reply's field `commit` does
+ * not have the commit index: it tells the leader how far this node is about to apply its log. */
 static void refuse_append(struct raft *raft, const struct raft_packet *request, struct raft_pos hint)
 {
     struct raft_packet *reply = out_reply(raft, RAFT_APPEND_REPLY, request);
@@ -230,8 +231,9 @@ enum err recv_heartbeat(struct raft *raft, const struct raft_packet *packet)
         state_hear_commit(raft, packet);
     }
 
-    /* Each node sends its own clock (`tick`) and repeats that of the other (`echo`). From the echo, the receiver
-     * learns how old the packet can be. */
+    /* The reply repeats the time at which the leader sent the heartbeat (`echo`), which proves to the leader that it
+     * still led then. It also has this node's time (`tick`). The next heartbeat repeats that, and so shows this node
+     * how old its commit index can be. */
     struct raft_packet *reply = out_reply(raft, RAFT_HEARTBEAT_REPLY, packet);
     reply->commit = last_to_apply(raft);
     reply->tick = raft->tick;
@@ -249,10 +251,15 @@ static void note_peer_start(struct raft *raft, struct progress *p, const struct 
 
     bool restarted = p->boot != 0; /* 0: this leader has had no reply from the peer before */
     p->boot = packet->from_boot;
-    p->accepted = false; /* the peer may have lost its record of the install: offer it again */
-    p->settled = 0;      /* an install that the new process reports is unfinished, even if it had succeeded */
     p->applied = packet->applied;
     p->peer_tick = 0; /* the peer's clock restarts with its process */
+
+    /* The new process may not know of an install that the old one accepted, so the leader must repeat its offer. */
+    p->accepted = false;
+
+    /* `settled` names the last successful install, so that late replies which report it as running are ignored. A
+     * report from the new process cannot be such a late reply. */
+    p->settled = 0;
 
     if (restarted && (p->state == RAFT_REPLICATE || p->state == RAFT_PROBE)) {
         /* Normally resume after match. If the entries there are compacted, that would take an install. Then leave
@@ -264,18 +271,21 @@ static void note_peer_start(struct raft *raft, struct progress *p, const struct 
     }
 }
 
-/* Handles a reply in which the peer reports no install. Only a reply to a heartbeat changes the leader's plans. */
+/* On the leader, handles a reply which shows that no install is running on the peer. Clears p->marker, the id of the
+ * peer's unfinished install. If the reply is to a heartbeat, also corrects plans that assume such an install. */
 static void note_no_install(struct raft *raft, struct progress *p, const struct raft_packet *packet)
 {
     p->marker = 0;
     if (packet->kind != RAFT_HEARTBEAT_REPLY)
         return;
 
-    /* If an install is on offer, the reply that ended it may be lost. This makes the leader repeat the offer. */
+    /* If the peer had accepted an install, that install has ended, and the reply with the result may be lost. Count the
+     * offer as unanswered: the leader then repeats it, and the peer replies again. */
     p->accepted = false;
 
-    /* The leader also plans an install when the peer reports an unfinished one. That one has ended now. So go
-     * back to sending entries if the log has them, unless a full install is required (`ordered`). */
+    /* The leader may have planned an install (needs_install) only because the peer was in the middle of one, and so
+     * accepted no entries. That reason is gone. Go back to sending entries, unless the next one is compacted, or the
+     * peer must get a full install anyway (`ordered`). */
     bool has_next_entry = p->next - 1 >= raft->log.base.index;
     if (p->needs_install && !p->ordered && has_next_entry) {
         p->needs_install = false;
@@ -373,7 +383,8 @@ static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
 {
     bool match_grew = progress_ack(p, index);
 
-    /* Record which process of the peer has confirmed `match`, so that handle_refusal can detect lost entries. */
+    /* Note which process of the peer has confirmed `match`. If a later process refuses that entry, the peer has lost
+     * entries in the restart. */
     if (index >= p->match)
         p->match_boot = p->boot;
 

@@ -93,11 +93,13 @@ static void accept_offer(struct raft *raft, const struct raft_packet *packet)
     struct outbox *out = &raft->out[raft->filling];
     raft->installing = true;
     raft->install = packet->install;
-    raft->install_is_reported = true;
+
+    /* Remember the offer, to recognize late copies of it and of earlier offers. */
     raft->install_last_term = raft->term;
     raft->install_last_session = packet->install.session;
 
     /* The next update, whose ticket is raft->seq + 1, makes the driver store the marker and fetch the rows. */
+    raft->install_is_reported = true;
     out->install_in = true;
     out->install = packet->install;
 
@@ -145,9 +147,12 @@ enum err recv_install(struct raft *raft, const struct raft_packet *packet)
         return OK;
     }
 
-    /* A log that has the target needs no install, unless one is unfinished or ordered, or the replica is damaged. */
+    /* An offer is late if this node has already accepted it, or a newer one of the same leader. It must not start an
+     * install, even if it is marked as ordered. */
     bool is_late = raft->install_last_term == raft->term && offer->session <= raft->install_last_session;
     bool is_ordered = (packet->flags & RAFT_ORDERED) && !is_late;
+
+    /* A log that has the target needs no install, unless one is unfinished or ordered, or the replica is damaged. */
     bool needs_rows = raft->installing || raft->suspect || raft->quarantined || is_ordered;
     if (!needs_rows && has_target(raft, offer->target)) {
         ack_target(raft, packet);
@@ -182,6 +187,9 @@ static void finish_install(struct raft *raft)
     out->install = raft->install;
 
     raft->applied = raft->handed = target.index; /* `handed`: the last entry given to the driver to apply */
+
+    /* The target is committed, and so equals the leader's entry. Neither index may point beyond the log, which the
+     * install may have emptied. So restore the order target <= commit <= verified <= log.last. */
     if (raft->commit < target.index)
         raft->commit = target.index;
     if (raft->commit > raft->log.last) /* only with a damaged log */
@@ -236,7 +244,9 @@ enum err recv_install_reply(struct raft *raft, const struct raft_packet *packet)
             p->ordered = true;
         install_fail(raft, p);
 
-        /* A refusal carries the peer's commit index, which may be higher than this leader's; see refuse_offer. */
+        /* A new leader may not know yet how far the log is committed, and so offer a target that is too old for the
+         * peer. The refusal carries the peer's commit index. Adopt it, so that the next offer can have a later
+         * target. */
         state_set_commit(raft, MIN(packet->commit, raft->log.last));
         return OK;
     }

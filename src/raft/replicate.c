@@ -190,8 +190,10 @@ static void stream_entries(struct raft *raft, struct progress *p)
 
     if (p->sent_commit >= raft->commit || p->unfilled || progress_window_full(p, &raft->options))
         return;
-    /* The peer lacks only the new commit index. Send it in an empty APPEND: now, or with the option lazy_commit
-     * after raft_send_commit. If that packet is lost, the follower merely applies the entries later. */
+
+    /* The peer lacks only the new commit index, which an APPEND without entries can carry. The option lazy_commit saves
+     * that packet, because the next entries carry the index too. The leader then only notes that it owes the index,
+     * until the driver asks for it to be sent (sends_commit). */
     if (!raft->options.lazy_commit || raft->sends_commit)
         send_append(raft, p, p->next, p->next - 1, /* bytes_max */ 0);
     else
@@ -214,16 +216,17 @@ static void replicate_peer(struct raft *raft, struct progress *p)
         stream_entries(raft, p);
 }
 
-/* Creates the APPENDs that are due for all peers. Called when the driver takes an update.
- *
- * With the option lazy_commit, a new commit index gets a packet of its own only on request (sends_commit). This call
- * uses that request up. Without one, stream_entries sets owes_commit for a peer that lacks the index. */
+/* Creates the APPENDs that are due for all peers. Called when the driver takes an update. */
 void replicate_all(struct raft *raft)
 {
+    /* owes_commit says that some peer was not sent the newest commit index. The loop sets it again if that is still
+     * so. */
     raft->replicate_wanted = raft->owes_commit = false;
     if (raft->role == RAFT_LEADER)
         for (uint32_t i = 0; i < raft->peers_count; i++)
             replicate_peer(raft, &raft->peers[i]);
+
+    /* A request to send the commit index even without entries holds for only one update. */
     raft->sends_commit = false;
 }
 

@@ -133,6 +133,7 @@ void state_become_candidate(struct raft *raft, bool pre)
 void state_become_leader(struct raft *raft)
 {
     assert(raft->role == RAFT_CANDIDATE);
+    /* The term and this node's own vote are durable. */
     assert(!raft->hard_dirty && raft->hard_seq <= raft->durable_seq);
 
     set_role(raft, RAFT_LEADER);

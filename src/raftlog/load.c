@@ -245,7 +245,7 @@ static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_dam
         return OK;
     }
 
-    /* Files that are not in use have generation 0, and owner 0 means unknown. */
+    /* Compare the owner only if the file is in use (its generation is not 0), and its owner is known (not 0). */
     uint32_t owner = record_get_owner(head);
     log->has_other_owner |= segment.generation != 0 && owner != 0 && owner != log->owner;
     raftlog_add_segment(log, &segment);
@@ -331,8 +331,8 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
 
     keep_consecutive_segments(log);
 
-    /* A file with a damaged header has no known position in the log. Assume for now that it was older than the
-     * remaining segments, so that the damage ends where they begin. */
+    /* A file with a damaged header has no known position in the log. Assume that it was older than the remaining
+     * segments, so that the damage ends where they begin. That is checked once they are loaded. */
     if (has_damaged_header && log->segments_count > 0)
         log->damaged_to = place_of(log->segments[0].generation, 0);
 
@@ -344,8 +344,8 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
     if (err == OK)
         discard_unused_last_segment(log);
 
-    /* A segment is sealed just before the next one begins. So if the last one is sealed, the damaged file may have
-     * been its successor. */
+    /* A segment is sealed just before the next one begins. So if the last readable one is sealed, the file with the
+     * damaged header may have been the newest, and the end of the damage is unknown. */
     if (has_damaged_header && log->is_sealed)
         log->damaged_to = UINT64_MAX;
 

@@ -112,7 +112,9 @@ static void append_place(struct raftlog *log, struct slot_log *slot, uint64_t pl
     uint64_t *at = &slot->places[slot->first + slot->count++];
     *at = 0; /* the new element has no old place for set_place to release */
     set_place(log, at, place);
-    if (place == 0) /* raftlog_find_lost looks only at the entries up to unordered_to */
+
+    /* Searches assume that the places ascend above the entry unordered_to. Place 0 breaks that order. */
+    if (place == 0)
         slot->unordered_to = last_index_of(slot);
 }
 
@@ -260,7 +262,8 @@ void raftlog_apply(struct raftlog *log, struct bytes records, uint64_t place)
  * from the count in a later record. */
 static void fill_cut_counts(struct raftlog *log, struct buf *records)
 {
-    /* Begin with the current values of each slot that the batch changes. */
+    /* The batch is not applied yet. So batch_cuts and batch_last track what a slot's number of cuts and last index will
+     * be when each record is reached. They begin at the current values. */
     for (size_t at = 0; at < records->len; at += record_size(records->data + at)) {
         struct slot_log *slot = slot_of(log, records->data + at);
         if (slot != NULL) {
@@ -458,13 +461,14 @@ static bool take_unneeded(struct raftlog *log, struct segment *ret)
     if (is_unneeded) {
         *ret = log->segments[0];
 
-        /* A reused file keeps old bytes until they are overwritten, and raftlog_get_files must report their age. So
-         * note the file's first generation (`origin`), unless an earlier reuse has done so. */
+        /* If the file is reused, removed entries stay in it until they are overwritten. The log reports the age of its
+         * oldest bytes (raftlog_get_files), so that callers know when such entries are gone. So keep in `origin` the
+         * generation in which the file was first used. It is set already if the file was reused before. */
         if (ret->origin == 0)
             ret->origin = ret->generation;
 
-        /* If the caller will keep the file as the spare, publish that age before the lock is released. Otherwise
-         * raftlog_get_files would for a moment find the file nowhere. */
+        /* If the file becomes the spare, its age must count from the moment it leaves the list. Otherwise another
+         * thread could conclude in between that its bytes are gone. */
         if (is_reusable(log, ret))
             log->spare_origin = ret->origin;
 
@@ -486,6 +490,7 @@ static enum err drop_spare(struct raftlog *log, struct why *why)
     log->files->ops->close(spare.file);
     enum err err = log->files->ops->remove(log->files, spare.number, why);
 
+    /* The file's old bytes no longer count for the age of the log (raftlog_get_files). */
     mutex_lock(&log->lock);
     log->spare_origin = 0;
     mutex_unlock(&log->lock);
@@ -602,7 +607,8 @@ enum err raftlog_write(struct raftlog *log, struct raftlog_batch *batch, bool sy
 {
     assert(!log->read_only);
     mutex_lock(&log->write_lock);
-    log->movable_bytes += (int64_t)batch->records.len; /* moves may write as much as ordinary writes have */
+    /* To limit the cost of moves, they may copy only as many bytes as ordinary writes have added. */
+    log->movable_bytes += (int64_t)batch->records.len;
     enum err err = write_locked(log, batch, sync, why);
     mutex_unlock(&log->write_lock);
     raftlog_batch_clear(batch);
@@ -853,7 +859,8 @@ enum err raftlog_move(struct raftlog *log, uint32_t slot_number, struct why *why
     struct move move = {0};
     enum err err = OK;
 
-    /* movable_bytes is the allowance of moves. Only ordinary writes add to it, so an idle log stops moving. */
+    /* movable_bytes is how much moves may still write. Each ordinary write adds its size, and each move subtracts its
+     * own. So an idle log does not copy the same entries again and again. */
     mutex_lock(&log->write_lock);
     if (log->segments_count > 1 && log->movable_bytes > 0)
         err = move_oldest(log, slot_number, slot_number + 1, &move, why);
@@ -864,10 +871,12 @@ enum err raftlog_move(struct raftlog *log, uint32_t slot_number, struct why *why
     return err;
 }
 
-/* Continues a renewal: empties and deletes the segments up to the generation log->renew_through. After
- * RENEWED_FILES_MAX of them it pauses, and sets is_renewing. That limit counts files because each file costs a sync
- * and a removal, however few entries it has. The renewal ends early if the disk is full, or once it has written
- * max_bytes in all. */
+/* Continues a renewal: empties and deletes the segments up to the generation log->renew_through.
+ *
+ * Writes are blocked meanwhile, and each file costs a sync and a removal, however few entries it has. So one call
+ * handles at most RENEWED_FILES_MAX files, and then sets is_renewing to ask for another call.
+ *
+ * The renewal is given up if the disk is full, or if its calls together have copied max_bytes. */
 static enum err renew_step(struct raftlog *log, struct why *why)
 {
     struct move move = {.bytes = log->renewed_bytes};

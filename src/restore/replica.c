@@ -137,7 +137,8 @@ enum err replica_survey(const struct restore_source *source, uint32_t slot, stru
         err = has_slot_value(source->store, slot, STORE_SLOT_QUARANTINE, &value, &is_quarantined);
     store_value_done(&value);
     if (err != OK) {
-        /* The log position is unknown, so the replica may have been the newest source. */
+        /* The log position is unknown, so the replica may have been the newest source. Give it the highest position, so
+         * that the restore reports the slot as outdated, whichever source it uses instead. */
         ret->last = (struct raft_pos){.term = UINT64_MAX, .index = UINT64_MAX};
         return why_set(why, err, "cannot read the state of slot %u: %s", slot, err_sentence(err));
     }

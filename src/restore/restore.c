@@ -520,8 +520,9 @@ static enum err find_expiring(const struct fill *fill, struct why *why)
 
 /* ---- all slots ------------------------------------------------------------------------------------- */
 
-/* Returns report->known_ms for the case that every slot is empty or outdated: the earliest time of the outdated
- * slots, or the beginning of the old cluster if all slots are empty. */
+/* Returns the time up to which the report calls the restore complete, if every slot is empty or outdated. Normally such
+ * slots do not count for that time. Here it is the earliest time of the outdated slots, or the beginning of the old
+ * cluster if all slots are empty. */
 static uint64_t time_of_outdated(const struct restore *restore, const struct restore_report *report)
 {
     if (report->outdated_count == 0)

@@ -56,8 +56,9 @@ enum err blame(const struct restore_source *source, enum err err, struct why *wh
 void warn_of_slot(struct restore *restore, const struct restore_source *source, const char *effect, const char *cause);
 
 /* ---- slot.c ---------------------------------------------------------------------------------------- */
-/* Writes the current slot from its sources, and adds it to the report. *ret_known_ms is the time up to which the slot
- * is complete; 0: it has no source. Errors: as restore_fill */
+/* Writes the current slot from its sources, and adds it to the report. *ret_known_ms is the slot's time for msg_spread,
+ * which decides from it whether the slot has missed a delete job. Normally it is the time up to which the slot is
+ * complete; 0: it has no source. Errors: as restore_fill */
 MUST_USE enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why);
 
 #endif

@@ -110,8 +110,9 @@ static void on_kept(const struct msg_kept *kept, void *arg)
     copy->channel.id = arena_copy(&report->arena, kept->channel.id);
     copy->job = arena_copy(&report->arena, kept->job);
 
-    /* With these three reasons, the sources lack something that the undo needs. If one of the slot's sources is
-     * damaged, it may have had that, so the report counts a loss. */
+    /* The undo may have failed because no source has the messages, the complete log of their deletes, or their latest
+     * text. If the slot has had a warning of a damaged source, that source may have had what is missing. Then report
+     * the slot as only partly undone. */
     bool lacks_source =
         kept->reason == MSG_KEPT_NO_SOURCE || kept->reason == MSG_KEPT_SHORT_LOG || kept->reason == MSG_KEPT_EDITED;
     if (lacks_source && ranges_has(&slot->restore->warned_slots, slot->slot))
@@ -306,8 +307,9 @@ static enum err read_attempt(struct slot_fill *slot, struct file *file, struct s
     if (err != OK)
         return err;
 
-    /* Unwanted rows are skipped only in a file that was found in a folder of backups (found_path). A file that the
-     * operator has named is read completely, so that damage in it is reported. */
+    /* If the merge does not need the rows, seeking past them saves time, but hides damage in them. So seek only in a
+     * file that the restore has found in a folder (found_path is set). A file that the operator has named is read
+     * completely. */
     if (attempt->is_wanted)
         msg_merge_begin_source(slot->merge, backup_scope_of(head));
     else if (file->source->found_path != NULL)
@@ -315,9 +317,11 @@ static enum err read_attempt(struct slot_fill *slot, struct file *file, struct s
     return read_frames(slot, file, attempt, why);
 }
 
-/* Takes note of an attempt that has been read. It counts as a source of the slot if it is intact, or if it can decide
- * and only its messages break off. Otherwise it is rejected. Damage gets a warning, but an interruption does not,
- * because another attempt follows it. */
+/* Decides whether an attempt that has been read counts as a source of the slot. It does if it is intact. It also does
+ * if the file breaks off after the catalog (can_decide): the catalog says which messages exist, and older sources may
+ * supply them.
+ *
+ * Damage gets a warning. An interrupted download does not, because another attempt follows it. */
 static enum err accept_or_reject_attempt(struct slot_fill *slot, const struct file *file,
                                          const struct slot_attempt *attempt, struct why *why)
 {
@@ -334,7 +338,7 @@ static enum err accept_or_reject_attempt(struct slot_fill *slot, const struct fi
     bool is_usable = is_intact || (attempt->can_decide && !attempt->has_wrong_rows);
     assert(attempt->is_wanted || slot->is_decided); /* a source decides only with rows that the merge has seen */
     if (is_usable) {
-        slot->needs_comparison = false;
+        slot->needs_comparison = false; /* if a replica has decided, the merge has now checked it against a file */
         note_source(slot, attempt->version);
         return OK;
     }
@@ -407,8 +411,10 @@ static struct file *next_file(const struct slot_fill *slot)
 
 /* ---- the slot -------------------------------------------------------------------------------------- */
 
-/* Warns of the files whose reader has already passed the slot, because its BEGIN frame was damaged, and notes them
- * as unusable. Their log position is unknown, so the time of the nearest intact slot says how recent they were. */
+/* Warns of the files in which the slot's BEGIN frame is damaged. Their readers have skipped to a later slot.
+ *
+ * The report must say if such a file was newer than the restored slot. The slot's log position was in the damaged
+ * frame, so note the time in the last intact BEGIN frame that was read instead. */
 static void note_skipped_files(struct slot_fill *slot)
 {
     struct restore *restore = slot->restore;

@@ -174,9 +174,9 @@ static enum err write_rows(struct store *store, struct store_batch *batch, bool 
     atomic_fetch_add(&store->unflushed_bytes, batch->bytes);
     count_tombstones_and_flush(store, batch);
 
-    /* The caller will rely on synced rows, so a later start must notice if they are gone. For that, the promise file
-     * (promise.c) gets the number of the last synced batch. That file is absent only while store_open replaces a
-     * lost one. */
+    /* The caller will rely on synced rows, so the next start must notice if the disk has lost them. The engine numbers
+     * its synced batches. Store the latest number outside the engine, in the promise file (promise.c), so that the
+     * start can compare the two. That file is absent only while store_open replaces a lost one. */
     if (!sync || store->promise == NULL)
         return OK;
     return promise_write_synced_batch(store->promise, atomic_load(&store->engine->synced_batch), why);
@@ -239,7 +239,7 @@ void store_put_edit(struct store_batch *batch, uint32_t slot, struct channel cha
                     const struct row_edit *row)
 {
     struct store_key key;
-    assert(row->log_index != 0);
+    assert(row->log_index != 0); /* 0 means that the message was not edited */
     key_edit(&key, slot, channel, seq);
     record_edit_encode(&batch->value, key_bytes(&key), row);
     store_batch_put(batch, STORE_INDEXES, &key);

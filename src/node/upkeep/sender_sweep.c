@@ -103,8 +103,10 @@ static void begin_sweep(struct sender_sweep *sweep, struct group *group)
     sweep->awaited_index = 0;
     sweep->unawaited_count = 0;
 
-    /* last_name_removal is the log index of the last DELETE_JOB or FORGET, but it is set only when this node proposes
-     * one. An earlier leader may have left others in the log, so assume that the log's last entry is one. */
+    /* A command of the sweep must not put an erased name back into the log. So the sweep uses only rows that were read
+     * after the last entry that erases names, whose index is last_name_removal. This node sets that index when it
+     * proposes such an entry, but does not know those of earlier leaders. To be safe, treat the log's last entry as
+     * one. */
     group->last_name_removal = status.last.index;
 }
 
@@ -158,7 +160,8 @@ static struct command command_of(const struct sender_sweep *sweep)
     return (struct command){.kind = COMMAND_DROP_SENDERS, .drop_senders = sweep->found.command};
 }
 
-/* Finds the next names to remove, and checks the command for them. Thread: background */
+/* Finds the next names to remove. If there are any, checks that the command that removes them would not halt the slot
+ * on a damaged row. Thread: background */
 static void step_run(struct node_background_job *job)
 {
     struct sender_sweep *sweep = CONTAINER_OF(job, struct sender_sweep, job);
@@ -173,7 +176,8 @@ static void step_run(struct node_background_job *job)
 /* Proposes the command that a step has found. If it is not proposed, the next step finds it again. */
 static void propose(struct sender_sweep *sweep, struct group *group)
 {
-    /* The rows were read before an entry that may have erased these names. Read them again after it is applied. */
+    /* If an entry that erases names was not yet applied when the step read its rows, the command could put an erased
+     * name back into the log. Drop the command, and repeat the step once that entry is applied. */
     if (sweep->found.applied_index < group->last_name_removal) {
         sweep->awaited_index = group->last_name_removal;
         return;

@@ -76,13 +76,15 @@ bool upkeep_leads_any(const struct node *node)
     return false;
 }
 
+/* Runs the maintenance tasks: first those of single slots, then those of the whole node. Called once a second. */
 void upkeep_second(struct node *node)
 {
     struct upkeep *upkeep = node->upkeep;
     uint64_t time_ms = node_time_ms(node);
     uint32_t count = MIN(node->groups_count, NODE_COMPACT_GROUPS);
 
-    /* The logs of all slots share their files, so log_retention.c needs their total size. */
+    /* The Raft logs of all slots share their files. Add up the sizes of their entries, so that log_retention.c can tell
+     * how much of the files is wasted. */
     upkeep->entries_bytes = 0;
     for (uint32_t i = 0; i < node->groups_count; i++)
         upkeep->entries_bytes += group_log_bytes(&node->groups[i]);
