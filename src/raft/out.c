@@ -201,7 +201,8 @@ static raft_index apply_limit(const struct raft *raft)
      * larger than the limit would never be applied. */
     uint64_t applying_bytes = raft_log_bytes(&raft->log, raft->applied, raft->handed);
     uint64_t next_entry_bytes = raft_log_bytes(&raft->log, raft->handed, raft->handed + 1);
-    if (raft->handed > raft->applied && applying_bytes + next_entry_bytes > raft->options.apply_max_bytes)
+    bool is_driver_applying = raft->handed > raft->applied;
+    if (is_driver_applying && applying_bytes + next_entry_bytes > raft->options.apply_max_bytes)
         return raft->handed;
     return limit;
 }

@@ -238,9 +238,10 @@ enum err recv_install_reply(struct raft *raft, const struct raft_packet *packet)
         return ERR_IGNORED;
 
     if (packet->flags & RAFT_REFUSED) {
-        /* After a failed delta, require a full install (`ordered`). The exception is a peer that has restarted with
-         * an applied index below the delta's base: a delta from that lower index can still succeed. */
-        if (p->install.kind == RAFT_DELTA && p->install.base <= p->applied)
+        /* After a failed delta, require a full install (`ordered`). The exception is a peer whose applied index has
+         * fallen below the delta's base in a restart: a delta from that lower index can still succeed. */
+        bool had_reached_base = p->install.base <= p->applied;
+        if (p->install.kind == RAFT_DELTA && had_reached_base)
             p->ordered = true;
         install_fail(raft, p);
 

@@ -199,11 +199,13 @@ static struct slot_log *slot_of(const struct raftlog *log, const uint8_t *head)
 /* Updates the slot's index from the record that begins at `head`, and is stored at `place`. */
 static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8_t *head, uint64_t place)
 {
-    /* Read from the `cuts` field on. It is the last field of the header, so the body follows. */
+    /* The header's last field counts the slot's cuts so far, which reveals a cut whose record was destroyed. After
+     * that field, the reader is at the body. */
     struct reader reader = reader_of(bytes_of(head + RECORD_CUTS_AT, record_size(head) - (uint32_t)RECORD_CUTS_AT));
     detect_missing_cut(log, slot, reader_le32(&reader));
 
-    /* Most bodies begin with a log index and a term. A CUT has only the index, and a STATE has other numbers. */
+    /* Most bodies begin with a log index and a term, so read both here. A CUT has no term, and does not use that value.
+     * A STATE has neither, and reads its body from the start, with a copy of the reader. */
     struct reader body = reader;
     uint64_t index = reader_le64(&reader), term = reader_le64(&reader);
     switch ((enum record_kind)head[RECORD_KIND_AT]) {
@@ -211,7 +213,8 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
         set_last_index(log, slot, index - 1, GAP_MAX);
         append_place(log, slot, place);
         break;
-    case RECORD_MOVED: /* replaces nothing; the segment with the first copy may have been deleted */
+    case RECORD_MOVED: /* gives an entry a new place, and keeps the later entries */
+        /* During a load, the entry can be unknown so far, because the segment with its original was deleted. */
         if (index > last_index_of(slot))
             set_last_index(log, slot, index, GAP_MAX);
         if (index > slot->base)
@@ -708,12 +711,30 @@ static size_t count_in_chunks(const struct raftlog *log, const struct slot_log *
     return new_chunks_count;
 }
 
-/* For a move: reads the parts of the oldest segment that have entries of the slots in [first_slot, end_slot), and
- * sets move->chunks.
+/* Reads the adjacent chunks in [from, to) of the oldest segment into `data`, and points each chunk at its part.
+ * Returns the number of bytes read, or 0 if the read fails. That is no error, because the fault may be in a part that
+ * no entry uses: the move then reads these entries one by one. */
+static size_t read_run(struct raftlog *log, struct segment_chunk *chunks, size_t from, size_t to, uint8_t *data)
+{
+    const struct segment *oldest = &log->segments[0];
+    size_t offset = from * CHUNK_BYTES;
+    size_t len = (size_t)MIN(to * CHUNK_BYTES, oldest->bytes) - offset;
+    if (log->files->ops->read(oldest->file, data, len, offset, NULL) != OK)
+        return 0;
+
+    /* Each chunk's data extends to the end of the run, because an entry can continue in the next chunk. */
+    for (size_t at = 0; at < len; at += CHUNK_BYTES)
+        chunks[from + at / CHUNK_BYTES].data = bytes_of(data + at, len - at);
+    return len;
+}
+
+/* Before a move, loads the parts of the oldest segment that have entries of the slots in [first_slot, end_slot) into
+ * move->chunks.
  *
- * The segment is divided into chunks of CHUNK_BYTES. A run is a sequence of adjacent chunks in each of which such an
- * entry begins. A move blocks all writes. A read for each entry would be slow if the segment is full of them, and a
- * read of the whole file if it has only a few. So this function reads each run at once, and skips the rest. */
+ * A move blocks all writes, so it must be quick. A read for each entry is slow if there are many, and a read of the
+ * whole file is wasteful if there are few. So the segment is divided into chunks of CHUNK_BYTES, and adjacent chunks
+ * with entries (a run) are read together. For example, if entries begin in the chunks 2, 3, 7 and 8, there are two
+ * reads. */
 static void read_chunks(struct raftlog *log, uint32_t first_slot, uint32_t end_slot, struct move *move)
 {
     const struct segment *oldest = &log->segments[0];
@@ -734,16 +755,9 @@ static void read_chunks(struct raftlog *log, uint32_t first_slot, uint32_t end_s
         for (to = from; to < chunks_count && chunks[to].entries > 0; to++)
             entries_count += chunks[to].entries;
 
-        /* If a run is not loaded here, read_in_oldest later reads its entries one by one. That is cheaper for a
-         * single entry. It also helps after a failed read, whose fault may be in a part that no entry uses. */
-        size_t offset = from * CHUNK_BYTES, len = (size_t)MIN(to * CHUNK_BYTES, oldest->bytes) - offset;
-        if (entries_count <= 1 || log->files->ops->read(oldest->file, data, len, offset, NULL) != OK)
-            continue;
-
-        /* Each chunk's data extends to the end of the run, because an entry can continue in the next chunk. */
-        for (size_t at = 0; at < len; at += CHUNK_BYTES)
-            chunks[from + at / CHUNK_BYTES].data = bytes_of(data + at, len - at);
-        data += len;
+        /* A single entry is cheaper to read by itself, which the move does for every entry that is not loaded. */
+        if (entries_count > 1)
+            data += read_run(log, chunks, from, to, data);
     }
 }
 
@@ -835,15 +849,19 @@ static enum err move_oldest(struct raftlog *log, uint32_t first_slot, uint32_t e
         err = move_slot(log, i, move, why);
     if (err == OK)
         err = write_moved(log, move, why);
+    if (err != OK)
+        return err;
 
-    /* The old segment may go only when the copies are durable. Writing the now empty batch syncs them. But if the
-     * last segment is full, even that write would begin a new one, for which the disk may lack space. Then leave the
-     * sync and the removal to a later write. */
-    if (err == OK && fits_in_last_segment(log, 0))
-        err = write_locked(log, &move->batch, /* sync */ true, why);
-    if (err == OK && fits_in_last_segment(log, 0))
-        err = remove_unneeded(log, why); /* write_locked skips this if it has nothing to sync */
-    return err;
+    /* The old segment may be deleted only after the copies are synced, which takes a write of an empty batch. If the
+     * last segment is full, even that write would begin a new segment, for which the disk may lack space. Then leave
+     * the sync and the deletion to a later write. */
+    bool is_last_segment_full = !fits_in_last_segment(log, /* bytes */ 0);
+    if (is_last_segment_full)
+        return OK;
+    err = write_locked(log, &move->batch, /* sync */ true, why); /* write_moved has emptied the batch */
+
+    /* write_locked deletes empty segments only if it had something to sync. */
+    return err == OK ? remove_unneeded(log, why) : err;
 }
 
 static void move_done(struct move *move)

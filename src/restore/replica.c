@@ -98,10 +98,11 @@ static enum err read_positions(struct store *store, struct replica *replica, str
     replica->last = lacks_rows ? (struct raft_pos){.term = base_term, .index = base} : replica->applied;
     replica->committed = replica->last;
 
-    /* `current` is the node's note that every write acknowledged before current.time_ms has an index up to
-     * current.log_index. That index is committed, even if the stored commit index is lower. */
+    /* From time to time, a node notes that it is up to date: every write acknowledged before current.time_ms has an
+     * index up to current.log_index. That index is committed, even if Raft's stored commit index is lower. */
+    uint64_t commit_index = MAX(hard.commit, current.log_index);
     if (end > replica->last.index)
-        err = walk_log(store, replica, end, MAX(hard.commit, current.log_index));
+        err = walk_log(store, replica, end, commit_index);
 
     /* An unfinished install makes the rows unusable. Its target, the entry that the new rows were to reflect, still
      * shows how far the slot had got. */
@@ -118,7 +119,8 @@ static enum err read_positions(struct store *store, struct replica *replica, str
         replica->known_ms = current.time_ms;
     replica->has_lost_log = has_lost_entries(store, replica);
 
-    if (replica->last.index > 0)
+    bool has_any_entry = replica->last.index > 0; /* applied, or in the log */
+    if (has_any_entry)
         *ret = lacks_rows ? REPLICA_LACKS_ROWS : REPLICA_WHOLE;
     return err;
 }
@@ -194,21 +196,24 @@ static enum err pass_rows(struct msg *msg, uint32_t slot, uint64_t through, rows
 static enum err copy_chunks(struct msg_source *source, struct msg_sink *sink, struct chunk_end *ret_end,
                             struct why *why)
 {
-    struct buf cursor = BUF_INIT;
+    struct buf cursor = BUF_INIT; /* the position after the chunk that was just read */
     struct msg_sink_info info;
     enum err err = OK;
     msg_sink_info(sink, &info);
 
-    /* As in an install, the sink says where to continue: info has its cursor, and the number of the next chunk. */
-    for (bool is_last = false; err == OK && !is_last; msg_sink_info(sink, &info)) {
+    /* The sink says where to continue: info.cursor is the position after the last row that it has stored. */
+    for (bool is_last = false; err == OK && !is_last;) {
         struct chunk_out chunk = {0};
         err = msg_source_next(source, info.cursor, /* max_rows: default */ 0, /* max_bytes: default */ 0, &chunk,
                               &cursor, &is_last, why);
-        const struct chunk_rows rows = {info.next_number, buf_bytes(&cursor), chunk.head.rows.count,
+        const struct chunk_rows rows = {.number = info.next_number,
+                                        .cursor = buf_bytes(&cursor),
+                                        .count = chunk.head.rows.count,
                                         .rows = buf_bytes(&chunk.rows)};
         if (err == OK)
             err = msg_sink_rows(sink, &rows, why);
         chunk_out_done(&chunk);
+        msg_sink_info(sink, &info);
     }
 
     buf_done(&cursor);

@@ -285,28 +285,38 @@ static enum err choose_replica(struct restore *restore, struct why *why)
     return OK;
 }
 
-/* Completes the plan with the slots that no source has, and with known_ms. That is the latest of these times:
- * - when the cluster began, because it has acknowledged nothing before;
- * - the time of the least recent slot in the data directories (replicas_ms; UINT64_MAX: no slot counts);
- * - for each file, when that backup began. */
+/* Returns the time before which the data directories alone have every acknowledged write: the time of their least
+ * recent replica. Returns 0 if there is no such time. */
+static uint64_t known_ms_of_replicas(const struct restore *restore)
+{
+    uint64_t earliest_ms = UINT64_MAX;
+    for (uint32_t slot = 0; slot < restore->plan.slot_count; slot++) {
+        const struct replica *replica = &restore->replicas[slot];
+
+        /* A slot without a replica must come from a backup file, of whose age the directories say nothing. If there
+         * are no files, the plan lists the slot as missing, and the time is that of the other slots. */
+        if (replica->source != NULL)
+            earliest_ms = MIN(earliest_ms, replica->known_ms);
+        else if (restore->files_count > 0)
+            return 0;
+    }
+    return earliest_ms == UINT64_MAX ? 0 : earliest_ms;
+}
+
+/* Completes the plan with the slots that no source has, and with known_ms. */
 static void complete_plan(struct restore *restore)
 {
     struct restore_plan *plan = &restore->plan;
-    uint64_t replicas_ms = UINT64_MAX;
     for (uint32_t slot = 0; slot < plan->slot_count; slot++) {
         bool has_replica = restore->replicas[slot].source != NULL;
         if (!has_replica && !restore->has_full_backup)
             ranges_add(&plan->missing, slot, slot);
-
-        /* If only a file can supply this slot, the directories cannot vouch for any time: the slot's known_ms of 0
-         * sees to that. Without files, the slot is reported as missing instead, and does not lower the time. */
-        if (has_replica || restore->files_count > 0)
-            replicas_ms = MIN(replicas_ms, restore->replicas[slot].known_ms);
     }
 
-    plan->known_ms = plan->cluster.began_ms;
-    if (replicas_ms != UINT64_MAX)
-        plan->known_ms = MAX(plan->known_ms, replicas_ms);
+    /* The newest source sets the time. A backup covers the writes that were acknowledged before it began. And no write
+     * can be missing from before the cluster began. */
+    uint64_t replicas_ms = known_ms_of_replicas(restore);
+    plan->known_ms = MAX(plan->cluster.began_ms, replicas_ms);
     for (const struct file *file = restore->files; file < restore->files + restore->files_count; file++)
         plan->known_ms = MAX(plan->known_ms, file->state->began_ms);
 }

@@ -378,9 +378,10 @@ static enum err read_file(struct slot_fill *slot, struct file *file, struct why 
     bool has_catalog = attempt.is_wanted && (attempt.is_whole || msg_merge_has_catalog(slot->merge));
     attempt.can_decide = has_catalog && !attempt.is_interrupted;
 
-    /* Tell the merge that this source has ended. The exception is a source that was to decide and cannot: the next
-     * step discards the whole merge then. */
-    if (attempt.is_wanted && (slot->is_decided || attempt.can_decide))
+    /* The first source must say which messages exist. If it cannot, accept_or_reject_attempt discards the merge, so
+     * there is no need to tell the merge that the source has ended. */
+    bool keeps_merge = slot->is_decided || attempt.can_decide;
+    if (attempt.is_wanted && keeps_merge)
         err = end_attempt(slot, file, &attempt, why);
     if (err != OK)
         return err;
@@ -501,6 +502,20 @@ static void report_slot(const struct slot_fill *slot, const struct msg_merge_res
     }
 }
 
+/* Returns the time from which the restore later decides whether this slot has missed a delete job.
+ *
+ * A delete job runs in every slot, and reaches them all within MSG_JOB_BEGINS_WITHIN_MS, a minute. Suppose that other
+ * slots have a job that began at 10:00, and this slot has no record of it. If the slot's time is before 10:01,
+ * msg_spread assumes that the job had not arrived yet, and begins it here.
+ *
+ * But if the sources lack some of the slot's records, the job may have run here already, and a second run would delete
+ * newer messages. So add the minute to such a slot's time. It then gets only the jobs that began after its real
+ * time. */
+static uint64_t time_for_missed_jobs(const struct slot_fill *slot, const struct msg_merge_result *result)
+{
+    return slot->decided.known_ms + (result->lacks_old_records ? MSG_JOB_BEGINS_WITHIN_MS : 0);
+}
+
 enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why)
 {
     struct slot_fill slot = {.fill = fill, .restore = fill->restore, .slot = fill->restore->slot};
@@ -524,9 +539,6 @@ enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why)
         store_purge_add_slot(&fill->discarded, slot.slot);
     report_slot(&slot, &result);
 
-    /* A delete job reaches all slots within MSG_JOB_BEGINS_WITHIN_MS. If a slot has no record of a job, msg_spread
-     * later uses the slot's time to tell whether the job had yet to arrive, and begins it if so. But a slot that has
-     * lost old records may have run the job already. Report a later time for it, so that the job is not repeated. */
-    *ret_known_ms = slot.decided.known_ms + (result.lacks_old_records ? MSG_JOB_BEGINS_WITHIN_MS : 0);
+    *ret_known_ms = time_for_missed_jobs(&slot, &result);
     return OK;
 }
