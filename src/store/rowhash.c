@@ -100,6 +100,7 @@ struct hash128 row_message_hash(uint32_t slot, struct channel channel, uint64_t 
     return hash_of_input(&input, SEED_MESSAGE);
 }
 
+/* Hashes the metadata of a channel. Its messages have their own hashes. */
 struct hash128 row_channel_hash(uint32_t slot, struct channel channel, const struct row_channel *row)
 {
     struct hash_input input;
@@ -128,6 +129,7 @@ struct hash128 row_channel_hash(uint32_t slot, struct channel channel, const str
     return hash_of_input(&input, SEED_CHANNEL);
 }
 
+/* Hashes the row for one range of deleted messages in a channel. */
 struct hash128 row_deleted_hash(uint32_t slot, struct channel channel, const struct row_deleted *row)
 {
     struct hash_input input;
@@ -150,7 +152,8 @@ struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_rec
     add_fields(&input, delete_origin_fields(&row->origin));
     add_number(&input, row->ranges_count);
 
-    /* The record of a forgotten channel, whose name was removed, identifies it by a trace instead. */
+    /* A channel can be removed together with its name ("forgotten"). The records of its deletes then have an empty
+     * channel id, and row->trace identifies the channel instead. */
     if (row->channel.id.len == 0) {
         add_number(&input, row->trace.number);
         add_number(&input, row->trace.is_last);
@@ -199,6 +202,8 @@ struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struc
     return (struct hash128){.low = reader_be64(&reader), .high = high};
 }
 
+/* Hashes a dedup row, by which a slot recognizes a retried send. `id` identifies the send (row_dedup_id).
+ * `generation` is the period of time to which the row belongs; the rows of one period expire together. */
 struct hash128 row_dedup_hash(uint32_t slot, uint64_t generation, struct channel channel, struct hash128 id,
                               const struct row_dedup *row)
 {
@@ -213,6 +218,7 @@ struct hash128 row_dedup_hash(uint32_t slot, uint64_t generation, struct channel
     return hash_of_input(&input, SEED_DEDUP);
 }
 
+/* Hashes the row that records that the user from_uid has written in the channel. */
 struct hash128 row_user_channel_hash(uint32_t slot, struct channel channel, struct bytes from_uid,
                                      const struct row_user_channel *row)
 {
@@ -222,7 +228,8 @@ struct hash128 row_user_channel_hash(uint32_t slot, struct channel channel, stru
     add_number(&input, row->log_index);
     add_number(&input, row->first_seq);
 
-    /* A row is idle when its user has no message left in the channel. Most rows never were, and end here. */
+    /* A row is marked as idle when its user has no message left in the channel. If that has never happened,
+     * idle_index is 0, and the hash leaves both fields out. */
     if (row->idle_index != 0) {
         add_number(&input, row->idle_index);
         add_number(&input, row->is_idle);
@@ -230,6 +237,7 @@ struct hash128 row_user_channel_hash(uint32_t slot, struct channel channel, stru
     return hash_of_input(&input, SEED_USER_CHANNEL);
 }
 
+/* Hashes the slot's record of a delete job, which deletes the messages that match a selection in many channels. */
 struct hash128 row_delete_job_hash(uint32_t slot, const struct row_delete_job *row)
 {
     struct hash_input input;
@@ -261,6 +269,7 @@ struct hash128 row_delete_job_hash(uint32_t slot, const struct row_delete_job *r
     return hash_of_input(&input, SEED_DELETE_JOB);
 }
 
+/* Hashes a proof: the record that all replicas have removed deleted messages from their files, up to a log index. */
 struct hash128 row_proof_hash(uint32_t slot, const struct row_proof *row)
 {
     struct hash_input input;

@@ -49,11 +49,12 @@ void store_options_init(struct store_options *options)
                                       .boot_id = clock_boot_id()};
 }
 
+/* Checks the limits of the options that make up the identity. */
 static enum err check_options(const struct store_options *options, struct why *why)
 {
     size_t len = options->cluster_id == NULL ? 0 : strlen(options->cluster_id);
     if (options->read_only && options->cluster_id == NULL)
-        return OK; /* accepts any identity, to read a stopped store */
+        return OK; /* the caller wants to read the store of any cluster and node, so it gives no identity */
 
     if (len == 0 || len > 64)
         return why_set(why, ERR_BAD_CONFIG, "cluster id of %zu bytes is not within 1 and 64", len);
@@ -249,6 +250,7 @@ enum err store_check_promise(struct store *store, uint32_t slot, struct why *why
     return OK;
 }
 
+/* Checks that the Raft log of every slot still has all that the slot has promised. */
 static enum err check_promises(struct store *store, struct why *why)
 {
     enum err err = OK;
@@ -309,11 +311,14 @@ enum err store_get_suspect(struct store *store, uint32_t slot, bool *ret)
     enum err err = store_get_slot_value(store, /* snapshot */ NULL, slot, STORE_SLOT_SUSPECT, &value, &bytes);
     store_value_done(&value);
 
-    /* A slot is suspect if that value exists. A read-only store cannot write it, and has only is_suspect in memory. */
+    /* When store_open finds the slots suspect, it stores this value for each, so its existence is the answer. A
+     * read-only open cannot store anything, and keeps its finding in store->is_suspect instead. */
     *ret = err == OK || (store->read_only && store->is_suspect);
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
+/* Sets *ret to whether the slot is suspect because a start has found the whole promise file missing. A suspect slot
+ * has a stored mark of one byte, which gives the cause. Other slots have no mark. */
 enum err store_get_promises_lost(struct store *store, uint32_t slot, bool *ret)
 {
     struct store_value value;
@@ -362,8 +367,8 @@ static bool is_after_promise(const struct raftlog_entry *entry, const struct pro
     return entry->index > promised->last_index;
 }
 
-/* Raises the slot's promise, in memory, to the term, vote and last entry that its Raft log has, even if that entry
- * follows a lost one. It never lowers the promise. */
+/* Raises the slot's promise, in memory, to the term, vote and last entry that its Raft log has. After a crash, the log
+ * can be ahead of the promise file. A promise is never lowered, because that would hide a loss in the log. */
 static enum err raise_promise(struct store *store, uint32_t slot, struct why *why)
 {
     struct promise_row promised;
@@ -381,7 +386,8 @@ static enum err raise_promise(struct store *store, uint32_t slot, struct why *wh
         promised.vote = state.vote;
     }
 
-    /* If the last entry is missing or damaged, the promised entry stays. Only a failure of the disk is an error. */
+    /* Take over the last stored entry, even after a gap: of the entries 1-5 and 8-9, that is 9. If it cannot be found
+     * or is damaged, the promised entry stays. Only a failure of the disk is an error. */
     store_value_init(&value);
     enum err err = store_get_entry(store, slot, store_log_end(store, slot), &value, &last);
     store_value_done(&value);
@@ -435,8 +441,9 @@ enum err store_sync_promises(struct store *store, bool is_last, struct why *why)
     if (err != OK || place == cover.place)
         return err;
 
-    /* The cover is written after the sync, so it never claims too much. If a power cut loses it, the older cover is
-     * still true. So the cover itself is synced only before the store is closed. */
+    /* The promises up to `place` are durable now, so the cover may say so. The cover normally needs no sync of its
+     * own: if a power cut loses it, the previous cover remains, which claims less and is still true. The last cover is
+     * synced, because it tells the next start that this run has stopped cleanly. */
     cover.place = place;
     err = promise_write_cover(store->promise, cover, why);
     return err == OK && is_last ? store->engine->ops->sync_promise(store->engine, why) : err;
@@ -460,9 +467,14 @@ static enum err check_batches(struct engine *engine, struct promise *promise, ui
     return OK;
 }
 
-/* Opens the database read-only, and checks that its write-ahead log has all synced batches. If so, and if that log
- * has a gap after them, truncates it at the gap. A log that fails the check stays as it is, and RocksDB never writes
- * tables from it. *ret_is_intact is set to false if the log was damaged or missing, but lacks no synced batch. */
+/* Opens the database read-only, and checks that its write-ahead log has all batches that were synced. The promise file
+ * has the number of the last such batch.
+ *
+ * A power cut can leave a gap, because the disk stores unsynced pages in any order. Say the log has the batches 1-7
+ * and 9. If only 1-7 were synced, the check passes, and rocks_accept_wal cuts the log after 7. If 8 was synced too,
+ * the check fails, and no file changes.
+ *
+ * If the check passes although the log was damaged or missing, *ret_is_intact is set to false. */
 static enum err check_wal(struct store *store, const struct store_options *options, bool *ret_is_intact,
                           struct why *why)
 {
@@ -478,8 +490,8 @@ static enum err check_wal(struct store *store, const struct store_options *optio
         return why_set(why, ERR_LOG_TOO_SHORT,
                        STORE_LOST_WAL "it has a gap, and the promise file is missing; " STORE_RESYNC);
 
-    /* The promise file is created after the database. Without that file, the database may just be unfinished, so
-     * leave a failure to the real open that follows. */
+    /* The open has failed. If there is no promise file, which is created after the database, the creation may just
+     * have been interrupted. Report nothing then: store_open opens the database again, for writing, and decides. */
     if (err != OK)
         return has_promise ? err : OK;
 
@@ -725,7 +737,9 @@ static enum err open_all(struct store *store, const struct store_options *given,
     if (err == OK)
         err = store_open_log(store, options, why);
 
-    /* Find out whether the Raft log has lost something that this node has acknowledged. */
+    /* The Raft log may have lost something that this node has acknowledged. A loss that the promise file shows is an
+     * error, unless the options allow it. A possible loss that it cannot show makes the slots suspect. A store that
+     * was created just now has had nothing to lose. */
     bool refuses_short_log = !options->read_only && !options->accept_short_log;
     if (err == OK && refuses_short_log)
         err = check_promises(store, why);
@@ -775,8 +789,9 @@ enum err store_open_on(struct engine *engine, const struct store_options *option
     }
     store->read_only = options->read_only;
 
-    /* New rows collect in memory (in memtables) until a flush writes them to a data file. RocksDB flushes by itself
-     * at 1/4 of memtable_bytes. Make a flush due a little earlier, at 3/16. */
+    /* New rows collect in memory (in memtables) until a flush writes them to a data file. RocksDB would flush by
+     * itself at 1/4 of memtable_bytes, but without checking that the file fits on the disk. So store_is_flush_due asks
+     * the node to flush a little earlier, at 3/16. */
     store->flush_bytes = options->memtable_bytes / 16 * 3;
 
     /* RocksDB normally flushes the rows of the last run when it opens, which empties its write-ahead log. On a nearly
@@ -794,6 +809,7 @@ void store_close(struct store *store)
     if (store == NULL)
         return;
 
+    /* Iterators and snapshots point into the engine, so the caller must have released them. */
     assert(atomic_load(&store->open_iters) == 0);
     assert(atomic_load(&store->open_snapshots) == 0);
 
@@ -873,6 +889,8 @@ static enum err with_background_cause(struct store *store, enum err err, struct 
 enum err store_compact(struct store *store, enum store_family family, bool *ret_is_cut_short, struct why *why)
 {
     enum err err = OK;
+    /* Another thread may set is_compacting_over (store_stop_compacting) before or during the compaction. So the flag
+     * is read both before and after it. */
     if (!atomic_load(&store->is_compacting_over))
         err = store->engine->ops->compact(store->engine, family, why);
     err = with_background_cause(store, err, why);

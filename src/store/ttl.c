@@ -40,6 +40,7 @@ void store_remove_ttls(struct store_batch *batch, uint32_t slot, struct channel 
     store_batch_remove_range(batch, STORE_INDEXES, &start, &end);
 }
 
+/* Decodes a row of the index. Returns ERR_CORRUPT if it is damaged, or has values that no message can have. */
 static enum err decode_ttl(struct bytes key, struct bytes value, struct row_ttl *ret)
 {
     struct reader reader;
@@ -85,6 +86,8 @@ enum err store_visit_ttls(struct store *store, const struct store_snapshot *snap
                           const struct channel *channel, uint64_t from_ms, store_ttl_visitor *visit, void *arg)
 {
     struct store_key start, end;
+    /* Begin with the range of all keys of the channel, or of the slot. Only within one channel are the keys sorted by
+     * time of expiry, so only there can the start move ahead to from_ms. */
     key_ttls(&start, slot, channel);
     end = start;
     key_end_of_prefix(&end);

@@ -97,6 +97,7 @@ static int add_module(struct dl_phdr_info *info, size_t size, void *arg)
         uintptr_t start = info->dlpi_addr + segment->p_vaddr;
         if (segment->p_type == PT_NOTE)
             read_build_id((const char *)start, segment, module);
+        /* Widen [module->start, module->end) to include each segment with executable code. */
         if (segment->p_type == PT_LOAD && (segment->p_flags & PF_X) != 0) {
             module->start = MIN(module->start, start);
             module->end = MAX(module->end, start + segment->p_memsz);
@@ -244,7 +245,8 @@ static bool rewind_bad_call(const siginfo_t *info, mcontext_t *registers)
 #endif
 }
 
-/* Writes the stack of the crashed thread. Leaves the registers in context as they were. */
+/* Writes the stack of the crashed thread. The unwinder reads the registers in context, which rewind_bad_call may
+ * change for it. They are restored afterwards, because the thread continues with them when the handler returns. */
 static void write_stack(const siginfo_t *info, ucontext_t *context)
 {
     struct stack_walk walk = {0};

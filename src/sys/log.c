@@ -116,6 +116,7 @@ static const char *log_level_name(enum log_level level)
 
 bool log_is_on(enum log_level level, const char *module)
 {
+    /* A module's own level takes precedence. A lower number is more severe: error < warn < info < debug. */
     size_t count = atomic_load_explicit(&modules_count, memory_order_acquire);
     for (size_t i = 0; i < count; i++) {
         int module_level = atomic_load_explicit(&modules[i].level, memory_order_relaxed);
@@ -526,9 +527,11 @@ static void writer_run(void *arg)
     mutex_unlock(&writer.lock);
 }
 
-/* Waits up to LOG_PATIENCE_MS for the writer to write its current line, and sets is_stuck if it does not. Uses
- * several short waits, so that a pause of the whole process is not mistaken for a blocked stderr. The caller holds
- * writer.lock. */
+/* Waits up to LOG_PATIENCE_MS for the writer to write its current line, and sets is_stuck if it does not. The caller
+ * holds writer.lock.
+ *
+ * If the whole process is paused, as by SIGSTOP, a single long wait would expire although stderr is not blocked. So
+ * the time is split into several waits, of which a pause uses up only one. */
 static void wait_written(void)
 {
     enum { WAITS = 10 };

@@ -317,8 +317,8 @@ void flags_help(const struct flag *flags, size_t count, struct buf *out)
 /* Appends one line of a help text, broken between words. line[len] must be its newline. */
 static void wrap_line(const char *line, size_t len, struct buf *out)
 {
-    /* A row of the help has two columns, with at least two spaces between them. Continuation lines are indented to
-     * the second column. It begins after the last pair of spaces in the first HELP_COLUMNS / 2 characters. */
+    /* In a line such as "  --wait    waits for the end", continuation lines are indented to the description ("waits").
+     * To find it, take the last pair of spaces in the left half of the page. */
     size_t indent = 0, column = 0;
     for (size_t i = 2; i < len && i < HELP_COLUMNS / 2; i++)
         if (line[i - 2] == ' ' && line[i - 1] == ' ')

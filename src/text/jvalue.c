@@ -268,6 +268,7 @@ static void set_integer(struct jvalue *ret, const uint8_t *at, const uint8_t *en
     ret->integer = is_negative ? (int64_t)(0 - value) : (int64_t)value;
 }
 
+/* Parses a number. Only an integer is converted; one with a fraction or an exponent is just validated. */
 static enum err parse_number(struct parser *p, struct jvalue *ret)
 {
     const uint8_t *first = p->at;

@@ -222,7 +222,7 @@ bool times_parse(struct bytes text, uint64_t now_ms, uint64_t *ret_ms)
     if (!number_parse(text, LAST_MS, &value))
         return parse_rfc3339(text, ret_ms);
 
-    /* Apart from 0, a small number is probably in seconds by mistake. */
+    /* Refuse a small number such as 1760000000: it is probably in seconds by mistake. 0 is the same in both units. */
     if (value != 0 && value < FIRST_MS)
         return false;
     *ret_ms = value;

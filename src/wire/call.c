@@ -50,6 +50,7 @@ static void request_fields(struct codec *codec, struct call_request *request)
 
 void call_encode_request(struct buf *buf, const struct call_request *request)
 {
+    /* The receiver would refuse a request outside these limits, and close the connection. */
     assert(request->kind != 0);
     assert(request->slot < SLOTS_MAX && request->hops <= WIRE_HOPS_MAX);
     assert(request->body.len <= call_max_body_bytes());
@@ -86,7 +87,7 @@ static void response_fields(struct codec *codec, struct call_response *response)
 void call_encode_response(struct buf *buf, const struct call_response *response)
 {
     assert(response->leader <= WIRE_NODE_ID_MAX && response->served_by <= WIRE_NODE_ID_MAX);
-    assert(response->err != OK || response->served_by != 0);
+    assert(response->err != OK || response->served_by != 0); /* a success names the node that has executed the call */
     assert(response->result.len <= call_max_body_bytes());
 
     struct call_response truncated = *response;

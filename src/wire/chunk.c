@@ -201,6 +201,7 @@ void chunk_out_end(struct chunk_out *out, struct bytes cursor, struct buf *buf)
     rows->crc32c = checksum_of(&out->head);
     chunk_encode(buf, &out->head);
 
+    /* Begin the next chunk, which is empty and has the next number. */
     buf_clear(&out->rows);
     *rows = (struct chunk_rows){.number = rows->number + 1};
 }

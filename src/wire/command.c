@@ -488,13 +488,15 @@ static void consumer_command_fields(struct codec *codec, struct command_consumer
     if (!codec_is_reading(codec))
         return;
 
-    /* The action is not encoded. The flag marks REMOVE, and of the other two actions only CONFIRM has a since_index. */
+    /* The format has no field for the action, so a reader derives it. `removes` marks REMOVE. Of the other two, only
+     * CONFIRM refers to an existing consumer, and so has that consumer's since_index, which is never 0. */
     if (removes)
         command->action = CONSUMER_REMOVE;
     else
         command->action = command->since_index != 0 ? CONSUMER_CONFIRM : CONSUMER_CREATE;
 }
 
+/* Writes or reads an EDIT, which replaces the payload of a message if that message still has expected_version. */
 static void edit_fields(struct codec *codec, struct command_edit *edit)
 {
     codec_channel(codec, &edit->channel, /* may_be_none */ false);

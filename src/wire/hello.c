@@ -110,6 +110,7 @@ void hello_encode(struct buf *buf, const struct hello *hello)
 
 void hello_encode_reply(struct buf *buf, const struct hello_reply *reply)
 {
+    /* A reply that accepts the connection names the protocol version for it. A refusal has the version 0. */
     assert((reply->err == OK) == (reply->version != 0) && is_valid_hello(&reply->hello));
 
     struct hello_reply truncated = *reply;

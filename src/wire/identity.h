@@ -55,9 +55,9 @@ struct cluster_identity_text cluster_identity_text(const struct cluster_identity
 /* Encodes or decodes an identity as a part of another format. */
 void cluster_identity_fields(struct codec *codec, struct cluster_identity *identity);
 
-/* Encodes the value of STORE_SLOT_CLUSTER, in which a data directory records its cluster. `first` is the member
- * table with which empty nodes founded the cluster. It has no rows if the cluster began with existing data, or if
- * this node was added later. */
+/* Encodes the database row in which a data directory records its cluster (STORE_SLOT_CLUSTER). If this node has
+ * founded the cluster together with other nodes that had no data, `first` is the table of these first members. `first`
+ * is empty if the cluster began with existing data, or if this node was added later. */
 void cluster_identity_encode_row(struct buf *buf, const struct cluster_identity *identity, const struct members *first);
 /* The caller frees *ret_first with members_done.
  * Errors: ERR_BAD_FORMAT, ERR_WRONG_FORMAT  damaged or invalid data */

@@ -101,8 +101,11 @@ struct members_row *members_insert(struct members *members, node_id id)
 
 bool members_may_move(const struct members *table)
 {
+    /* After a cancellation, the slots move back to their previous places. The state stays CANCELLED when they have
+     * arrived, so the table cannot tell whether they are still moving. */
     if (table->operation.state == MEMBERS_OPERATION_RUNNING || table->operation.state == MEMBERS_OPERATION_CANCELLED)
         return true;
+    /* An operation can still be running after a later one has begun. */
     for (uint32_t i = 0; i < table->earlier_count; i++)
         if (table->earlier[i].state == MEMBERS_OPERATION_RUNNING)
             return true;
@@ -296,8 +299,8 @@ enum err members_decode(struct bytes bytes, struct members *ret, struct why *why
 
     bool is_valid = codec_is_done(&codec) && is_table_valid(&members);
 
-    /* The arrays of the earlier operations are empty, but point into the arena. members_copy would keep these
-     * pointers. */
+    /* members_copy does not copy the arrays of the earlier operations, which are empty, but only their pointers. These
+     * point into the arena, and would dangle once it is freed. So clear them. */
     for (uint32_t i = 0; i < members.earlier_count; i++) {
         members.earlier[i].rows = NULL;
         members.earlier[i].moves = NULL;

@@ -114,7 +114,9 @@ static void read_config(struct packet_codec *packets, struct bytes encoded, stru
     }
 }
 
-/* Writes or reads the description of an install, without its session. A flag says whether a configuration follows. */
+/* Writes or reads the description of an install: whether it sends all rows or only those changed since the log index
+ * `base` (kind), the last log entry that the rows reflect (target), and the Raft configuration there, which is
+ * optional. The id of the install (session) is a separate field of the packet. */
 static void install_fields(struct packet_codec *packets, struct raft_install *install)
 {
     struct codec *codec = &packets->codec;
@@ -128,7 +130,8 @@ static void install_fields(struct packet_codec *packets, struct raft_install *in
     if (!is_config_present)
         return;
 
-    /* The configuration has its own format (wire/config.h), and is stored here as a block of bytes. */
+    /* The configuration has its own format (wire/config.h), and is stored here as a block of bytes. For a writer,
+     * codec_block writes `bytes`. For a reader, it makes `bytes` point to the block in the input. */
     struct buf encoded = BUF_INIT;
     if (!codec_is_reading(codec))
         wire_config_encode(&encoded, &install->config);
@@ -276,7 +279,7 @@ size_t packet_max_bytes(const struct raft_packet *packet)
         ret += ENTRY_HEAD_BYTES_MAX;
         if (entry->payload != NULL)
             ret += entry->payload->len;
-        else if (entry->config != NULL)
+        else if (entry->config != NULL) /* the encoded configuration will be the payload */
             ret += WIRE_CONFIG_MAX_BYTES;
     }
     return ret;
