@@ -153,7 +153,7 @@ static enum err read_boot(struct store *store, struct why *why)
 }
 
 /* Records a new start in `identity`: puts its nonce at the front of the list, and increments the start counter. */
-static void record_start_in(struct store_identity *identity, const uint8_t nonce[STORE_NONCE_BYTES])
+static void add_start_to_identity(struct store_identity *identity, const uint8_t nonce[STORE_NONCE_BYTES])
 {
     static const uint8_t zeros[STORE_NONCE_BYTES];
 
@@ -162,7 +162,7 @@ static void record_start_in(struct store_identity *identity, const uint8_t nonce
         identity->starts_count++;
     memmove(identity->starts[1], identity->starts[0], (size_t)(identity->starts_count - 1) * STORE_NONCE_BYTES);
 
-    /* A nonce of zeros asks for a random one. */
+    /* If the caller has chosen no nonce, it passes zeros, and the start gets a random one. */
     memcpy(identity->starts[0], nonce, STORE_NONCE_BYTES);
     if (memcmp(nonce, zeros, sizeof(zeros)) == 0)
         random_fill(identity->starts[0], STORE_NONCE_BYTES);
@@ -184,7 +184,7 @@ static enum err write_boot(struct store *store, const uint8_t nonce[STORE_NONCE_
     }
 
     key_boot(&key);
-    record_start_in(&store->identity, nonce);
+    add_start_to_identity(&store->identity, nonce);
     record_boot_encode(&batch->value, key_bytes(&key), &store->identity);
     store_batch_put(batch, STORE_DEFAULT, &key);
 
@@ -293,12 +293,15 @@ static enum err find_suspect(struct store *store, uint64_t boot_id, bool *ret, s
      * the log ends before it. */
     struct raftlog_places places = {0};
     raftlog_get_places(store->log, &places);
-    *ret = places.damaged_to > cover.place || places.end < cover.place;
+    bool is_damaged_after_cover = places.damaged_to > cover.place;
+    bool ends_before_cover = places.end < cover.place;
+    *ret = is_damaged_after_cover || ends_before_cover;
     if (*ret)
         return OK;
 
-    /* A log that is behind its promises may have lost more than they show. If it was behind at the last start too,
-     * that is no new loss. */
+    /* The last sign of a loss is a slot whose log lacks a promised entry: later entries may be gone too, together with
+     * their unsynced promises. But if the previous start has found such a slot already (was_behind), the loss is older
+     * than this power cut, and *ret stays false. */
     return cover.was_behind ? OK : find_slot_behind(store, ret, why);
 }
 

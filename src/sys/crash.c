@@ -61,22 +61,27 @@ static _Thread_local volatile sig_atomic_t is_reporting;
 
 /* ---- the modules ------------------------------------------------------------------------------- */
 
+static size_t round_up(size_t offset, size_t alignment)
+{
+    return (offset + alignment - 1) / alignment * alignment;
+}
+
 /* Searches the ELF notes of a segment for the GNU build id, and stores it in module as hex digits. A note is a
  * header, a name and a value. The name and the value are padded to the alignment of the segment. */
 static void read_build_id(const char *notes, const ElfW(Phdr) * segment, struct loaded_module *module)
 {
-    /* (n + padding) & ~padding rounds n up to the alignment, which is 8 or 4. */
-    size_t padding = segment->p_align == 8 ? 7 : 3;
+    size_t alignment = segment->p_align == 8 ? 8 : 4;
     for (size_t at = 0; at + sizeof(ElfW(Nhdr)) <= segment->p_memsz;) {
         ElfW(Nhdr) note;
         memcpy(&note, notes + at, sizeof(note));
-        size_t value_at = (at + sizeof(note) + note.n_namesz + padding) & ~padding;
+        size_t name_at = at + sizeof(note);
+        size_t value_at = round_up(name_at + note.n_namesz, alignment);
 
-        bool is_id = note.n_type == NT_GNU_BUILD_ID && strcmp(notes + at + sizeof(note), "GNU") == 0;
+        bool is_id = note.n_type == NT_GNU_BUILD_ID && strcmp(notes + name_at, "GNU") == 0;
         for (size_t i = 0; is_id && i < MIN(note.n_descsz, BUILD_ID_MAX_BYTES); i++)
             (void)snprintf(module->build_id + 2 * i, 3, "%02x", (unsigned char)notes[value_at + i]);
 
-        at = (value_at + note.n_descsz + padding) & ~padding;
+        at = round_up(value_at + note.n_descsz, alignment);
     }
 }
 

@@ -177,25 +177,32 @@ static enum err sync_parent(const char *path, struct why *why)
 
 #define ACL_ATTRIBUTE "system.posix_acl_access"
 
+/* Gives the temporary file the ACL (access control list) of the file that it will replace. Returns 0, or -1 with errno
+ * set. */
+static int copy_acl(const struct file_output *output)
+{
+    char acl[4096];
+    ssize_t len = getxattr(output->path, ACL_ATTRIBUTE, acl, sizeof(acl));
+    if (len >= 0)
+        return fsetxattr(output->fd, ACL_ATTRIBUTE, acl, (size_t)len, 0);
+    if (errno != ENODATA)
+        return -1;
+
+    /* The old file has no ACL, but the new one may have inherited one from the directory. */
+    return fremovexattr(output->fd, ACL_ATTRIBUTE);
+}
+
 /* Gives the temporary file the owner, group, ACL and mode of the file that it will replace. */
 static enum err copy_permissions(const struct file_output *output, const struct stat *old, struct why *why)
 {
-    char acl[4096];
     struct stat current;
     bool has_same_owner =
         fstat(output->fd, &current) == 0 && current.st_uid == old->st_uid && current.st_gid == old->st_gid;
     if (!has_same_owner && fchown(output->fd, old->st_uid, old->st_gid) != 0)
         return fail(why, errno, "keep the owner and group of", output->path);
 
-    /* Copy the ACL (access control list), which is an extended attribute. Two results are no errors: ENODATA says
-     * that a file has no ACL, and ENOTSUP that the file system has none. */
-    ssize_t len = getxattr(output->path, ACL_ATTRIBUTE, acl, sizeof(acl));
-    int result = -1; /* stays if getxattr has failed otherwise; its errno is then checked below */
-    if (len >= 0)
-        result = fsetxattr(output->fd, ACL_ATTRIBUTE, acl, (size_t)len, 0);
-    else if (errno == ENODATA) /* the old file has no ACL: drop one inherited from the directory */
-        result = fremovexattr(output->fd, ACL_ATTRIBUTE);
-    if (result != 0 && errno != ENODATA && errno != ENOTSUP)
+    /* It is no error if neither file has an ACL (ENODATA), or if the file system has no ACLs (ENOTSUP). */
+    if (copy_acl(output) != 0 && errno != ENODATA && errno != ENOTSUP)
         return fail(why, errno, "keep the mode of", output->path);
 
     if (fchmod(output->fd, old->st_mode & 07777) != 0)
@@ -260,7 +267,9 @@ enum err file_output_open(const char *path, mode_t mode, struct file_output *ret
 static enum err start_writeback(struct file_output *output, struct why *why)
 {
     enum { STEP_BYTES = 256 * 1024 };
-    if (output->path == NULL || output->written_bytes - output->sent_bytes < STEP_BYTES)
+    bool is_device_or_pipe = output->path == NULL;
+    uint64_t unsent_bytes = output->written_bytes - output->sent_bytes;
+    if (is_device_or_pipe || unsent_bytes < STEP_BYTES)
         return OK;
 
     /* Wait until the writes that the previous step started are done, and then start those of this step. The last

@@ -124,9 +124,11 @@ void process_get_metrics(struct process_metrics *ret)
                       (uint64_t)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec);
 }
 
-/* Returns a number from a file of the control group in dir: its first word, or with `skipped` = 1 its second.
- * Returns UINT64_MAX (no limit) if the file is missing, or says "max" or -1. */
-static uint64_t read_limit(const char *dir, const char *file, int skipped)
+enum limit_word { FIRST_WORD, SECOND_WORD };
+
+/* Returns the number in the first or second word of a file of the control group in dir. Returns UINT64_MAX (no limit)
+ * if the file is missing, or the word is "max" or -1. */
+static uint64_t read_limit(const char *dir, const char *file, enum limit_word word)
 {
     char path[PATH_MAX], text[64], *end;
     if (snprintf(path, sizeof(path), "%s/%s", dir, file) >= (int)sizeof(path))
@@ -135,7 +137,7 @@ static uint64_t read_limit(const char *dir, const char *file, int skipped)
         return UINT64_MAX;
 
     const char *at = text;
-    for (; skipped > 0; skipped--)
+    if (word == SECOND_WORD)
         at += strcspn(at, " ");
     uint64_t number = strtoull(at, &end, 10); /* -1 wraps around to UINT64_MAX */
     return end == at ? UINT64_MAX : number;
@@ -144,9 +146,9 @@ static uint64_t read_limit(const char *dir, const char *file, int skipped)
 /* Returns the memory limit of the control group in dir. It tries the files of cgroup v2 and v1. */
 static uint64_t read_memory_limit(const char *dir)
 {
-    uint64_t max = read_limit(dir, "memory.max", /* skipped */ 0);
-    uint64_t high = read_limit(dir, "memory.high", /* skipped */ 0);
-    uint64_t v1 = read_limit(dir, "memory.limit_in_bytes", /* skipped */ 0);
+    uint64_t max = read_limit(dir, "memory.max", FIRST_WORD);
+    uint64_t high = read_limit(dir, "memory.high", FIRST_WORD);
+    uint64_t v1 = read_limit(dir, "memory.limit_in_bytes", FIRST_WORD);
     return MIN(MIN(max, high), v1);
 }
 
@@ -162,10 +164,9 @@ static uint64_t quota_to_processors(uint64_t quota_us, uint64_t period_us)
 static uint64_t read_cpu_limit(const char *dir)
 {
     /* In v2, cpu.max has the quota and then the period. In v1, each has its own file. */
-    uint64_t v2 =
-        quota_to_processors(read_limit(dir, "cpu.max", /* skipped */ 0), read_limit(dir, "cpu.max", /* skipped */ 1));
-    uint64_t v1 = quota_to_processors(read_limit(dir, "cpu.cfs_quota_us", /* skipped */ 0),
-                                      read_limit(dir, "cpu.cfs_period_us", /* skipped */ 0));
+    uint64_t v2 = quota_to_processors(read_limit(dir, "cpu.max", FIRST_WORD), read_limit(dir, "cpu.max", SECOND_WORD));
+    uint64_t v1 = quota_to_processors(read_limit(dir, "cpu.cfs_quota_us", FIRST_WORD),
+                                      read_limit(dir, "cpu.cfs_period_us", FIRST_WORD));
     return MIN(v2, v1);
 }
 
@@ -191,11 +192,11 @@ static uint64_t lowest_limit(const char *root, const char *controller, uint64_t 
     buf_printf(&path, "%s/proc/self/cgroup", root);
     (void)read_text(buf_string(&path), text, sizeof(text));
 
-    /* Each line is ID:CONTROLLERS:GROUP. For cgroup v2, CONTROLLERS is empty. Two calls of strsep leave GROUP in
-     * `group`. */
-    for (char *group = strtok_r(text, "\n", &rest); group != NULL; group = strtok_r(NULL, "\n", &rest)) {
-        (void)strsep(&group, ":");
-        char *controllers = strsep(&group, ":");
+    /* Each line is ID:CONTROLLERS:GROUP, such as "4:cpu,cpuacct:/a/b" in cgroup v1, and "0::/a/b" in v2. */
+    for (char *line = strtok_r(text, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest)) {
+        (void)strsep(&line, ":"); /* skips the ID */
+        char *controllers = strsep(&line, ":");
+        const char *group = line;
         if (group == NULL)
             continue;
         bool is_v2 = controllers[0] == '\0';

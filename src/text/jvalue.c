@@ -98,21 +98,19 @@ static uint8_t *put_utf8(uint8_t *to, int32_t point)
 {
     if (point < 0x80) {
         *to++ = (uint8_t)point;
-        return to;
-    }
-
-    if (point < 0x800) {
+    } else if (point < 0x800) {
         *to++ = (uint8_t)(0xc0 | point >> 6);
-    } else {
-        if (point < 0x10000) {
-            *to++ = (uint8_t)(0xe0 | point >> 12);
-        } else {
-            *to++ = (uint8_t)(0xf0 | point >> 18);
-            *to++ = (uint8_t)(0x80 | (point >> 12 & 0x3f));
-        }
+        *to++ = (uint8_t)(0x80 | (point & 0x3f));
+    } else if (point < 0x10000) {
+        *to++ = (uint8_t)(0xe0 | point >> 12);
         *to++ = (uint8_t)(0x80 | (point >> 6 & 0x3f));
+        *to++ = (uint8_t)(0x80 | (point & 0x3f));
+    } else {
+        *to++ = (uint8_t)(0xf0 | point >> 18);
+        *to++ = (uint8_t)(0x80 | (point >> 12 & 0x3f));
+        *to++ = (uint8_t)(0x80 | (point >> 6 & 0x3f));
+        *to++ = (uint8_t)(0x80 | (point & 0x3f));
     }
-    *to++ = (uint8_t)(0x80 | (point & 0x3f));
     return to;
 }
 
@@ -336,9 +334,11 @@ static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, 
     if (depth > p->node_depth)
         return parse_value(p, depth, NULL);
 
-    /* A node_depth of JVALUE_MAX_DEPTH or more marks trusted text, for which the number of nodes has no limit. */
+    /* Limit the memory that a request can take. A caller asks for nodes at all depths only if it trusts the text, and
+     * the limit then does not apply. */
+    bool is_trusted = p->node_depth >= JVALUE_MAX_DEPTH;
     p->nodes_count++;
-    if (p->nodes_count > JVALUE_MAX_VALUES && p->node_depth < JVALUE_MAX_DEPTH)
+    if (p->nodes_count > JVALUE_MAX_VALUES && !is_trusted)
         return why_set(p->why, ERR_TOO_LARGE, "the body has more than %d JSON values", JVALUE_MAX_VALUES);
 
     struct jvalue *child = arena_zero(p->arena, sizeof(*child));
@@ -485,8 +485,10 @@ static enum err parse_object(struct parser *p, uint32_t depth, struct jvalue *re
 /* Parses a value of any kind, after optional white space. */
 static enum err parse_value(struct parser *p, uint32_t depth, struct jvalue *ret)
 {
-    /* A node_depth above JVALUE_MAX_DEPTH, which is used for replies, raises the limit of nesting to that depth. */
-    if (depth > JVALUE_MAX_DEPTH && depth > p->node_depth)
+    /* A reply of the server nests a payload deeper than the request did. To read one, the caller raises the limit by
+     * passing a node_depth above JVALUE_MAX_DEPTH. */
+    uint32_t depth_max = MAX(p->node_depth, (uint32_t)JVALUE_MAX_DEPTH);
+    if (depth > depth_max)
         return why_set(p->why, ERR_TOO_LARGE, "the body is nested deeper than %d levels", JVALUE_MAX_DEPTH);
 
     skip_space(p);

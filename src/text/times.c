@@ -38,22 +38,23 @@ static uint32_t days_in_month(uint32_t year, uint32_t month)
     return days[month - 1] + (month == 2 && is_leap(year) ? 1u : 0u);
 }
 
-/* Returns the days from 1970-01-01 to the date. January is month 1. This is days_from_civil of Hinnant's
- * "chrono-compatible low-level date algorithms". */
+/* Returns the number of leap years from year 1 to the one before `year`. */
+static int64_t leap_years_before(uint32_t year)
+{
+    int64_t years = (int64_t)year - 1;
+    return years / 4 - years / 100 + years / 400;
+}
+
+/* Returns the days from 1970-01-01 to the date; a negative number for an earlier date. January is month 1. */
 static int64_t days_since_1970(uint32_t year, uint32_t month, uint32_t day)
 {
-    /* Count years from March, so that a leap day is the last day of its year. An era is 400 years, or 146097 days. */
-    int64_t march_year = (int64_t)year - (month <= 2);
-    int64_t era = march_year / 400, year_of_era = march_year - era * 400;
+    int64_t leap_days = leap_years_before(year) - leap_years_before(1970);
+    int64_t days_before_year = ((int64_t)year - 1970) * 365 + leap_days;
 
-    /* From March on, each five months have 153 days. So (153 * m + 2) / 5 is the number of days before month m,
-     * where March is 0. */
-    int64_t months_since_march = (int64_t)month + (month > 2 ? -3 : 9);
-    int64_t day_of_year = (153 * months_since_march + 2) / 5 + day - 1;
-    int64_t leap_days = year_of_era / 4 - year_of_era / 100;
-
-    /* 1970-01-01 is day 719468 since 0000-03-01. */
-    return era * 146097 + year_of_era * 365 + leap_days + day_of_year - 719468;
+    int64_t days_before_month = 0;
+    for (uint32_t earlier_month = 1; earlier_month < month; earlier_month++)
+        days_before_month += days_in_month(year, earlier_month);
+    return days_before_year + days_before_month + day - 1;
 }
 
 /* Reads an optional fraction of a second at *at, and moves *at past it. Digits after the third are ignored. Returns

@@ -56,14 +56,16 @@ struct bytes words_nearest(const char *words, struct bytes wrong)
         return ret;
 
     /* Accept at most two edits, or a third of the length for a long name. Of equally near names, the first wins. */
-    size_t too_far = MAX(wrong.len / 3, (size_t)2) + 1;
+    size_t edits_max = MAX(wrong.len / 3, (size_t)2);
+    size_t best_distance = SIZE_MAX;
     while (*words != '\0') {
         struct bytes word = next_word(&words);
         size_t distance = words_distance(wrong, word);
 
-        /* With as many edits as it has bytes, a short name could be made from anything. */
-        if (distance < too_far && distance < word.len) {
-            too_far = distance;
+        /* Two edits turn "xy" into "id", but these are not alike. So the edits must be fewer than the name's bytes. */
+        bool is_close = distance <= edits_max && distance < word.len;
+        if (is_close && distance < best_distance) {
+            best_distance = distance;
             ret = word;
         }
     }

@@ -242,8 +242,9 @@ enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool 
     if (reader->failed)
         return why_set(why, ERR_BAD_FORMAT, "invalid data was received before");
 
-    /* Normally this loop runs once, and only calls read_frame. If that finds a frame above skip_above, it sets
-     * skip_left. The next round discards what has arrived of that frame, and tries the frame after it. */
+    /* A frame with a body of more than reader->skip_above bytes is discarded as it arrives. When read_frame finds one,
+     * it sets skip_left to the frame's size. The loop then discards the bytes that are here, and tries the next frame;
+     * later calls discard the rest. Without such a frame, skip_left is 0, and this is one call of read_frame. */
     enum err err;
     do {
         size_t skipped = MIN(reader->skip_left, reader->buf.len - reader->at);

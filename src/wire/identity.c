@@ -55,25 +55,29 @@ struct date {
     unsigned year, month, day;
 };
 
-/* Converts days since 1970 to a Gregorian date. It counts from 1 March of the year 0, so that a leap day is the last
- * day of its year. */
+static unsigned days_of_year(unsigned year)
+{
+    bool is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
+    return is_leap ? 366 : 365;
+}
+
+/* Returns the number of days of a month. January is month 1. */
+static unsigned days_of_month(unsigned year, unsigned month)
+{
+    static const unsigned days[] = {31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};
+    bool has_leap_day = month == 2 && days_of_year(year) == 366;
+    return days[month - 1] + has_leap_day;
+}
+
+/* Converts days since 1970-01-01 to a date, by subtracting whole years and then whole months. */
 static struct date date_of(uint64_t days)
 {
-    /* An era is 400 years, after which the calendar repeats. */
-    enum { DAYS_BEFORE_1970 = 719468, ERA_DAYS = 146097 };
-    uint64_t since_year_0 = days + DAYS_BEFORE_1970;
-    uint64_t era = since_year_0 / ERA_DAYS, day_of_era = since_year_0 % ERA_DAYS;
-
-    /* Subtract the leap days so far, so that every year has 365 days. Every 4th year has one (1460 days), except every
-     * 100th (36524 days); the era's last day is one too. */
-    uint64_t year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36524 - day_of_era / 146096) / 365;
-
-    /* From March on, every five months have 153 days. Months 10 and 11 are January and February of the next year. */
-    uint64_t day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    uint64_t month_from_march = (5 * day_of_year + 2) / 153;
-    return (struct date){.year = (unsigned)(year_of_era + era * 400 + (month_from_march >= 10)),
-                         .month = (unsigned)(month_from_march < 10 ? month_from_march + 3 : month_from_march - 9),
-                         .day = (unsigned)(day_of_year - (153 * month_from_march + 2) / 5 + 1)};
+    unsigned year = 1970, month = 1;
+    while (days >= days_of_year(year))
+        days -= days_of_year(year++);
+    while (days >= days_of_month(year, month))
+        days -= days_of_month(year, month++);
+    return (struct date){.year = year, .month = month, .day = (unsigned)days + 1};
 }
 
 /* Formats an identity for people: the first half of the number in hex, and the day on which the cluster began. */
