@@ -25,7 +25,7 @@ const struct consumer_progress *job_parts_progress(struct job_reading *reading, 
      * the scan reads at the same time. Later slots use the rows again. */
     if (reading->progress == NULL)
         reading->progress =
-            arena_alloc(&req->arena, (HTTP_LIST_SLOTS_AT_ONCE * consumers->count + 1) * sizeof(*reading->progress));
+            arena_alloc(&req->arena, HTTP_LIST_SLOTS_AT_ONCE * consumers->count * sizeof(*reading->progress));
 
     uint32_t row = slot % HTTP_LIST_SLOTS_AT_ONCE;
     struct consumer_progress *progress = &reading->progress[row * consumers->count];
@@ -42,6 +42,7 @@ static void build_parts_query(struct slot_scan *scan, uint32_t slot, uint32_t li
     *ret = (struct msg_query){
         .kind = MSG_QUERY_DELETE_JOBS,
         .jobs = {.slot = slot, .list = MSG_JOBS_WITH_IDS, .ids = reading->ids, .ids_count = reading->count}};
+    /* Given how far each consumer has come, the slot also answers whether its parts are confirmed. */
     if (reading->consumers != NULL) {
         ret->jobs.consumers = job_parts_progress(reading, slot);
         ret->jobs.consumers_count = reading->consumers->count;
@@ -308,6 +309,8 @@ static json_t *name_json(struct bytes name, bool is_withheld)
 static json_t *delete_details_json(const struct job_sum *job)
 {
     const struct selection *selected = &job->sample.selection;
+    /* When a job ends, it drops the user and channel names of its selector, and `withheld` records which it had. Such a
+     * name is shown as null. */
     bool has_users = selected->from_uid.len > 0 || (selected->withheld & SELECTION_FROM_UID) != 0;
     struct fields given = delete_origin_given(&job->sample.origin);
     json_t *ret = JTREE_OBJECT(
@@ -339,6 +342,10 @@ struct job_view job_sum_view(const struct job_reading *reading, const struct job
     /* The progress is counted in slots that have finished, and whose replicas have all applied that. A held job
      * counts as finished in all slots, also in those whose record has expired. */
     uint32_t finished_slots_count = state == NODE_JOB_HELD ? job_all_slots_count(reading) : job_sum_finished(job);
+
+    /* A running job has one item for each slot that it waits for: the slot is still deleting, or some replica has not
+     * applied the end of its part. */
+    uint32_t awaited_slots_count = job->parts[DELETE_JOB_RUNNING] + job->unapplied;
     return (struct job_view){.id = arena_string(&reading->req->arena, job->sample.job),
                              .kind = "delete_messages",
                              .state = state,
@@ -351,6 +358,5 @@ struct job_view job_sum_view(const struct job_reading *reading, const struct job
                              .ended_ms = state == NODE_JOB_RUNNING ? 0 : job->ended_ms,
                              .detail = describe_incomplete(reading, job),
                              .details = details,
-                             .items_count =
-                                 state == NODE_JOB_RUNNING ? job->parts[DELETE_JOB_RUNNING] + job->unapplied : 0};
+                             .items_count = state == NODE_JOB_RUNNING ? awaited_slots_count : 0};
 }

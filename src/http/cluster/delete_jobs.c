@@ -210,6 +210,8 @@ static bool reply_if_missing(struct request *req, const struct one_job *job)
         return true;
     }
 
+    /* Each slot removes its record of an old job at its own time. The job counts as missing from the first removal on,
+     * so some slots may still have it. */
     struct why why;
     uint32_t slots = job_all_slots_count(&job->reading), slots_with_job = job_sum_slots(sum_of(job));
     if (slots_with_job > 0)
@@ -240,8 +242,8 @@ static enum err update_confirmations(struct request *req, struct one_job *job, s
 /* ---- showing ---------------------------------------------------------------------------------- */
 
 /* Describes an open part for the reply: fills `items` with one item for the slot, and one for each replica that says
- * whether it has applied the job's deletes so far. `call` is the finished REPLICAS call for that slot. Returns the
- * number of items. */
+ * whether it has applied the job's deletes so far. `call` has asked the slot's leader how far each replica is. Returns
+ * the number of items. */
 static uint32_t fill_items(const struct open_part *part, const struct node_call *call, struct node_job_item *items)
 {
     uint32_t count = 1;
@@ -263,8 +265,8 @@ static uint32_t fill_items(const struct open_part *part, const struct node_call 
     return count;
 }
 
-/* Appends the nodes that have not purged an open part, with the reasons, as in "node 2 (node_down), node 3
- * (iterator)". req->calls has the finished REPLICAS call for each of job->open. */
+/* Appends the nodes that have not purged an open part, with the reasons, as in "node 2 (node_down), node 3 (iterator)".
+ * req->calls[i] has returned up to which log index each replica of job->open[i] has purged. */
 static void list_unpurged(struct request *req, const struct one_job *job, struct buf *out)
 {
     struct node_set listed = {0};
@@ -276,10 +278,13 @@ static void list_unpurged(struct request *req, const struct one_job *job, struct
         for (uint32_t k = 0; k < call->admin->items_count; k++) {
             const struct node_admin_item *replica = &call->admin->items[k];
 
-            /* The set grows only for a new node, so each node is listed once. */
+            bool has_purged = replica->purged[job->open[i].scope] >= job->open[i].index;
+            if (has_purged)
+                continue;
+
+            /* A node has replicas of many slots, but is listed once: when adding it makes the set grow. */
             uint32_t listed_before = listed.count;
-            if (replica->purged[job->open[i].scope] < job->open[i].index)
-                node_set_add(&listed, (uint32_t)replica->node);
+            node_set_add(&listed, (uint32_t)replica->node);
             if (listed.count > listed_before)
                 buf_printf(out, "%snode %u (%s)", listed_before == 0 ? "" : ", ", (unsigned)replica->node,
                            replica->skipped_reason[0] != '\0' ? replica->skipped_reason : "not purged yet");
@@ -314,8 +319,8 @@ static bool is_refused_for_hold(const struct one_job *job)
     return job->wants_certificate && job_sum_state(&job->reading, sum_of(job)) == NODE_JOB_HELD;
 }
 
-/* Replies with the certificate, or says why there is none. req->calls has the finished REPLICAS call for each of
- * job->open; their results are freed here. */
+/* Replies with the certificate, or says why there is none. req->calls has the progress of the replicas of each open
+ * part; these results are freed here. */
 static void reply_with_certificate(struct request *req, const struct one_job *job)
 {
     const struct job_sum *sum = sum_of(job);
@@ -350,7 +355,7 @@ static void reply_with_certificate(struct request *req, const struct one_job *jo
 }
 
 /* Sets view->items, which tell the client what a running job waits for. Each part that is not applied everywhere gets
- * one item for its slot, and one for each replica. req->calls has the finished REPLICAS call for each of job->open. */
+ * one item for its slot, and one for each replica. req->calls[i] has the progress of the replicas of job->open[i]. */
 static void set_view_items(struct request *req, const struct one_job *job, struct job_view *view)
 {
     size_t items_max = job->open_count * (1 + ARRAY_LEN(req->calls->admin->items));
@@ -364,18 +369,20 @@ static void set_view_items(struct request *req, const struct one_job *job, struc
     }
     view->items = items;
 
-    /* items_count is the number of all such parts, but job->open has at most SHOWN_SLOTS_MAX of them. */
+    /* The caller has set items_count to the number of all parts that the job waits for. job->open has room for only
+     * SHOWN_SLOTS_MAX of them, so tell the client how many are not shown. */
     view->items_left_out = view->items_count - shown_parts_count;
 }
 
-/* Sends the final reply: the job, or its certificate if the client has asked for that. req->calls has the finished
- * REPLICAS call for each of job->open; their results are freed here. */
+/* Sends the final reply: the job, or its certificate if the client has asked for that. req->calls has the progress of
+ * the replicas of each open part; these results are freed here. */
 static void reply_with_job(struct request *req, const struct one_job *job)
 {
     if (job->wants_certificate) {
         reply_with_certificate(req, job);
         return;
     }
+    /* If the job's state depends on a slot that could not be read, reply with that slot's error. */
     if (job_sum_is_unknown(&job->reading, sum_of(job))) {
         free_replica_answers(req, job);
         reply_call_error(req, &job->reading.failed_call);
@@ -404,9 +411,9 @@ static void read_again(struct request *req)
     job_parts_read(req, on_job_read);
 }
 
-/* Returns whether the replicas are further than the job's parts said when they were read. req->calls has their answers,
- * one call for each open part. Every such part must have ended. If it was not applied everywhere, all its replicas must
- * now have applied it; otherwise all must have purged it. */
+/* After a part has ended, its replicas take two steps: they apply the end, and then they purge. Returns whether, in
+ * every open part, all replicas have now taken the first step that was missing when the job was read. req->calls[i] has
+ * the current progress of the replicas of job->open[i]. */
 static bool have_replicas_caught_up(const struct request *req, const struct one_job *job)
 {
     for (uint32_t i = 0; i < job->open_count; i++) {
@@ -425,8 +432,8 @@ static bool have_replicas_caught_up(const struct request *req, const struct one_
     return true;
 }
 
-/* Runs when the REPLICAS calls for the open parts have ended. Replies, unless they show that the job as it was read
- * is outdated. */
+/* Runs when the leader of each open part's slot has said how far its replicas have applied and purged. Replies, unless
+ * that shows that the job has advanced since it was read. */
 static void on_replicas_answered(struct request *req)
 {
     struct one_job *job = req->state;
@@ -566,6 +573,7 @@ static void cancel_if_possible(struct request *req)
 
     enum node_job_state state = job_sum_state(&job->reading, sum_of(job));
     if (!job_sum_is_cancellable(&job->reading, sum_of(job))) {
+        /* No slot is deleting any more. The job still counts as running until all replicas have applied that. */
         struct why why;
         why_set(&why, ERR_CONFLICT, "job '%.*s' has nothing left to delete: it %s%s", (int)req->name.len,
                 (const char *)req->name.data, state == NODE_JOB_RUNNING ? "only waits for a node" : "is ",

@@ -127,7 +127,7 @@ void leaders_balance_run(struct request *req)
 
     struct node_leader_plan *plan = &balance->plan;
     node_plan_leaders(http_node(req->http), &req->arena, plan);
-    balance->results = arena_zero(&req->arena, (plan->moves_count + 1) * sizeof(struct result));
+    balance->results = arena_zero(&req->arena, plan->moves_count * sizeof(struct result));
 
     if (balance->is_dry_run || plan->moves_count == 0)
         reply_with_moves(req);

@@ -72,6 +72,7 @@ static const char *describe_down_node(struct request *req, const struct node_ope
 /* Returns the operation in the form in which clients see a job. The caller owns view.details. */
 static struct job_view view_of(struct request *req, const struct node_operation *operation)
 {
+    /* NODE_MEMBER_PLAN assigns the slots to the nodes again, and so is not about one member. */
     bool has_member = operation->what != NODE_MEMBER_PLAN;
     bool is_done = operation->state == NODE_OPERATION_DONE;
 
@@ -98,8 +99,10 @@ static struct job_view view_of(struct request *req, const struct node_operation 
     view.detail = describe_down_node(req, operation);
     view.done = operation->moves_settled;
     view.total = operation->moves > 0 ? operation->moves : 1;
-    if (view.done > 0 && now_ms > view.started_ms)
-        view.eta_ms = (now_ms - view.started_ms) * (view.total - view.done) / view.done;
+    if (view.done > 0 && now_ms > view.started_ms) {
+        uint64_t elapsed_ms = now_ms - view.started_ms, moves_left = view.total - view.done;
+        view.eta_ms = elapsed_ms * moves_left / view.done;
+    }
     return view;
 }
 

@@ -236,7 +236,7 @@ static void group_items(struct request *req, struct batch_request *batch)
 
     /* A command lists its parts in the order of their creation. So a part begins after the messages of its group's
      * earlier parts, which placed_counts adds up. */
-    uint32_t *placed_counts = arena_zero(&req->arena, (batch->groups_count + 1) * sizeof(*placed_counts));
+    uint32_t *placed_counts = arena_zero(&req->arena, batch->groups_count * sizeof(*placed_counts));
     for (uint32_t i = 0; i < batch->parts_count; i++) {
         struct part *part = &batch->parts[i];
         part->messages = arena_alloc(&req->arena, part->messages_count * sizeof(*part->messages));
@@ -328,6 +328,7 @@ static bool batch_write_result(struct request *req, const struct batch_request *
     const struct why *why = NULL;
     struct why explained;
     enum err err = outcome_of(batch, item, &result, &why);
+    /* A message that its slot has refused has only an error code so far, and needs a text. */
     if (err != OK && result != NULL) {
         message_input_explain(item, result, /* in_batch */ true, &explained);
         why = &explained;
@@ -401,6 +402,7 @@ static void refuse_by_result(struct request *req, const struct msg_append_result
     struct why why;
     const struct batch_request *batch = req->state;
     message_input_explain(&batch->items[index], result, /* in_batch */ true, &why);
+    /* That text blames expected_last_seq. Replace it if the client gave its condition as If-Match. */
     if (result->err == ERR_SEQ_MISMATCH && batch->if_match.kind == ETAG_EXACT)
         etag_mismatch(result->last_seq, &why);
 
@@ -508,10 +510,12 @@ static bool check_atomic(struct request *req, const struct batch_request *batch)
     return true;
 }
 
-/* Keeps an import from passing over an invalid message. A message without a seq counts as already imported if the
- * channel's import position is past its own. So if later messages moved that position, the invalid one could not be
- * imported after a correction. This function therefore fails all later messages that have an import position but no
- * seq. It does so in all channels, because the channel of an invalid message may be unknown. */
+/* Fails the messages that follow an invalid one, if they have an import position but no seq.
+ *
+ * Suppose that the message at position 5 is invalid, and the one at 6 were stored. The channel's import position would
+ * then be 6. When the client sends a corrected 5, it would count as already imported, and be lost.
+ *
+ * This applies across all channels of the batch, because the channel of an invalid message may be unknown. */
 static void fail_imports_after_invalid(struct request *req, struct batch_request *batch)
 {
     struct why *why = NULL; /* set from the first invalid message on */

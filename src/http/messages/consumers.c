@@ -97,7 +97,8 @@ static bool take_consumers(struct request *req, struct consumers_request *state)
     return true;
 }
 
-/* The scan's `ask`: asks a slot for the lags of the shown consumers, given how far each has confirmed that slot. */
+/* Builds the query that asks one slot for the lags of the consumers in the reply. The query says how far each of them
+ * has confirmed that slot. */
 static void ask_for_lags(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     struct consumers_request *state = (struct consumers_request *)scan;
@@ -112,8 +113,8 @@ static void ask_for_lags(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
     *ret = (struct msg_query){.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {progress, state->count}};
 }
 
-/* The scan's `visit`. The slot has answered since when each consumer's oldest unconfirmed delete has waited, or 0 if
- * there is none. Keeps the earliest time of all slots in pending_since_ms. */
+/* Runs when scan->slot has answered. For each consumer, the answer has the time of the oldest delete that it has not
+ * confirmed there, or 0 if there is none. Keeps the earliest time of all slots in state->pending_since_ms. */
 static enum err take_lags(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct consumers_request *state = req->state;
@@ -124,7 +125,8 @@ static enum err take_lags(struct request *req, struct slot_scan *scan, struct wh
 
     /* A PUT also uses this scan to check its new cursor, which must not be ahead of the slot's log. Other requests have
      * no cursor in state->command, and always pass. */
-    if (err == OK && consumer_confirmed(&state->command.stated, state->cluster, scan->slot) > answer.lags.applied_index)
+    uint64_t new_cursor_index = consumer_confirmed(&state->command.stated, state->cluster, scan->slot);
+    if (err == OK && new_cursor_index > answer.lags.applied_index)
         err = why_set(why, ERR_BAD_PARAMETER, "'cursor' lies in the future: it must be one that the feed has sent");
 
     for (uint32_t i = 0; err == OK && i < state->count; i++) {
@@ -142,7 +144,7 @@ static enum err take_lags(struct request *req, struct slot_scan *scan, struct wh
  * whose cursor is ahead of a slot's log. */
 static void read_lags(struct request *req, struct consumers_request *state, request_handler *finish)
 {
-    state->progress = arena_alloc(&req->arena, (HTTP_LIST_SLOTS_AT_ONCE * state->count + 1) * sizeof(*state->progress));
+    state->progress = arena_alloc(&req->arena, HTTP_LIST_SLOTS_AT_ONCE * state->count * sizeof(*state->progress));
     state->scan = (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                      .consistency = NODE_LINEARIZABLE,
                                      .items_left = 1, /* never decreases, so every slot is visited */
@@ -348,7 +350,7 @@ static void reply_after_command(struct request *req)
     } else {
         if (state->command.action == CONSUMER_CREATE)
             log_change(req, "created a consumer");
-        consumer_get_run(req);
+        consumer_get_run(req); /* replies with the consumer as it is now stored */
     }
 }
 
@@ -370,10 +372,13 @@ static bool is_cursor_ahead(const struct consumers_request *state, const struct 
     for (uint32_t slot = 0; slot < stated->slots_count; slot++) {
         uint64_t confirmed_index = consumer_confirmed(stored, state->cluster, slot);
 
-        /* Storing a cursor appends an entry to slot 0's log, so the reader's next cursor is ahead again, even if
-         * nothing else has happened. Storing that one too would never end. The entries from run_after + 1 to run_last
-         * have changed only consumers, so a stored cursor that has reached them counts as being past them. */
-        if (slot == 0 && confirmed_index > 0 && confirmed_index >= state->all.run_after)
+        /* Storing a cursor appends an entry to slot 0's log: storing index 100 may add entry 101. The reader then sends
+         * 101, storing that would add 102, and so on without end. So slot 0 records its latest run of entries that
+         * changed only consumers, from run_after + 1 to run_last. They contain no deletes, so a stored cursor that has
+         * reached the run counts as being at its end. */
+        bool has_confirmed_any = confirmed_index > 0;
+        bool has_reached_run = slot == 0 && has_confirmed_any && confirmed_index >= state->all.run_after;
+        if (has_reached_run)
             confirmed_index = MAX(confirmed_index, state->all.run_last);
         if (stated->indexes[slot] > confirmed_index)
             return true;
@@ -408,6 +413,8 @@ static bool choose_action(struct consumers_request *state, const struct consumer
         return has_cursor;
     }
 
+    /* since_index is the log index of the consumer's creation. With it, the command has no effect on a consumer that is
+     * removed and created again in the meantime. */
     state->command.action = CONSUMER_CONFIRM;
     state->command.since_index = stored->since_index;
     return is_cursor_ahead(state, &stored->stated);
@@ -445,6 +452,10 @@ static void continue_put(struct request *req)
         return;
     }
 
+    /* A new cursor is stored only if it passes two checks. Its feed must have begun at the right place, or the reader
+     * may have missed deletes. And it must not be ahead of any slot's log, or it would confirm future deletes. If this
+     * node has applied the logs that far, it is not. Otherwise read_lags asks the slots, and refuses the PUT if it
+     * is. */
     bool would_change = choose_action(state, stored);
     if (!would_change)
         read_lags(req, state, reply_consumer);
@@ -452,7 +463,7 @@ static void continue_put(struct request *req)
         reply_problem(req, error_of(req, CONSUMER_OTHER_CURSOR, &why), &why);
     else if (is_cursor_applied_here(req, stated))
         send_command(req);
-    else /* the slots must first show that the cursor is not in the future */
+    else
         read_lags(req, state, send_command);
 }
 

@@ -239,6 +239,7 @@ static enum err read_batch(struct request *req, const struct node_call *call, st
     if (err != OK)
         return err;
 
+    /* The answer may come from another node, and its scan goes into the cursor. So check the slot that it names. */
     const struct feed_scan *scan = &answer.feed.next.scan;
     if (scan->phase != FEED_NO_SCAN && scan->slot != call->slot)
         return why_set(why, ERR_BAD_FORMAT, "the answer for slot %u is of another slot", call->slot);
@@ -348,7 +349,9 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
         feed->round_end_ms = clock_mono_ms() + ROUND_MS;
     bool has_time = feed->turns_taken == 0 || clock_mono_ms() < feed->round_end_ms;
 
-    /* Every slot gets a first turn, for its READ. Later turns are for the slots that can be read again without one. */
+    /* The turns cycle through the round's slots, and continue from one part to the next. With 3 slots, turns 0 to 2
+     * write the first batch of each. Turn 3 is the first slot's again, which uses it only if it has more events that
+     * can be read without a new READ. */
     for (uint32_t i = 0; i < feed->calls_count; i++, feed->turns_taken++) {
         if (!has_time || err != OK || req->out.len >= PART_BYTES)
             break;
@@ -366,7 +369,11 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
     bool has_more = feed->turns_taken < feed->calls_count;
     for (uint32_t i = 0; i < feed->calls_count; i++)
         has_more |= can_read_again(feed, &feed->calls[i]);
-    if (err != OK || !has_time || !has_more || has_unsent_remote_answer(feed))
+
+    /* A batch from another node must not wait for the next part: its messages could be deleted meanwhile, and would
+     * still be sent. Ending the round drops it, and the next round reads that slot again. */
+    bool must_drop_batch = has_unsent_remote_answer(feed);
+    if (err != OK || !has_time || !has_more || must_drop_batch)
         end_round(feed);
     return err;
 }
@@ -454,7 +461,10 @@ static void wait_for_changes(struct request *req, struct feed *feed, uint64_t no
             continue;
         }
 
-        wake_ms = MIN(wake_ms, MAX(lane->periodic_read_ms, now_ms + GATHER_MS));
+        /* Even an idle slot is read from time to time. That read can be overdue while the slot waits for its scan, so
+         * sleep at least GATHER_MS, or the stream would spin. */
+        uint64_t next_read_ms = MAX(lane->periodic_read_ms, now_ms + GATHER_MS);
+        wake_ms = MIN(wake_ms, next_read_ms);
 
         /* Watch the slots that have caught up. One that is behind would have been read by now, unless it waits for
          * another slot's scan to end; a change would not help it. */
@@ -518,8 +528,9 @@ static enum stream_next write_next_part(struct request *req)
 }
 
 /* ---- starting -------------------------------------------------------------------------------- */
-/* Takes the result of one READ of check_slots, and prepares the slot's lane. Returns an error only if the request must
- * be refused. Otherwise a slot that has failed is just marked as unavailable. */
+/* Before the stream begins, each slot is read to validate the client's cursor. Takes the result of one such READ, and
+ * prepares the slot's lane. Returns an error only if the request must be refused. Otherwise a slot that has failed is
+ * just marked as unavailable. */
 static enum err take_check_answer(struct request *req, struct feed *feed, const struct node_call *call, struct why *why)
 {
     struct feed_batch batch = {0};
@@ -536,7 +547,8 @@ static enum err take_check_answer(struct request *req, struct feed *feed, const 
         feed->cursor.slots[call->slot].index = now_index;
     }
 
-    feed->lanes[call->slot].failures = 0; /* a failure in the first try of check_slots no longer counts */
+    /* If no slot answers, all are read a second time. Only the result of the last try counts. */
+    feed->lanes[call->slot].failures = 0;
     feed->any_slot_answered |= err == OK;
     feed->lanes[call->slot].is_behind = true; /* so that a round reads the slot */
     if (err != OK)

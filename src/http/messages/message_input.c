@@ -148,6 +148,8 @@ static enum err read_payload(struct request *req, struct message_input *item, co
     return check_payload_size(req, item);
 }
 
+/* Reads the optional member expected_last_seq. With it, the message is stored only if that is the channel's last
+ * seq. */
 static enum err read_expected_last_seq(struct request *req, struct message_input *item, const struct jvalue *object)
 {
     const struct jvalue *value = jvalue_find(object, "expected_last_seq");
@@ -421,10 +423,12 @@ void message_input_explain(const struct message_input *item, const struct msg_ap
 {
     /* For an error about the timestamp, result->timestamp_ms is the bound that the message has violated. */
     uint64_t seq = result->seq, bound_ms = result->timestamp_ms, given_ms = item->original.timestamp_ms;
+    /* The time in the future can also be that of the import position, so report the later of the two. */
     if (result->err == ERR_TIMESTAMP_IN_FUTURE)
         given_ms = MAX(item->original.timestamp_ms, item->original.import_position.time_ms);
 
-    *ret_why = (struct why){.err = OK};
+    bool is_import_with_seq = item->original.seq != 0;
+    *ret_why = (struct why){.err = OK}; /* other errors get no text of their own */
     if (result->err == ERR_TIMESTAMP_TOO_EARLY)
         why_set(ret_why, result->err, "'timestamp' is %" PRIu64 ", but the last message of the channel has %" PRIu64,
                 given_ms, bound_ms);
@@ -433,13 +437,13 @@ void message_input_explain(const struct message_input *item, const struct msg_ap
                 given_ms, bound_ms);
     else if (result->err == ERR_SEQ_TAKEN)
         why_set(ret_why, result->err, "the channel has or had another message at seq %" PRIu64, seq);
-    else if (result->err == ERR_SEQ_SKIPPED && item->original.seq == 0)
+    else if (result->err == ERR_SEQ_SKIPPED && !is_import_with_seq)
         why_set(ret_why, result->err,
                 "a forgotten channel had this name, and may have had this message: use another name");
     else if (result->err == ERR_SEQ_SKIPPED)
         why_set(ret_why, result->err,
                 "seq %" PRIu64 " cannot be used: a restore skipped it, or a forgotten channel had it", seq);
-    else if (result->err == ERR_SEQ_MISMATCH && item->original.seq != 0)
+    else if (result->err == ERR_SEQ_MISMATCH && is_import_with_seq)
         why_set(ret_why, result->err, "seq %" PRIu64 " is not the next one: the last seq after this batch is %" PRIu64,
                 item->original.seq, result->last_seq);
     else if (result->err == ERR_SEQ_MISMATCH)
