@@ -270,6 +270,7 @@ static void append_alarms_or_jobs(const char *name, int status, const json_t *ro
         buf_append_string(out, is_first ? "" : "\n          ");
         ctl_append_spaced(jtree_get_text(item, "kind", ""), out);
         buf_printf(out, " %s", jtree_get_text(item, "id", ""));
+        /* A job that adds, drains or removes a node names that node in "member". */
         uint64_t node = jtree_get_u64(item, "node", jtree_get_u64(item, "member", 0));
         if (node != 0) /* a job of the whole cluster has no node */
             buf_printf(out, ", node %" PRIu64, node);
@@ -405,6 +406,7 @@ static void append_lagging(const struct overview *overview, struct buf *out)
     client_table_free(table);
 }
 
+/* Appends the text output of `status`: the summary lines, and then the tables of nodes and of lagging replicas. */
 static void append_overview(const struct overview *overview, struct buf *out)
 {
     char time[CLOCK_TEXT_SIZE];

@@ -174,8 +174,8 @@ static uint64_t shown_applied_index(const struct node_slot *slot, bool is_local)
     return is_local && slot->has_counts ? slot->digest_index : slot->applied_index;
 }
 
-/* Returns a slot as JSON. is_local is true for /v1/slots/{slot}/local. `view_name` says which node supplied the data:
- * "leader" or "local". */
+/* Returns a slot as JSON. `view_name` says which node supplied the data: "leader" or "local". With is_local (for
+ * /v1/slots/{slot}/local), "applied_index" is the log index at which the digest was computed. */
 static json_t *slot_json(const struct node_slot *slot, bool is_local, const char *view_name)
 {
     char digest[HASH128_HEX_SIZE];
@@ -310,7 +310,8 @@ static void finish_slot_list(struct request *req)
     reply_send(req, 200, MEDIA_JSON);
 }
 
-/* Continues the walk with the next group of slots, or ends it. */
+/* Asks the leaders of the next group of slots for their views. When they have answered, on_group_answered visits these
+ * slots and calls this function again. After the last slot, runs walk->on_end. */
 static void continue_walk(struct request *req)
 {
     struct slot_walk *walk = req->state;
@@ -327,6 +328,7 @@ static void continue_walk(struct request *req)
         for (; walk->group_end < walk->slots_count && calls_count < SLOTS_AT_ONCE; walk->group_end++) {
             if (!get_slot(req, walk->group_end, walk->slot))
                 continue;
+            /* If the counts need the disk, start this group again on another thread. No call has been sent yet. */
             if (walk->shows_counts && retry_on_read_thread(req, walk->slot, continue_walk))
                 return;
             if (has_leader(walk->slot))
@@ -355,8 +357,8 @@ static struct slot_walk *new_walk(struct request *req)
     return walk;
 }
 
-/* The on_slot of GET /v1/slots: appends one slot to the reply. It writes the text right away, because a JSON tree of
- * all slots would take about ten times as much memory. */
+/* Appends one slot to the reply of GET /v1/slots. It writes the text right away, because a JSON tree of all slots would
+ * take about ten times as much memory. */
 static void list_slot(struct request *req, const struct node_slot *slot, bool is_leader_view)
 {
     jtree_append_take(&req->out, slot_json(slot, /* is_local */ false, is_leader_view ? "leader" : "local"));
@@ -374,8 +376,8 @@ void slots_run(struct request *req)
     continue_walk(req);
 }
 
-/* The on_slot of slots_check_stop, which checks whether this node can be stopped. Records in walk->refusal the first
- * slot that needs this node for its majority, or that may need it. */
+/* Checks, for one slot of a walk, whether this node can be stopped. It cannot if the slot needs it for its majority, or
+ * may need it. walk->refusal gets the reason of the first such slot. */
 static void check_slot_needs_node(struct request *req, const struct node_slot *slot, bool is_leader_view)
 {
     struct slot_walk *walk = req->state;
@@ -409,8 +411,8 @@ static void repeat_stop_check(struct request *req)
     continue_walk(req);
 }
 
-/* The on_end of slots_check_stop: runs on_safe, or replies with the reason why this node must not stop. If the
- * result is unknown, retries for a moment: a new leader needs time to hear from its replicas. */
+/* Runs when every slot was checked for whether it needs this node. If none does, the node is safe to stop, and the
+ * request continues with walk->on_safe. Otherwise replies with the reason. */
 static void finish_stop_check(struct request *req)
 {
     struct slot_walk *walk = req->state;
@@ -419,6 +421,8 @@ static void finish_stop_check(struct request *req)
         return;
     }
 
+    /* A new leader needs time to hear from its replicas. So while the result is unknown, repeat the check for a moment
+     * before refusing. */
     if (walk->is_unknown && request_wait_seen(req, repeat_stop_check))
         return;
     reply_problem(req, walk->refusal.err, &walk->refusal);

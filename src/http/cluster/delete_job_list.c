@@ -108,7 +108,8 @@ static void add_candidates(struct request *req, struct delete_job_listing *listi
     }
     qsort(listing->candidates, listing->count, sizeof(*listing->candidates), compare_highest_first);
 
-    /* The horizon rises if this slot has more jobs than its page, or if the candidates exceed one page. */
+    /* The list must not skip a job. If this slot has more jobs than it has sent, those below page->last are unknown, so
+     * the round must end there. The same holds below the last candidate for which there is room. */
     if (page->more)
         raise_horizon(listing, page->last);
     if (listing->count > MSG_JOBS_PAGE_MAX) {
@@ -157,6 +158,8 @@ static bool is_confirmed(const struct delete_job_listing *listing, const struct 
 static void list_job_if_selected(struct request *req, struct delete_job_listing *listing, const struct job_sum *job)
 {
     const struct job_reading *reading = &listing->reading;
+    /* Leave out a job that has expired or is hidden from the caller, and one whose state depends on a slot that could
+     * not be read. */
     if (!job_sum_exists(reading, job) || job_sum_is_unknown(reading, job))
         return;
 
@@ -228,6 +231,8 @@ static void on_candidates_found(struct request *req)
 static void begin_round(struct request *req)
 {
     struct delete_job_listing *listing = req->state;
+    /* Every job begins in slot 0. So that slot alone can list the newest jobs, and those that have not reached all
+     * slots ("partial"). Whether a job is unfinished or held can depend on any slot. */
     bool needs_all_slots = listing->source != MSG_JOBS_NEWEST && listing->source != MSG_JOBS_PARTIAL;
     listing->count = 0;
     listing->has_horizon = false;

@@ -210,8 +210,10 @@ static void await_restart_check(struct request *req)
 {
     const struct restart_wait *wait = req->state;
     struct restart_check *check = &req->http->restart_check;
+    /* Requests for a check are numbered, and check->ended is the highest number that was served. Until it reaches this
+     * request's number, check->result is from an older check, and may be out of date. */
     mutex_lock(&check->lock);
-    bool has_ended = check->ended >= wait->number; /* a check that began after this request has ended */
+    bool has_ended = check->ended >= wait->number;
     struct why why = check->result;
     mutex_unlock(&check->lock);
 

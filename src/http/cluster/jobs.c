@@ -159,6 +159,7 @@ bool job_list_add(struct request *req, const struct job_list *list, const struct
 
 void job_list_continue(struct request *req, struct job_list *list)
 {
+    /* The next provider adds its jobs, and then calls this function again. */
     if (list->next < list->end) {
         providers[list->next++].list(req, list);
         return;

@@ -87,11 +87,13 @@ static void add_pending_deletes(struct node *node, const struct node_slot *slot,
     if (pending == NULL || replica->applied_index >= slot->applied_index)
         return;
 
+    /* Without the slot's counts, a delete_log_count of 0 does not mean that the log is empty. */
     pending->is_unknown |= !slot->has_counts;
     if (slot->delete_log_count == 0)
         return;
 
-    /* When the node's count has reached its limit, still read the slot's first record, which may be the oldest. */
+    /* To keep GET /metrics cheap, at most HTTP_SCRAPE_MAX_DELETES records are counted for a node. But the age of the
+     * oldest pending delete must cover all slots. So one record is read even if there is no room to count it. */
     uint64_t room = HTTP_SCRAPE_MAX_DELETES - pending->count;
     uint64_t max = MAX(room, 1);
     uint64_t count = 0, oldest_ms = 0;
@@ -280,10 +282,11 @@ bool metrics_write_slots(struct request *req, const char *prefix)
     uint32_t slots_count = node_slot_count(node);
     struct node_slot *all = arena_alloc(&req->arena, slots_count * sizeof(*all));
     struct sums *sums = arena_zero(&req->arena, sizeof(*sums));
-    sums->may_wait = req->is_long;
+    sums->may_wait = req->is_long; /* is_long: this runs on a thread that may wait for the disk */
 
-    /* Copy all slots, and add them up. If a value is not in memory, the caller retries on a disk-read thread. While
-     * the disk is slow, the value is left out instead. */
+    /* Copy all slots, and add them up. The event loop must not wait for a value that is only on disk. So return false
+     * then, and the caller tries again on a thread that may wait. While the disk is slow, that could hold up all
+     * metrics, so the value is left out instead. */
     bool may_retry = !req->is_long && !metrics_is_disk_slow(req);
     for (uint32_t i = 0; i < slots_count; i++) {
         memset(&all[i], 0, sizeof(all[i]));

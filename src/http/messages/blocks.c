@@ -27,7 +27,7 @@ static uint64_t blocks_scope(void)
     return cursor_scope("blocks", (struct channel){0}, BYTES_NONE);
 }
 
-/* The scan's `ask`: asks a slot for a whole page of users. The scan's limit is ignored, because any slot may have
+/* Builds the query for a whole page of one slot's blocked users. The scan's limit is ignored, because any slot may have
  * the users that sort first. */
 static void ask_blocks(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
@@ -58,7 +58,7 @@ static void add_users(struct request *req, struct blocked_users *page, const str
     page->count = MIN(page->count, page->limit);
 }
 
-/* The scan's `visit`: merges the blocked users of scan->slot into the page. */
+/* Runs when scan->slot has answered. Merges its blocked users into the page. */
 static enum err take_blocks(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct msg_answer answer;
@@ -71,7 +71,7 @@ static enum err take_blocks(struct request *req, struct slot_scan *scan, struct 
     return err;
 }
 
-/* The scan's `finish`: replies with the page. Its cursor has the name of the last user. */
+/* Replies with the page when all slots were read. Its cursor has the name of the last user. */
 static void reply_blocks(struct request *req)
 {
     struct blocked_users *page = req->state;

@@ -245,8 +245,8 @@ static void trim_candidates(struct request *req, struct channels_state *state)
     arena_done(&old_arena);
 }
 
-/* The scan's `ask`: sets the query for the next piece of a slot. That is its first piece, unless the slot is being
- * visited and was already read in part. */
+/* Builds the query for the next piece of a slot. The scan also prepares queries for the slots after its current one,
+ * scan->slot. Only the current slot can have been read in part; the others get the query for their first piece. */
 static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct channels_state *state = (const struct channels_state *)scan;
@@ -330,7 +330,8 @@ static void take_piece(struct request *req, struct channels_state *state, const 
     }
 }
 
-/* The scan's `visit`: takes the next piece of scan->slot. Fails a list by time that has read too many channels. */
+/* Runs when scan->slot has answered with a piece, and adds its channels to the candidates. Fails a list by time that
+ * has read too many channels. */
 static enum err take_channels(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct channels_state *state = (struct channels_state *)scan;
@@ -365,7 +366,9 @@ static void send_page(struct request *req, struct channels_state *state)
         next.name = last->channel.id;
     }
 
-    /* If the page ends at the horizon, the next one begins there, after the empty channels that were passed over. */
+    /* The page ends at the bound (it is full) or at the horizon (too many empty channels), whichever comes first. In
+     * the second case the next page begins at the horizon, or it would read the same empty channels again. With
+     * neither, this is the last page. */
     bool is_full = has_rank(&state->bound) && !is_past_horizon(state, &state->bound.rank);
     if (!is_full && has_rank(&state->horizon)) {
         next.numbers[CURSOR_TYPE] = state->horizon.rank.channel.type;
@@ -411,7 +414,9 @@ static void write_first_messages(struct request *req)
 
     for (uint32_t i = 0; i < req->calls_count; i++) {
         const struct ranked_channel *item = &state->items[state->written_count];
-        if (req->out.len >= HTTP_REPLY_MAX_BYTES) { /* the next page begins with this item */
+        /* The messages can fill the reply before all channels are written. Then cut the page before this channel, and
+         * make it the bound, so that the reply says that another page follows. */
+        if (req->out.len >= HTTP_REPLY_MAX_BYTES) {
             copy_rank(&state->bound, item->rank);
             state->count = state->written_count;
             break;
@@ -450,7 +455,7 @@ static void read_first_messages(struct request *req, struct channels_state *stat
     request_wait_calls(req, state->calls, count, write_first_messages);
 }
 
-/* The scan's `finish`: all slots were read, so the best candidates are the page. Writes them, with their first
+/* Runs when all slots were read, so that the candidates that sort first are the page. Writes them, with their first
  * messages if the client wants these. */
 static void finish_list(struct request *req)
 {

@@ -116,6 +116,8 @@ static void write_replicas(struct buf *out, const struct status_state *state)
         jwrite_member_null(out, "purged_at");
 }
 
+/* Replies with the status of a delete: what it has deleted, how far each replica is, and which consumers have confirmed
+ * it. */
 static void reply_status(struct request *req, const struct status_state *state)
 {
     const struct msg_delete_record *record = &state->record;
@@ -218,6 +220,7 @@ static void take_replica_answers(struct request *req)
     node_call_free_result(&req->call);
     state->has_asked_replicas = true;
 
+    /* If the answers prove something new, the slot's leader has added that to the proof before it ended the call. */
     if (are_answers_ahead_of_proof(state))
         read_record(req);
     else
@@ -387,6 +390,7 @@ static void write_record(struct buf *out, const struct msg_delete_record *record
 
     jwrite_texts(out, delete_origin_given(&record->origin)); /* operator and reason */
     jwrite_member_string(out, "request_id", record->origin.request_id);
+    /* If one request was split into several deletes, each but the first has the log index of the one before it. */
     if (record->origin.previous_index != 0)
         jwrite_member_u64(out, "previous_index", record->origin.previous_index);
     buf_put_u8(out, '}');
@@ -450,8 +454,8 @@ static void write_item(struct request *req, const struct msg_delete_record *reco
     }
 }
 
-/* The scan's `ask`: sets the query for the next records of a slot. since_index applies only to the slot at which the
- * list continues. */
+/* Builds the query for the next records of a slot. The scan's current slot, scan->slot, continues after the log index
+ * since_index. That index means nothing in the logs of later slots, so they are read from their beginning. */
 static void ask_records(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct list_state *state = (const struct list_state *)scan;
@@ -462,8 +466,8 @@ static void ask_records(struct slot_scan *scan, uint32_t slot, uint32_t limit, s
         ret->deletes.since_index = 0;
 }
 
-/* The scan's `visit`: writes the next records of scan->slot that match the channel filter, and notes where the
- * list continues. scan->items_left is the room that is left on the page. */
+/* Runs when scan->slot has answered. Writes its records that match the channel filter, and notes where the list
+ * continues. scan->items_left is the room that is left on the page. */
 static enum err take_records(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct list_state *state = (struct list_state *)scan;
@@ -478,7 +482,8 @@ static enum err take_records(struct request *req, struct slot_scan *scan, struct
 
     struct msg_deletes found = answer.deletes;
 
-    /* If another node has answered, it was asked before earlier slots took room on the page. Drop what does not fit. */
+    /* Queries to other nodes are sent for several slots at once, each with all the room that the page had then. Earlier
+     * slots may have used some of it since. Leave the records that no longer fit for the next page. */
     if (found.count > scan->items_left) {
         found.count = (uint32_t)scan->items_left;
         found.more = true;
@@ -501,7 +506,7 @@ static enum err take_records(struct request *req, struct slot_scan *scan, struct
     return OK;
 }
 
-/* The scan's `finish`: ends the page, and sends it with the cursor of the next one. */
+/* Runs when the page is full or all slots were read. Sends the page, with the cursor of the next one. */
 static void finish_list(struct request *req)
 {
     struct list_state *state = req->state;

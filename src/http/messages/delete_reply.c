@@ -33,8 +33,9 @@ static bool has_applied(const struct request *req, const struct node_slot *slot,
 {
     if (node == req->call.served_by) /* it ran the command */
         return true;
+    /* `holds` says that this node has a replica, and digest_index is the last entry that is applied to its data. */
     if (node == node_self(http_node(req->http)))
-        return slot->holds && slot->digest_index >= log_index; /* it has a replica, and has applied that far */
+        return slot->holds && slot->digest_index >= log_index;
 
     for (uint32_t i = 0; i < slot->replicas_count; i++)
         if (slot->replicas[i].node == node)

@@ -142,7 +142,7 @@ enum err deletes_read_before(const struct request *req, struct bytes text, uint6
      * nothing early. times_parse has counted it back from now_ms, so compute it again. */
     bool is_duration = text.data[0] == '-';
     if (is_duration) {
-        uint64_t trusted_ms = node_ago_ms(node, /* age_ms */ 0);
+        uint64_t trusted_ms = node_ago_ms(node, /* age_ms */ 0); /* the confirmed "now"; 0: there is none */
         if (trusted_ms == 0)
             return why_set(
                 why, ERR_UNREADY,
@@ -217,6 +217,7 @@ static enum err read_form(struct request *req, const struct jvalue *body, struct
     return read_before(req, jvalue_find(body, "before"), state, why);
 }
 
+/* Reads the JSON body of a delete: which messages it selects, its options, and the operator and reason. */
 static enum err read_body(struct request *req, struct delete_state *state, struct why *why)
 {
     const struct jvalue *body;
@@ -343,8 +344,9 @@ static void reply_after_commands(struct request *req)
     if (reply_calls_error(req))
         return;
     assert(result != NULL);
-    /* Normally the body has the log index of the delete's record. If the command wrote no record, only the header tells
-     * which state of the slot the reply describes, so it gets the command's own index. */
+    /* The command was applied, but the channel may have refused the delete, or had nothing to delete. If no delete
+     * record was written (`logged`), the reply's body has no log index. The header Lethe-Applied-Index then gets that
+     * of the command, so that the client knows which state the reply describes. */
     if (!result->deleted.logged)
         reply_set_applied(req, result->log_index);
 
@@ -403,13 +405,16 @@ static void delete_resolved(struct request *req)
         err = preview->err;
     reply_set_applied(req, answer.applied_index);
 
-    /* Only a command can record a demand. So with a demand, one is sent even if nothing is left to delete. */
+    /* Some of the requested messages may be gone already. An undo of the earlier delete would bring them back, although
+     * this client wants them deleted too. The demand prevents that, but only a command can record it. So with a demand
+     * (last_seq is not 0), a command is sent even if nothing is left to delete. */
     bool has_preview = err == OK || err == ERR_END_BEYOND_LAST;
     bool has_demand = has_preview && !state->dry_run && preview->demand.last_seq != 0;
     if (has_demand)
         state->parts.origin.demand = preview->demand;
 
-    /* In a forgotten channel, every seq is beyond the last one. Record the demand first, and refuse afterwards. */
+    /* A forgotten channel has no seqs, so any range is refused as beyond its last one. But an undo could bring its
+     * messages back too. So send a command with only the demand, and refuse afterwards. */
     if (err == ERR_END_BEYOND_LAST && has_demand) {
         delete_parts_send(req, &state->parts, refuse_beyond_last);
         return;

@@ -86,6 +86,8 @@ static enum err read_command(struct request *req, struct edit_state *state, stru
     /* With only If-Match, 1 is a placeholder. check_and_send_edit sets the real version. */
     edit->expected_version = MAX(edit->expected_version, 1);
 
+    /* With a raw body, erase, operator and reason are in the query. With JSON, the query has none of them, and these
+     * calls leave the values from the body unchanged. */
     err = query_bool(&req->query, "erase", &erases, why);
     if (err == OK)
         err = query_texts(&req->query, delete_origin_given(&edit->origin), why);
@@ -117,6 +119,8 @@ static void refuse_edit(struct request *req, enum err err, uint64_t version)
     reply_problem_end(req);
 }
 
+/* Replies to an edit that has succeeded, with the message's new version and ETag. "delete_id" identifies the delete of
+ * the old payload. */
 static void reply_edited(struct request *req, const struct msg_edit_result *result)
 {
     const struct edit_state *state = req->state;

@@ -54,14 +54,14 @@ void etag_set_message(struct request *req, const struct msg_message *message, bo
 
 bool etag_matches_message(const struct request *req, const struct msg_message *message)
 {
-    /* etag_read accepts a missing header, "*", and the ETag of a channel, which is what a send returns. */
+    /* etag_read succeeds in three cases: no If-Match and "*", which match any message, and the ETag of a channel. */
     struct etag if_match;
     if (etag_read(req, &if_match, /* why */ NULL) == OK) {
         if (if_match.kind != ETAG_EXACT)
             return true;
 
-        /* The ETag of a send has the message's seq as the channel's last seq. It stands for the message as it was
-         * sent. */
+        /* A client that has just sent message 7 gets the channel's ETag, with 7 as the last seq. It may use that ETag
+         * for message 7, as long as nobody has edited the message. */
         return if_match.last_seq == message->seq && message->body.edits == 0;
     }
 

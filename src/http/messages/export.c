@@ -62,6 +62,7 @@ static void write_page(struct export *export, const struct msg_page *page, struc
     }
 }
 
+/* Writes the last line, by which the client knows that the export is complete. */
 static void write_totals(const struct export *export, struct buf *out)
 {
     buf_append_string(out, "{\"done\":true");

@@ -83,7 +83,7 @@ static void end_reply(struct request *req)
 
 /* ---- the list --------------------------------------------------------------------------------- */
 
-/* The list's `ask`: asks a slot for its copy of the rules and holds, of which only the revision is needed. */
+/* Builds the query for a slot's copy of the rules and holds, of which only the revision is needed. */
 static void ask_revision(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     (void)scan;
@@ -91,8 +91,8 @@ static void ask_revision(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
     *ret = (struct msg_query){.kind = MSG_QUERY_RULES, .slot = slot};
 }
 
-/* The list's `visit`: lowers oldest_revision to that of scan->slot. A slot that cannot be read does not fail the
- * list. */
+/* Runs when scan->slot has answered with its copy of the holds. Keeps the lowest revision of all slots in
+ * oldest_revision. A slot that cannot be read is only noted, and does not fail the request. */
 static enum err take_revision(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct holds_state *state = (struct holds_state *)scan;
@@ -128,8 +128,8 @@ static void reply_list(struct request *req)
     end_reply(req);
 }
 
-/* The `decide` of the list: reads the revision of every slot, which tells whether the slot has a hold yet. Then
- * replies. */
+/* Continues a GET after the holds were read from slot 0. The reply says for each hold whether it has reached all slots.
+ * So this asks every slot for the revision of its copy, and then replies. */
 static void read_revisions(struct request *req)
 {
     struct holds_state *state = req->state;
@@ -155,8 +155,8 @@ void holds_run(struct request *req)
 
 /* ---- the dry run ------------------------------------------------------------------------------ */
 
-/* The dry run's `ask`: asks a slot for the channels that the hold may cover. The query cannot name an exact id, so
- * it uses the id as a prefix, and add_covered_channels filters again. */
+/* For the dry run of a PUT, builds the query for a slot's channels that the hold may cover. The query cannot name an
+ * exact id, so it uses the id as a prefix, and add_covered_channels filters again. */
 static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct holds_state *state = (const struct holds_state *)scan;
@@ -192,7 +192,8 @@ static void add_covered_channels(struct holds_state *state, const struct msg_cha
     }
 }
 
-/* The dry run's `visit`: counts the next channels of scan->slot. */
+/* Runs in the dry run of a PUT when scan->slot has answered with some channels. Counts those that the hold would
+ * cover. */
 static enum err take_channels(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct msg_answer answer;
@@ -205,7 +206,7 @@ static enum err take_channels(struct request *req, struct slot_scan *scan, struc
     return err;
 }
 
-/* The dry run's `finish`: replies with the hold, and with what it would cover. */
+/* Ends the dry run of a PUT when all slots were read: replies with the hold, and with what it would cover. */
 static void reply_covered_counts(struct request *req)
 {
     const struct holds_state *state = req->state;
@@ -262,7 +263,8 @@ static bool is_same_hold(const struct hold *old, const struct hold *hold)
            bytes_is_equal(old->channel_id, hold->channel_id) && bytes_is_equal(old->reason, hold->reason);
 }
 
-/* The `decide` of a PUT: refuses it, makes the dry run, or adds the hold to the list and sends that to the slots. */
+/* Continues a PUT after the holds were read from slot 0: refuses it, makes the dry run, or adds the hold to the list
+ * and sends that to the slots. */
 static void set_hold(struct request *req)
 {
     struct holds_state *state = req->state;
@@ -287,13 +289,14 @@ static void set_hold(struct request *req)
         state->hold = holds->items[at];
         rules_update_copy(req);
     } else {
+        /* The hold records the first revision of the list that has it, which is the one proposed here. */
         state->hold.revision = state->update.all.revision + 1;
         *holds = holds_with(holds, &state->hold, &req->arena);
         rules_update_propose(req);
     }
 }
 
-/* The `done` of a PUT: replies when all slots have the hold. */
+/* Replies to a PUT when all slots have the hold. */
 static void reply_after_set(struct request *req)
 {
     const struct holds_state *state = req->state;
@@ -337,6 +340,7 @@ static enum err read_body(struct request *req, struct holds_state *state, struct
     return hold_check(hold, why);
 }
 
+/* Handles the PUT of a hold. Parses it and starts reading the existing holds, after which set_hold continues. */
 void hold_put_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -365,7 +369,8 @@ static void reply_expiring_counts(struct request *req)
     end_reply(req);
 }
 
-/* The `decide` of a DELETE: makes the dry run, or removes the hold from the list and sends that to the slots. */
+/* Continues a DELETE after the holds were read from slot 0: removes the hold from the list, and sends that to the
+ * slots. A dry run instead counts the messages that would expire without the hold. */
 static void lift_hold(struct request *req)
 {
     struct holds_state *state = req->state;
@@ -386,7 +391,8 @@ static void lift_hold(struct request *req)
     }
 }
 
-/* The `done` of a DELETE: replies with the hold that was lifted, or with 404 if there was none. */
+/* Ends a DELETE when no slot has the hold any more. Replies with the hold that was lifted, or with 404 if there was
+ * none, which an empty name indicates. */
 static void reply_after_lift(struct request *req)
 {
     const struct holds_state *state = req->state;
@@ -401,6 +407,7 @@ static void reply_after_lift(struct request *req)
     reply_problem(req, ERR_NOT_FOUND, &why);
 }
 
+/* Handles the DELETE of a hold. Checks the parameters and starts reading the holds, after which lift_hold continues. */
 void hold_delete_run(struct request *req)
 {
     struct why why = {.err = OK};
