@@ -32,6 +32,7 @@ static void offer_commands(const char *first_word, const char *typed, struct buf
     }
 }
 
+/* Appends the flags that begin with `typed`, each with its help. */
 static void offer_flags(const struct ctl_flag_table *flags, const char *typed, struct buf *out)
 {
     for (size_t i = 0; i < flags->count; i++) {

@@ -53,6 +53,7 @@ static int parse_member(const char *text, char ret_name[NAME_SIZE], const char *
 
 /* ---- the placement ------------------------------------------------------------------------------- */
 
+/* Appends a table of the first SHOWN_MOVES slots that move to other nodes, and says how many more there are. */
 static void append_moves(const json_t *moves, struct buf *out)
 {
     static const char *const headings[] = {">SLOT", "FROM NODES", "TO NODES"};

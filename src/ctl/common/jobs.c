@@ -211,6 +211,7 @@ static void append_unfinished_nodes(const json_t *nodes, struct buf *out)
         buf_append_string(out, "-");
 }
 
+/* Adds a row for one slot of a job: its result, the nodes that have not done their part, and the reason. */
 static void add_slot_row(struct client_table *table, const json_t *item)
 {
     struct buf nodes = BUF_INIT, reason = BUF_INIT;
@@ -368,6 +369,7 @@ static int show_job(struct ctl *ctl, const json_t *job)
     return ctl_write_take(&out);
 }
 
+/* Adds a job to the table of `job list`. */
 static void add_job_row(struct client_table *table, const json_t *job)
 {
     struct buf kind = BUF_INIT, time_left = BUF_INIT, started = BUF_INIT;

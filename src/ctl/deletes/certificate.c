@@ -169,8 +169,8 @@ static bool has_line_end(const char *name)
     return name != NULL && strchr(name, '\n') != NULL;
 }
 
-/* Builds a selection from the names on the command line. The channel prefix need not be given if the certificate has
- * it. */
+/* Puts the user and channel names of the command line into *ret, so that the caller can hash them and compare the
+ * hash with that of the job. Without --channel-prefix, it takes the prefix that the certificate shows, if any. */
 static int build_selection(struct ctl *ctl, const struct certificate_job *job, struct arena *arena,
                            struct selection *ret)
 {
@@ -178,6 +178,7 @@ static int build_selection(struct ctl *ctl, const struct certificate_job *job, s
     if (has_line_end(flags->from_uid) || has_line_end(flags->channel_id) || has_line_end(flags->channel_prefix))
         return ctl_fail(CTL_USAGE, "a name cannot have a line end");
 
+    /* ctl_build_selector converts the flags to JSON. It is used here because it reads the file of --from-uids. */
     json_t *selector = NULL;
     int code = ctl_build_selector(ctl, &selector);
     if (code != CTL_OK)
@@ -198,8 +199,9 @@ static int build_selection(struct ctl *ctl, const struct certificate_job *job, s
 static int find_salt(const struct ctl *ctl, const char *path, struct buf *salt)
 {
     if (ctl->flags.salt != NULL) {
-        /* The hashed text is the salt followed by the names. A longer "salt" could include one of the job's names, such
-         * as its user. The hash would then match without that name, and the job would seem to cover more. */
+        /* The length must be checked, because the hashed text is the salt followed by the names. Suppose that a job
+         * has erased only the messages of ann. Someone could move her name to the end of the salt, and name no user.
+         * The hash would still match, and the job would seem to cover more than it did. */
         if (!certificate_is_salt(bytes_of_string(ctl->flags.salt)))
             return ctl_fail(CTL_USAGE, "--salt must have %d hex digits", CERTIFICATE_SALT_DIGITS);
         buf_append_string(salt, ctl->flags.salt);

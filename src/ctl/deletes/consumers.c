@@ -4,6 +4,7 @@
  * requests and prints the replies; the first argument of the command is the name of the consumer. */
 #include "ctl/deletes/named.h"
 
+/* Adds a consumer to the table, with one cell for each of `headings`. */
 static void add_row(struct client_table *table, const json_t *consumer)
 {
     struct buf lag = BUF_INIT, updated = BUF_INIT;

@@ -69,6 +69,7 @@ static int add_record(const json_t *record, void *arg)
     return CTL_OK;
 }
 
+/* Adds the record of a delete or an edit to the table of `delete-log list`. */
 static void add_row(struct client_table *table, const json_t *record)
 {
     struct buf time = BUF_INIT, ranges = BUF_INIT;

@@ -116,9 +116,10 @@ static int send_dry_run(struct ctl *ctl, const struct ctl_channel *channel, stru
 
 /* Deletes `ranges`, the JSON array from the reply to the dry run. The caller frees *ret_json.
  *
- * The ranges leave out messages that an earlier delete has removed. If that delete is undone later, such messages must
- * stay deleted if this command selects them too. So the request also has the --keep, --all or --before of the command.
- * Beside "ranges", the server only records that condition. */
+ * The request also has the --keep, --all or --before of the command. The server deletes only the ranges, and records
+ * that condition in case of an undo. For example, a channel has the seqs 1 to 9, and an earlier delete has removed 1 to
+ * 5. The ranges of --all are then only 6 to 9. If the earlier delete is undone, the recorded --all keeps 1 to 5 from
+ * coming back. */
 static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, const struct jvalue *ranges,
                          struct jvalue **ret_json)
 {
@@ -128,7 +129,8 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, con
     if (!has_seq_arguments(ctl)) {
         append_keep_or_before(ctl, &body);
     } else if (client_json_count(ranges) == 0) {
-        /* The channel may be a forgotten one, whose seqs the server no longer knows. Record "all messages". */
+        /* The command names seqs, but the server has found none: the channel may be forgotten, and its seqs with it.
+         * So that an undo cannot bring them back, record the condition "keep no message". */
         jwrite_member_u64(&body, "keep", 0);
     }
 
@@ -180,6 +182,7 @@ static void append_delete(const struct ctl *ctl, const char *verb, const struct 
     buf_append_string(out, "\n");
 }
 
+/* Prints the reply to a delete or its dry run. verb is "deleted" or "would delete". */
 static int show_delete(struct ctl *ctl, const char *verb, const struct jvalue *reply)
 {
     if (ctl->is_json)
@@ -212,8 +215,10 @@ static bool needs_request(const struct ctl *ctl, const struct jvalue *planned)
     if (client_json_count(ranges) > 0)
         return true;
 
-    /* No selected message exists now. But an undo of an earlier delete could bring some back, unless the server has a
-     * record of this delete. That record is needed for --keep, --all and --before, and in a forgotten channel. */
+    /* There is nothing to delete now. But an earlier delete may have removed messages that this command selects, and
+     * an undo of it would bring them back. To prevent that, the request is still sent, so that the server records it:
+     * - with --keep, --all or --before, because their ranges leave out messages that are already deleted;
+     * - in a channel without any seq, because it may have had the named seqs before it was forgotten. */
     bool may_be_forgotten = client_json_u64(planned, "last_seq", 0) == 0;
     return !has_seq_arguments(ctl) || may_be_forgotten;
 }
@@ -233,6 +238,8 @@ int ctl_run_delete(struct ctl *ctl)
         code = show_delete(ctl, ctl->flags.is_dry_run ? "would delete" : "deleted", planned);
     } else if (code == CTL_OK) {
         const struct jvalue *ranges = client_json_find(planned, "ranges");
+
+        /* A request without ranges is only recorded, and deletes nothing. So it needs no confirmation. */
         if (client_json_count(ranges) > 0)
             code = confirm_delete(ctl, planned);
         if (code == CTL_OK)

@@ -74,13 +74,14 @@ static int send_to_channel(const struct drill *drill, enum client_method method,
     struct buf path = BUF_INIT;
     ctl_channel_path(&drill->channel, suffix, &path);
     json_t *tree = body == NULL ? NULL : json_loads(body, 0, NULL);
-    assert(body == NULL || tree != NULL);
+    assert(body == NULL || tree != NULL); /* the drill writes all bodies itself */
     int code = ctl_send(drill->ctl, method, buf_string(&path), tree, /* ret_location */ NULL, ret_json);
     buf_done(&path);
     return code;
 }
 
-/* Turns a random value into a name: NAME_BYTES characters of base64url, repeated to fill the value. */
+/* Turns random bytes into a printable name of NAME_BYTES characters. The name is repeated to fill `value`, because
+ * the search needs values of equal size. */
 static void make_name(uint8_t value[PAYLOAD_BYTES])
 {
     struct buf name = BUF_INIT;
@@ -90,12 +91,14 @@ static void make_name(uint8_t value[PAYLOAD_BYTES])
     buf_done(&name);
 }
 
-/* Appends 8 bytes of each encoding in which a node stores numbers: little-endian, big-endian, and LEB128. LEB128 has
- * 7 bits in each byte, the lowest first, and sets the top bit if more bytes follow; these are its first 8 bytes. */
+/* Appends the byte patterns by which a search can find `number` in a node's files. A node stores numbers in three
+ * encodings: little-endian, big-endian, and LEB128. Each pattern has 8 bytes, the unit that the search compares. */
 static void append_encodings(struct buf *out, uint64_t number)
 {
     buf_put_le64(out, number);
     buf_put_le64(out, __builtin_bswap64(number));
+
+    /* LEB128 has 7 bits of the number in each byte, the lowest first. The top bit says that more bytes follow. */
     for (int i = 0; i < 8; i++)
         buf_put_u8(out, (uint8_t)(number >> 7 * i | 0x80));
 }
@@ -483,7 +486,7 @@ static int erase_versions(struct drill *drill)
         code = expect_versions_gone(drill);
 
     if (code == CTL_OK)
-        json_object_set_new(drill->json, "earlier_versions", jtree_u64(0));
+        json_object_set_new(drill->json, "earlier_versions", jtree_u64(0)); /* the number that were found */
     if (code == CTL_OK && !drill->ctl->is_json)
         code = ctl_write(bytes_of_string("edited a message twice, repeated its send, and found no earlier version\n"));
     return code;

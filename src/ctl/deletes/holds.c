@@ -31,6 +31,7 @@ static const char *state_of(const json_t *hold)
     return json_is_true(is_complete) ? "in force" : "incomplete";
 }
 
+/* Adds a hold to the table, with one cell for each of `headings`. */
 static void add_row(struct client_table *table, const json_t *hold)
 {
     struct buf filter = BUF_INIT, since = BUF_INIT;
@@ -95,6 +96,7 @@ static void warn_if_empty(const json_t *counts)
                    "--channel-type is 2, and --channel-id and --channel-prefix refer to sales-1");
 }
 
+/* Prints the result of `hold set --dry-run`: what the hold would cover. `counts` is the server's reply. */
 static int show_dry_run(struct ctl *ctl, const json_t *counts)
 {
     struct buf out = BUF_INIT;

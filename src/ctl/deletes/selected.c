@@ -65,9 +65,7 @@ static void append_counts(const struct ctl *ctl, const json_t *counts, struct bu
     append_examples(counts, out);
 }
 
-/* Appends a line about the messages or empty channels that a legal hold keeps, if there are any. The reply to a
- * count includes these messages in its total, so they are some "of them". The reply to a dry run does not, so they
- * are "more". */
+/* Appends a line about the messages or empty channels that a legal hold keeps, if there are any. */
 static void append_held(const json_t *counts, struct buf *out)
 {
     uint64_t messages = jtree_get_u64(counts, "held_message_count", 0);
@@ -75,11 +73,13 @@ static void append_held(const json_t *counts, struct buf *out)
     if (messages == 0 && channels == 0)
         return;
 
+    /* For `messages count`, the total that the caller has printed includes the held messages. */
     if (!jtree_get_bool(counts, "dry_run", false)) {
         buf_printf(out, "\nA legal hold keeps %" PRIu64 " of them.", messages);
         return;
     }
 
+    /* For the dry run of a delete, that total has only what would be deleted, so the held messages are extra. */
     if (messages > 0)
         buf_printf(out, "\nA legal hold keeps %s more", client_plural(messages, "message").text);
     else
@@ -202,9 +202,9 @@ static json_t *delete_body(const struct ctl_flags *flags, json_t *selector, cons
 
 /* Shows what the job would delete, and asks for confirmation. --dry-run only shows it, and --yes skips both.
  *
- * may_continue: an earlier run of this command has left its salt file (see save_salt). If the arguments are the
- * same, the request resumes that run's job, which spares messages that arrived after it began; so the count is only
- * an upper limit. With other arguments the request starts a new job, so confirmation is still needed. */
+ * may_continue says that an earlier run of `erase` may have started a job, which this run would resume. That job does
+ * not delete messages that arrived after it began. The dry run counts them too, so the text says "at most". The user
+ * must confirm again, because a new job starts if the arguments differ from those of the earlier run. */
 static int preview_and_confirm(struct ctl *ctl, json_t *selector, bool may_continue)
 {
     const struct ctl_flags *flags = &ctl->flags;

@@ -41,8 +41,8 @@ void summary_append_claim(const struct certificate *certificate, struct buf *out
     const struct msg_delete_record *record = certificate->parts[0].statement.record;
     uint64_t count = record == NULL ? certificate_sum(certificate).messages : record->deleted_count;
 
-    /* A delete has the count 0 if all its messages had been deleted before. Their number is then unknown:
-     * record->already_deleted also counts seqs that never had a message. */
+    /* If all messages of a delete had been deleted before, its count is 0, and the text gives no number. It cannot use
+     * record->already_deleted instead, because that includes seqs that never had a message. */
     if (record != NULL && delete_is_edit(&record->origin))
         buf_append_string(out, "the old text of a message was");
     else if (record != NULL && count == 0)
@@ -85,7 +85,8 @@ static void append_users(const struct certificate_job *job, const struct selecti
 {
     begin_line("Whose:", out);
 
-    /* User names are always withheld. So if none was, the job had no condition on users. */
+    /* If a job has selected by user, its certificate leaves out the names, and marks them in `withheld`. Without that
+     * mark, the job had no condition on users. */
     if ((job->selection.withheld & SELECTION_FROM_UID) == 0) {
         buf_append_string(out, "all users");
     } else if (named == NULL) {

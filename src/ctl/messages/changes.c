@@ -89,8 +89,9 @@ static void handle_event(struct feed_printer *printer)
         buf_append_string(&printer->cursor, client_json_text(data, "cursor", ""));
         printer->is_finished = !printer->ctl->flags.is_following && client_json_bool(data, "caught_up", false);
 
-        /* Noting slots that this server cannot read makes the command switch servers. Ignore them for a while after a
-         * switch: they may be unavailable everywhere, and the other slots must still be read. */
+        /* The event lists the slots that this server cannot read. A count above 0 ends the stream, and the command
+         * switches to another server. If no server can read them, it would switch all the time, and hardly read the
+         * other slots. So after a switch, the list is ignored until stay_until_ms. */
         if (clock_mono_ms() >= printer->stay_until_ms)
             printer->unavailable_slot_count = client_json_count(client_json_find(data, "unavailable_slots"));
     }

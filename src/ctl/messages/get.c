@@ -66,6 +66,7 @@ struct get_output {
     bool is_wide, has_more;
 };
 
+/* Adds a message to both forms of the output: the table and the JSON list. */
 static void add_message(struct get_output *output, const struct jvalue *message)
 {
     struct buf payload = BUF_INIT;
@@ -300,6 +301,7 @@ static int get_one(struct ctl *ctl, const struct ctl_channel *channel, uint64_t 
     return code;
 }
 
+/* Writes the collected messages and gaps to stdout: as JSON, or as a table and a line about the channel. */
 static int write_output(struct ctl *ctl, struct get_output *output)
 {
     struct buf out = BUF_INIT, json = BUF_INIT;

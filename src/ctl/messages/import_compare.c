@@ -35,8 +35,8 @@ struct fingerprint import_fingerprint(const struct jvalue *message, struct arena
     struct bytes client_msg_no = client_json_text_of(client_json_find(message, "client_msg_no"));
     uint64_t sender_hash = hash64_of(client_json_text_of(client_json_find(message, "from_uid")), 0);
 
-    /* Both hashes become keys of one map. With ~sender_hash, they differ even if the payload equals the client_msg_no.
-     * The `| 1` keeps them from being 0, which means "none". */
+    /* Both hashes become keys of one map, so they must differ even if the payload equals the client_msg_no. For that,
+     * one of them starts from the inverted sender_hash. The `| 1` keeps them from being 0, which means "none". */
     struct fingerprint ret = {.content_hash = hash64_of_pair(~sender_hash, payload_text(message, arena)) | 1};
     if (client_msg_no.len > 0)
         ret.id_hash = hash64_of_pair(sender_hash, client_msg_no) | 1;
@@ -164,11 +164,12 @@ void import_settle(struct import_worker *worker, struct import_item *item, enum 
     import_count(worker->import, item->line, outcome);
 }
 
-/* Returns the outcome of a line that is not new, by looking for its fingerprint in `stored` (see add_stored): KNOWN,
- * DIFFERENT if the message with its client_msg_no has another payload, or DELETED if there is no such message. A
- * stored message without a client_msg_no matches only one line, so a match is taken out of the map. */
+/* Looks for a line that is not new among the server's messages. Returns KNOWN if it is there, DIFFERENT if the
+ * message with its client_msg_no has another payload, and otherwise DELETED. `stored` is a target's
+ * stored_fingerprints; its values are numbers, cast to pointers. */
 static enum outcome match_stored(struct map *stored, struct fingerprint line)
 {
+    /* For a message with a client_msg_no, the map leads from its id_hash to its content_hash. */
     if (line.id_hash != 0) {
         uintptr_t stored_content_hash = (uintptr_t)map_find_u64(stored, line.id_hash);
         if (stored_content_hash == 0)
@@ -176,6 +177,8 @@ static enum outcome match_stored(struct map *stored, struct fingerprint line)
         return stored_content_hash == (uintptr_t)line.content_hash ? KNOWN : DIFFERENT;
     }
 
+    /* For the others, it leads from a content_hash to the number of such messages. Each match uses up one of them: if
+     * the input has "ok" three times and the server twice, the third line is DELETED. */
     uintptr_t unmatched_count = (uintptr_t)map_find_u64(stored, line.content_hash);
     if (unmatched_count == 0)
         return DELETED;
@@ -190,9 +193,10 @@ void import_settle_old(struct import_worker *worker, struct import_item *item)
 {
     struct import_target *target = item->target;
 
-    /* The server skips only lines up to the channel's import position. So if this line is after the position in
-     * target->end, that was never read or is out of date: a request whose reply was lost may have stored the line.
-     * Read the end and the messages again. */
+    /* The server has skipped this line, so its import position has reached the line. target->end has our copy of that
+     * position. If the copy is still before the line, it was never read, or the server has stored more since, for
+     * example in a request whose reply was lost. The fingerprints may then lack this line's message, so both are read
+     * again. A dry run stores nothing, and keeps its copy. */
     bool is_beyond_known_end = import_position_is_after(item->import_position, target->end.import_position);
     if (is_beyond_known_end && !import_is_dry_run(worker->import)) {
         import_free_stored(target);
@@ -241,6 +245,8 @@ static const char *predict_refusal(const struct import_item *item)
         return "its seq is not the next one";
     if (item->time_ms > clock_wall_ms())
         return "'timestamp' is in the future";
+
+    /* If a line without a seq is too early, the server gives it a later time instead of refusing it. */
     bool goes_back_in_time = item->time_ms != 0 && item->time_ms < target->end.last_ms;
     if (goes_back_in_time && import_has_seq(item))
         return "'timestamp' is before that of the last message of the channel";

@@ -7,10 +7,13 @@
  * - A seq is the number of a message in its channel. A hole is a range of seqs without messages.
  * - A worker is a thread that sends batches of items to the server.
  * - The import position of a line is the highest timestamp so far in its channel, and the number of messages since that
- *   timestamp appeared. By it, the server recognizes a line without a seq that was imported before.
+ *   timestamp appeared. The times 5, 5, 7 give the positions (5, 1), (5, 2), (7, 1). The server skips a line without
+ *   a seq as imported before, unless its position is higher than all that the channel has had.
  * - An item is retimed if the import gives it another time than its own.
- * - A stray line is a failed line whose channel is unknown.
- * - Waiting lines are kept back until their channel has a later timestamp (see must_wait).
+ * - A stray line is a failed line whose channel is unknown. If the user corrects it and imports the file again, the
+ *   next lines of its channel can get higher positions than before. If they were sent, they are then stored twice.
+ * - Waiting lines are kept back until their channel has a later timestamp, because they follow a stray line, or
+ *   because the channel has had no timestamp yet.
  * - A setting is a line with retention limits, a retention rule, a legal hold or a blocked user. */
 #include "ctl/messages/import.h"
 
@@ -144,7 +147,8 @@ static void write_members(struct import *import, const struct jvalue *line, cons
                    out->len > strlen("{") ? "," : "", item->import_position.time_ms, item->import_position.count);
 }
 
-/* Reports the lines in import->unsent as failed, if there are any. That is the range which leave_unsent collects. */
+/* Prints one error for import->unsent, a range of lines that were not sent because they follow a stray line, and
+ * empties that range. A start of 0 means that it is empty. */
 static void report_unsent(struct import *import)
 {
     char text[128];
@@ -191,26 +195,29 @@ static bool add_to_batch(struct import *import, struct import_item item, struct 
     item.text.end = batch->text.len;
     batch->items[batch->count++] = item;
 
-    /* A stray line before last_sent_line can no longer be corrected in its place, because that could shift the import
-     * positions of sent lines. The final report tells the user so. */
+    /* Remember the last line that the server will know only by its import position. The final report warns the user
+     * not to correct a stray line above it, because that could change this position. */
     if (!import_has_seq(&item))
         import->last_sent_line = MAX(import->last_sent_line, item.line);
     return true;
 }
 
-/* Ends the wait of a channel's lines, and moves them to its worker's batch. Lines that have no time yet get the
- * channel's first timestamp. Returns false if the import has stopped.
- *
- * If the wait ends early, at the end of the input or of the memory for it, target->stray_line may still be set. The
- * lines after that stray line could then be stored twice by a later import. So they fail, and the channel stops. */
+/* Moves the waiting lines of a channel to its worker's batch, or fails those that are still unsafe to send. Returns
+ * false if the import has stopped. */
 static bool flush_waiting(struct import *import, struct import_target *target)
 {
     bool may_continue = true;
     target->has_flushed = true;
+
+    /* Normally a later timestamp has ended the wait, and has cleared stray_line. If that is still set, the input has
+     * ended or the waiting lines take too much memory. The lines after the stray line can then neither wait nor be
+     * sent safely, so they fail, and the channel stops. */
     target->is_stopped_by_stray = target->stray_line != 0;
 
     while (target->waiting != NULL) {
         struct waiting_line *waiting = target->waiting;
+
+        /* A message that came before the channel's first timestamp has no time yet, and takes that one. */
         if (waiting->item.is_retimed && waiting->item.time_ms == 0)
             waiting->item.time_ms = target->first_ms;
         if (target->is_stopped_by_stray && waiting->item.line > target->stray_line)
@@ -320,20 +327,23 @@ static void track_stray_line(const struct import *import, const struct import_it
     struct import_target *target = item->target;
     uint64_t newest_stray_line = import->strays.count == 0 ? 0 : import->strays.lines[import->strays.count - 1];
 
-    /* A new stray line has come since the previous line of this channel. */
+    /* A stray line that has come since the previous line of this channel may belong to the channel. Nothing is known
+     * of its time yet. If the channel already waits because of an older one, stray_line keeps naming that. */
     if (newest_stray_line > target->last_line) {
         target->stray_max_ms = 0;
         if (target->stray_line == 0)
             target->stray_line = newest_stray_line;
     }
 
-    /* With --channel, the stray line is known to be of this channel, and stops it like any failed line. */
+    /* The rest decides whether the danger has ended. With --channel it never does: the stray line is known to be of
+     * this channel, and stops it like any failed line. */
     if (import->fixed_channel != NULL)
         return;
-    if (item->is_retimed) /* its time says nothing about that of the stray line */
+    if (item->is_retimed) /* the import has chosen its time, which says nothing about the stray line */
         return;
 
-    /* The time of the stray line is unknown, but at most that of the first line after it. */
+    /* Times rise within a channel, so the first line after the stray line gives the latest time that it can have. A
+     * line with a time above that limit starts a new count, and ends the danger. */
     if (target->stray_max_ms == 0)
         target->stray_max_ms = item->time_ms;
     else if (item->time_ms > target->stray_max_ms)
@@ -366,6 +376,9 @@ static bool queue_message(struct import *import, const struct jvalue *line, stru
     }
 
     set_import_position(import, line, &item);
+
+    /* A stray line can make the server store a later line twice, but not one that it recognizes by its seq, and not
+     * in a dry run. */
     if (!import_has_seq(&item) && !import_is_dry_run(import))
         track_stray_line(import, &item);
     target->last_line = item.line;
@@ -503,6 +516,7 @@ static bool process_line(struct import *import, struct bytes text)
     return queue_message(import, line, target);
 }
 
+/* Passes each worker its batch, even if that is not full. Returns false if the import has stopped. */
 static bool hand_over_all_batches(struct import *import)
 {
     bool may_continue = true;

@@ -84,6 +84,7 @@ bool import_is_transient(int status)
     return status == 0 || status == 429 || status == 500 || status == 503 || status == 504 || status == 507;
 }
 
+/* Writes the number of lines with each outcome to stdout, as JSON. Returns an exit code. */
 static int write_totals_json(const struct import *import, uint64_t elapsed_ms)
 {
     const uint64_t *counts = import->counts;
@@ -101,6 +102,7 @@ static int write_totals_json(const struct import *import, uint64_t elapsed_ms)
     return code;
 }
 
+/* Writes the line that sums up the import to stdout. elapsed_ms must not be 0. Returns an exit code. */
 static int write_totals_text(const struct import *import, uint64_t elapsed_ms)
 {
     char others[CLIENT_COUNT_SIZE], rate[CLIENT_COUNT_SIZE];
@@ -160,8 +162,9 @@ static void print_advice(const struct import *import)
         uint64_t line = import->strays.lines[i];
         const char *advice = "can still be added: correct or remove it";
 
-        /* If later lines were sent, a correction in place could shift their import positions, by which the server
-         * recognizes repeated lines. They would then be stored twice. */
+        /* The server recognizes a line that was imported before by its place among the messages of its channel. A
+         * corrected stray line could move the lines below it by one place. If they were sent already, the next import
+         * would store one of them again. */
         if (line < import->last_sent_line)
             advice = "can no longer be added in its place: remove it, or correct it and move it to the end of the file";
         fprintf(stderr, "line %" PRIu64 " %s, and import again\n", line, advice);

@@ -122,7 +122,8 @@ static void handle_result_line(struct import_worker *worker, struct import_item 
     if (jvalue_parse(line, /* node_depth */ 1, &worker->arena, &result, NULL) == OK)
         status = (int)client_json_u64(result, "status", 0);
 
-    /* A line after a failed one is left to fail_lines_of_stopped_channels, unless this request has stored it (201). */
+    /* If an earlier line of the channel has failed, this one stays unsettled, and is reported as failed before the
+     * next request. But if the server has stored it nevertheless (201), it must be counted as stored. */
     if (follows_failed_line(item) && status != 201)
         return;
 
@@ -131,13 +132,15 @@ static void handle_result_line(struct import_worker *worker, struct import_item 
         return;
     }
 
-    /* A line that gets no outcome here is sent again. */
+    /* After a temporary error, the line is sent again. Keep the reason, to print it if the retries run out. */
     if (import_is_transient(status)) {
         buf_clear(&worker->problem);
         client_print_problem(status, line, &worker->problem);
         return;
     }
-    if (words_has("batch_failed", client_json_text_of(jvalue_find(result, "code")))) /* another line is at fault */
+
+    /* "batch_failed" means that the server has refused this line only because of another one. It is sent again. */
+    if (words_has("batch_failed", client_json_text_of(jvalue_find(result, "code"))))
         return;
     fail_item(worker, item, status, line);
 }

@@ -16,6 +16,7 @@
 
 enum { STDIN_MAX_BYTES = 8 * 1024 * 1024 };
 
+/* Appends all of standard input to out. Fails if that is more than STDIN_MAX_BYTES. */
 static int read_stdin(struct buf *out)
 {
     uint8_t chunk[65536];

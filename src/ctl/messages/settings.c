@@ -50,7 +50,7 @@ static json_t *rule_of(const json_t *reply)
     return ret;
 }
 
-/* Like rule_of, but also removes the members of a hold that the server sets itself. */
+/* Converts a hold in a reply to the request that would set it, without the members that the server fills in. */
 static json_t *hold_of(const json_t *reply)
 {
     json_t *ret = rule_of(reply);

@@ -203,6 +203,8 @@ static void read_stream(struct tail_printer *tail)
     client_reply_init(&reply);
 
     ctl_channel_path(&tail->channel, "/messages:tail", &path);
+
+    /* The stream resumes after the last event's id, which goes into a header. Without an id, a seq gives the start. */
     if (tail->event_id[0] == '\0')
         client_url_append_query_u64(&path, "after_seq", tail->shown_seq);
     add_consistency(tail, &path);
