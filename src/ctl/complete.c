@@ -13,22 +13,25 @@ static void offer_commands(const char *first_word, const char *typed, struct buf
 {
     char name_prefix[80];
     snprintf(name_prefix, sizeof(name_prefix), "%s%s%s", first_word, first_word[0] != '\0' ? " " : "", typed);
-    size_t word_start = strlen(first_word) + (first_word[0] != '\0');
+    size_t word_start = first_word[0] != '\0' ? strlen(first_word) + strlen(" ") : 0;
 
-    const char *previous = "";
+    const char *previous_match = "";
     for (size_t i = 0; i < ctl_commands_count; i++) {
         const char *name = ctl_commands[i].name;
         if (strncmp(name, name_prefix, strlen(name_prefix)) != 0)
             continue;
         size_t word_end = word_start + strcspn(name + word_start, " ");
 
-        /* A name that ends with this word is offered with its help. Of "node add" and "node drain", only "node" is
-         * offered, and not again if the previous match began with it too. */
-        if (name[word_end] == '\0')
+        bool is_last_word = name[word_end] == '\0';
+        if (is_last_word) {
             buf_printf(out, "%s\t%s\n", name + word_start, ctl_commands[i].help);
-        else if (strncmp(name, previous, word_end + 1) != 0)
-            buf_printf(out, "%.*s\n", (int)word_end, name);
-        previous = name;
+        } else {
+            /* "node add" and "node drain" are neighbors in the table, and "node" is offered once for both. */
+            bool is_already_offered = strncmp(name, previous_match, word_end + strlen(" ")) == 0;
+            if (!is_already_offered)
+                buf_printf(out, "%.*s\n", (int)word_end, name);
+        }
+        previous_match = name;
     }
 }
 
@@ -41,6 +44,18 @@ static void offer_flags(const struct ctl_flag_table *flags, const char *typed, s
         if (strncmp(flag, typed, strlen(typed)) == 0)
             buf_printf(out, "%s\t%s\n", flag, flags->rows[i].help);
     }
+}
+
+/* Returns the flag whose value is words[at], or NULL if that word is not a value. An optional value is never a word of
+ * its own: it is written as in --wait=10s. */
+static const struct flag *find_flag_of_value(const struct ctl_flag_table *flags, char **words, int at)
+{
+    if (at == 0)
+        return NULL;
+    const struct flag *flag = flags_find(flags->rows, flags->count, bytes_of_string(words[at - 1]));
+    if (flag == NULL || flag->kind == FLAG_SWITCH || flag->kind == FLAG_OPTIONAL_TIME)
+        return NULL;
+    return flag;
 }
 
 int ctl_complete(const struct ctl_flag_table *table, int count, char **words)
@@ -61,18 +76,17 @@ int ctl_complete(const struct ctl_flag_table *table, int count, char **words)
                                             ? ctl_flags_of(table, command, CTL_COMMON_FLAGS)
                                             : ctl_flags_select(table, CTL_COMMON_FLAGS, /* more_names */ "");
 
-    const struct flag *previous_flag =
-        typed_at > 0 ? flags_find(flags.rows, flags.count, bytes_of_string(words[typed_at - 1])) : NULL;
-    /* If the last word is the value of a flag, only the values of --output can be offered. */
-    bool is_value =
-        previous_flag != NULL && previous_flag->kind != FLAG_SWITCH && previous_flag->kind != FLAG_OPTIONAL_TIME;
-    if (is_value) {
-        if (strcmp(previous_flag->name, "output") == 0)
+    const struct flag *flag_of_value = find_flag_of_value(&flags, words, typed_at);
+    if (flag_of_value != NULL) {
+        /* Values are offered only for --output. */
+        if (strcmp(flag_of_value->name, "output") == 0)
             buf_printf(&out, "table\njson\nndjson\n%s", command != NULL && command->has_csv ? "csv\n" : "");
     } else if (words[typed_at][0] == '-') {
         offer_flags(&flags, words[typed_at], &out);
-    } else if (typed_at - name_at <= 1) { /* the first or second word of a name */
-        offer_commands(typed_at > name_at ? words[name_at] : "", words[typed_at], &out);
+    } else if (typed_at == name_at) {
+        offer_commands(/* first_word */ "", words[typed_at], &out);
+    } else if (typed_at == name_at + 1) {
+        offer_commands(words[name_at], words[typed_at], &out);
     }
     return ctl_write_take(&out);
 }

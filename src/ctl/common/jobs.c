@@ -430,11 +430,13 @@ static int get_job_pages(struct ctl *ctl, const char *path, uint64_t limit, json
 }
 
 /* Sets *ret_root to {"jobs": [...]}, with the jobs that the flags select. After an error, it is set only if some jobs
- * were read. Without --limit, reads pages until it has DEFAULT_LIMIT jobs, or with --state, all of them. */
+ * were read. */
 static int read_jobs(struct ctl *ctl, json_t **ret_root)
 {
     enum { DEFAULT_LIMIT = 100 };
     const struct ctl_flags *flags = &ctl->flags;
+
+    /* By default, a list of the jobs in one state is complete, and a list of all jobs has only the newest. */
     uint64_t limit = flags->state != NULL ? UINT64_MAX : DEFAULT_LIMIT;
     if (flags->has_limit)
         limit = flags->limit;

@@ -389,10 +389,11 @@ static int write_finding_json(const struct ctl *ctl, const struct finding *findi
     struct arena arena;
     arena_init(&arena);
     if (finding->is_parsed) {
-        const uint8_t *start = memchr(document.data, '{', document.len); /* after any byte order mark */
+        /* The file may have a byte order mark before its JSON object. */
+        const uint8_t *brace = memchr(document.data, '{', document.len);
+        struct bytes object = bytes_of(brace, document.len - (size_t)(brace - document.data));
         jwrite_key(&json, "certificate");
-        buf_append_bytes(&json,
-                         jvalue_compact(bytes_of(start, document.len - (size_t)(start - document.data)), &arena));
+        buf_append_bytes(&json, jvalue_compact(object, &arena));
     } else {
         jwrite_member_null(&json, "certificate");
     }

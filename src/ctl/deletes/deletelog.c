@@ -294,12 +294,13 @@ static int poll_delete(struct ctl *ctl, json_t **ret_root)
 
     bool is_first = true, is_last = !ctl->flags.has_wait;
     for (;;) {
-        /* The server may delay its reply until the state is reached. The first request does not ask for that, so
-         * that the state is shown at once. The last one has no time left. */
+        /* To need few requests, ask the server to reply only when the state is reached. The first request does not, so
+         * that the user sees the present state at once. Nor does the last, which is sent when the time is up. */
+        bool lets_server_wait = !is_first && !is_last;
         struct buf path = BUF_INIT;
         buf_append_string(&path, "/v1/deletes/");
         client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
-        if (!is_first && !is_last)
+        if (lets_server_wait)
             append_wait(ctl, until_ms, &path);
 
         json_decref(*ret_root);

@@ -423,17 +423,16 @@ static int erase_user(const struct drill *drill)
 
 /* ---- editing ------------------------------------------------------------------------------------ */
 
-/* Edits the first message, whose current version must be `version`. Only the second edit uses `erase`, so that the
- * search between the two edits still finds version 1. An edit deletes the old payload; the id of that delete is saved
- * in drill->delete_id. */
-static int edit_first_message(struct drill *drill, unsigned version, struct bytes payload)
+/* Replaces the payload of the first message, whose current version must be `version`. With `erases`, the nodes purge
+ * the earlier versions at once. An edit deletes the old payload; the id of that delete is saved in drill->delete_id. */
+static int edit_first_message(struct drill *drill, unsigned version, bool erases, struct bytes payload)
 {
     struct buf body = BUF_INIT;
     json_t *reply = NULL;
 
     buf_printf(&body, "{\"expected_version\":%u,\"payload_encoding\":\"base64\",\"payload\":\"", version);
     base64_append(&body, payload);
-    buf_append_string(&body, version == 1 ? "\"}" : "\",\"erase\":true}");
+    buf_append_string(&body, erases ? "\",\"erase\":true}" : "\"}");
     int code = send_to_channel(drill, CLIENT_PUT, "/messages/1", buf_string(&body), &reply);
 
     buf_clear(&drill->delete_id);
@@ -479,7 +478,7 @@ static int erase_versions(struct drill *drill)
     uint64_t sent_ms; /* not used */
     int code = send_values(drill, /* first */ 0, /* count */ 1, /* expected */ 1, &sent_ms);
     if (code == CTL_OK)
-        code = edit_first_message(drill, /* version */ 2, bytes_of_string("edited"));
+        code = edit_first_message(drill, /* version */ 2, /* erases */ true, bytes_of_string("edited"));
     if (code == CTL_OK)
         code = wait_for_certificate(drill, "delete", buf_string(&drill->delete_id));
     if (code == CTL_OK)
@@ -505,8 +504,11 @@ static int run_steps(struct drill *drill)
     if (code == CTL_OK)
         code = send_values(drill, /* first */ OLD_MESSAGES, /* count */ NEW_MESSAGES + 1, /* expected */ NEW_MESSAGES,
                            &drill->second_batch_ms);
+
+    /* This edit does not erase, because the first search must still find version 1. */
     if (code == CTL_OK)
-        code = edit_first_message(drill, /* version */ 1, bytes_of(drill->values[EDITED], PAYLOAD_BYTES));
+        code = edit_first_message(drill, /* version */ 1, /* erases */ false,
+                                  bytes_of(drill->values[EDITED], PAYLOAD_BYTES));
     if (code != CTL_OK)
         return code;
 

@@ -366,7 +366,10 @@ static int run_erase_job(struct ctl *ctl, json_t *selector, const char *salt)
         ctl_fail(code, "to begin a new job, remove %s" CTL_SALT_SUFFIX, file);
 
     if (code != CTL_OK && can_be_continued(code, start_reply, job)) {
-        if (start_reply != NULL && code != CTL_LOCAL) /* the job has started, and only the wait for it has failed */
+        /* Once the job has started, an exit code such as CTL_UNREACHABLE would wrongly say that nothing was changed.
+         * CTL_LOCAL stays: it means that the certificate has arrived, but could not be saved. */
+        bool has_job_started = start_reply != NULL;
+        if (has_job_started && code != CTL_LOCAL)
             code = CTL_NOT_YET;
         ctl_fail(code, "repeat this command to continue the erasure");
     }

@@ -104,17 +104,20 @@ static void append_users(const struct certificate_job *job, const struct selecti
  * certificate. Those can only come from `named`. */
 static void append_channels(const struct selection *selection, const struct selection *named, struct buf *out)
 {
-    const struct selection *with_names = named == NULL ? selection : named;
-    bool has_id = selection->withheld & SELECTION_CHANNEL_ID; /* an id is always withheld */
-    bool has_prefix = selection->channel_prefix.len > 0 || (selection->withheld & SELECTION_CHANNEL_PREFIX);
-    struct bytes name = has_id ? with_names->channel_id : with_names->channel_prefix;
+    /* A certificate never shows the channel id of its job, and shows the prefix only sometimes. */
+    bool selects_by_id = selection->withheld & SELECTION_CHANNEL_ID;
+    bool selects_by_prefix = selection->channel_prefix.len > 0 || (selection->withheld & SELECTION_CHANNEL_PREFIX);
+
+    /* `name` is empty if it is withheld, and the reader has not given it. */
+    const struct selection *known_names = named == NULL ? selection : named;
+    struct bytes name = selects_by_id ? known_names->channel_id : known_names->channel_prefix;
 
     begin_line("Where:", out);
     buf_append_string(out, "all channels");
     if (type_filter_is_set(selection->channel_type))
         buf_printf(out, " of type %d", type_filter_get(selection->channel_type));
-    if (has_id || has_prefix) {
-        buf_append_string(out, has_id ? " whose id is " : " whose id begins with ");
+    if (selects_by_id || selects_by_prefix) {
+        buf_append_string(out, selects_by_id ? " whose id is " : " whose id begins with ");
         client_append_plain(name.len > 0 ? name : bytes_of_string("a name that the certificate does not have"), out);
     }
     if (selection->forget_channels)

@@ -104,6 +104,9 @@ static int append_channel_end(struct export *export, bool is_gap)
 
     const json_t *import_position = json_object_get(channel, "import_position");
     uint64_t time_ms = jtree_get_u64(channel, "last_timestamp", 0);
+
+    /* The channel can go on beyond the export, because of --end-seq or new messages. Its last timestamp is then that
+     * of a later message, and does not belong to this gap. */
     bool ends_with_this_line = jtree_get_u64(channel, "last_seq", 0) == export->to_seq;
     if (is_gap && time_ms != 0 && ends_with_this_line)
         jwrite_member_u64(&export->line, "timestamp", time_ms);
@@ -191,7 +194,7 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
         /* The server lists nothing for seqs that were never used. If the channel ends with such seqs, write them as a
          * "skipped" gap, so that the export covers every seq. */
         if (!more && next_seq <= export->to_seq)
-            write_item(&(struct ctl_item){next_seq, export->to_seq, "skipped", NULL}, export);
+            write_item(&(struct ctl_item){.start = next_seq, .end = export->to_seq, .gap = "skipped"}, export);
 
         more = more && next_seq <= export->to_seq;
         from_seq = next_seq;
@@ -240,13 +243,15 @@ static int export_all(struct export *export)
 {
     const struct ctl_flags *flags = &export->ctl->flags;
     bool is_whole_cluster = flags->channel_prefix == NULL && !flags->has_channel_type;
-    bool lacks_holds = true; /* until ctl_export_holds has read them into export->line */
-    int code = is_whole_cluster ? ctl_export_holds(export->ctl, &export->line, &lacks_holds) : CTL_OK;
+    bool are_holds_denied = false;
+    int code = is_whole_cluster ? ctl_export_holds(export->ctl, &export->line, &are_holds_denied) : CTL_OK;
+    if (code == CTL_OK)
+        code = queue_text(export); /* the holds, if any */
 
     if (code == CTL_OK)
-        code = queue_text(export);
-    if (code == CTL_OK)
         code = export_matching_channels(export);
+
+    bool lacks_holds = !is_whole_cluster || are_holds_denied;
     if (code == CTL_OK && lacks_holds && export->held_channel_count > 0)
         ctl_notice("the export lacks the legal holds of %s (%s): set them before you import it",
                    client_plural(export->held_channel_count, "channel").text,
@@ -456,8 +461,9 @@ static int run_stream(struct export_download *stream)
         if (export->message_count > messages_before)
             last_message_ms = now_ms;
 
-        /* A stream that has never begun is not tried again. */
-        if (!stream->is_begun || now_ms - last_message_ms > export->ctl->flags.timeout_ms) {
+        /* Retries are for an export that was interrupted. If no server has sent any data, fail at once. */
+        bool has_stalled = now_ms - last_message_ms > export->ctl->flags.timeout_ms;
+        if (!stream->is_begun || has_stalled) {
             stream->code = ctl_fail(CTL_UNREACHABLE, "%s", buf_string(&problem));
             break;
         }

@@ -233,12 +233,15 @@ static void add_pages(const struct pages *pages, struct window window, bool has_
     output->first_seq = client_json_u64(pages->items[0], "first_seq", 0);
     output->last_seq = client_json_u64(pages->items[0], "last_seq", 0);
 
-    /* If the pages reach the end of the window, the seqs after the last item were skipped. The newest messages always
-     * reach it, because has_more then means older ones. next_seq is 0 if their pages had no items. */
+    /* Do the pages cover the window up to its highest seq? A range is read upwards, so they do if nothing is left. The
+     * newest messages are read downwards from that seq, so they always do. */
     uint64_t end_seq = is_newest ? output->last_seq : MIN(window.end, output->last_seq);
     bool reaches_end = is_newest || !has_more;
-    if (reaches_end && next_seq != 0 && next_seq <= end_seq)
-        add_item(&(struct ctl_item){next_seq, end_seq, "skipped", NULL}, output);
+
+    /* If they cover it up to seq 20, but their last item is seq 17, then 18 to 20 were skipped. */
+    bool is_next_seq_known = next_seq != 0; /* false if the newest messages were asked for, and no item came */
+    if (reaches_end && is_next_seq_known && next_seq <= end_seq)
+        add_item(&(struct ctl_item){.start = next_seq, .end = end_seq, .gap = "skipped"}, output);
     output->has_more |= has_more;
 }
 
@@ -247,17 +250,20 @@ static void add_pages(const struct pages *pages, struct window window, bool has_
 static int get_range(struct ctl *ctl, const struct ctl_channel *channel, uint64_t start, uint64_t end,
                      struct get_output *output)
 {
-    /* A limit of 0 leaves the number of the newest messages to the server. */
-    uint64_t default_limit = start != 0 ? MESSAGES_MAX : 0;
-    uint64_t limit = ctl->flags.has_limit ? ctl->flags.limit : default_limit;
-    struct pages pages = {NULL, 0};
-    bool has_more = false;
-    if (limit != 0 && output->count >= limit) {
-        output->has_more = true;
-        return CTL_OK;
+    /* Without --limit, the server decides how many of the newest messages it returns: window.limit stays 0. */
+    struct window window = {.start = start, .end = end};
+    bool is_newest = start == 0;
+    if (ctl->flags.has_limit || !is_newest) {
+        uint64_t shared_limit = ctl->flags.has_limit ? ctl->flags.limit : MESSAGES_MAX;
+        if (output->count >= shared_limit) { /* earlier ranges have used it up */
+            output->has_more = true;
+            return CTL_OK;
+        }
+        window.limit = shared_limit - output->count;
     }
 
-    const struct window window = {start, end, limit != 0 ? limit - output->count : 0};
+    struct pages pages = {NULL, 0};
+    bool has_more = false;
     int code = get_pages(ctl, channel, window, &pages, &has_more);
     if (code == CTL_OK)
         add_pages(&pages, window, has_more, output);

@@ -269,8 +269,8 @@ static void set_import_position(const struct import *import, const struct jvalue
     if (has_time)
         item->time_ms = read_time(time);
 
-    /* The server refuses a time in the future. A dry run goes on after such a line, and must not give that time to the
-     * later lines. */
+    /* The server refuses a line with a time in the future, which stops its channel. A dry run goes on instead. If that
+     * time became the channel's latest, the following lines would be retimed to it, and be reported as wrong too. */
     bool ignores_time = import_is_dry_run(import) && item->time_ms > clock_wall_ms();
 
     /* A later time starts a new count. Holes are not counted. */
@@ -436,24 +436,25 @@ static void defer_setting(struct import *import, struct bytes text, struct impor
  * Returns false, and stops the import, if the hold is not set. */
 static bool apply_hold(struct import *import, struct bytes text)
 {
-    struct deferred_setting hold = {.line = import->line};
+    json_t *hold = NULL;
     struct ctl_setting setting = {.client = import->ctl->client, .is_dry_run = import_is_dry_run(import)};
     struct why why = {0};
     int code = CTL_LOCAL;
 
-    if (jtree_parse(text, &hold.json, &why) == OK) {
-        setting.line = hold.json;
+    if (jtree_parse(text, &hold, &why) == OK) {
+        setting.line = hold;
         code = ctl_import_setting(&setting);
     }
 
     if (code == CTL_OK) {
-        import_count(import, hold.line, setting.is_known ? KNOWN : OTHER_STORED);
+        import_count(import, import->line, setting.is_known ? KNOWN : OTHER_STORED);
     } else {
-        import_fail_lines(import, hold.line, hold.line, code, why.err != OK ? why.text : buf_string(&setting.problem));
+        import_fail_lines(import, import->line, import->line, code,
+                          why.err != OK ? why.text : buf_string(&setting.problem));
         import_stop(import, ctl_fail(code, "the import stops, because held messages could expire without their hold"));
     }
 
-    json_decref(hold.json);
+    json_decref(hold);
     buf_done(&setting.problem);
     return code == CTL_OK;
 }

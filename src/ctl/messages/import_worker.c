@@ -229,9 +229,11 @@ static void send_batch(struct import_worker *worker, struct import_batch *batch)
     while (!import_has_stopped(worker->import) && build_request(worker, batch)) {
         send_request(worker);
 
-        /* Only attempts without progress count towards the limit of retries. handle_refused_request sets sent_count
-         * to 0 when it halves the request, which is progress too. */
-        bool has_advanced = worker->sent_count == 0 || worker->sent[0]->is_settled;
+        /* Only attempts without progress count towards the limit of retries. An attempt makes progress if its first
+         * line gets an outcome. It also does if the server has refused the whole request, and the next one will have
+         * half the lines, to find the bad one. send_request signals that with a sent_count of 0. */
+        bool will_halve_request = worker->sent_count == 0;
+        bool has_advanced = will_halve_request || worker->sent[0]->is_settled;
         if (has_advanced)
             tries = 0;
         else if (!import_has_stopped(worker->import))

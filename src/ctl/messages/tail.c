@@ -122,9 +122,9 @@ static int show_stored(struct tail_printer *tail)
         add_consistency(tail, &path);
         code = ctl_get_messages(tail->ctl, buf_string(&path), &root);
 
-        /* Get further pages only with --after-seq. Without that flag, the member "more" means that there are older
-         * messages. */
-        more = flags->has_after_seq && !flags->has_limit && client_json_bool(root, "more", false);
+        /* --after-seq without --limit asks for all later messages, which can take many pages. Otherwise one is read. */
+        bool wants_all_pages = flags->has_after_seq && !flags->has_limit;
+        more = wants_all_pages && client_json_bool(root, "more", false);
 
         if (code == CTL_OK)
             show_page(tail, root);

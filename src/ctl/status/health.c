@@ -165,8 +165,7 @@ static int wait_until_healthy(struct ctl *ctl)
 
     bool is_healthy = check_health(ctl, &why);
     while (!is_healthy && clock_mono_ms() + POLL_MS < until_ms) {
-        /* The line is redrawn at once when its state, the first text, changes. So `why` is passed for both. */
-        client_line_set(&line, buf_string(&why), buf_string(&why));
+        client_line_set(&line, /* state */ buf_string(&why), /* text */ buf_string(&why));
         ctl_sleep_ms(POLL_MS);
         is_healthy = check_health(ctl, &why);
     }
