@@ -110,8 +110,9 @@ static enum err dump_messages(struct dump *dump, uint32_t slot, struct why *why)
         put_fields(line, message_fields(&row->body));
         put_totals(line, "total_bytes", "total_digest", &row->totals);
 
-        /* The totals keep the size and hash that a message had before any edit. So an edited message also stores the
-         * difference, its excess. */
+        /* An edit does not update the totals: they still count the size and hash of the original message. So an edited
+         * message stores how it differs from the original in these two, which is called its excess. The log index of
+         * the edit is 0 if there was none. */
         if (row->edit.log_index != 0) {
             put_u64(line, "edit_index", row->edit.log_index);
             put_totals(line, "excess_bytes", "excess_digest", &row->edit.excess);
@@ -181,8 +182,8 @@ static enum err dump_deleted(struct dump *dump, uint32_t slot, struct why *why)
 /* Prints one line for each record of the slot's delete log, which says who has deleted what and when. */
 static enum err dump_delete_log(struct dump *dump, uint32_t slot, struct why *why)
 {
-    struct store_iter *iter =
-        store_iter_delete_log(dump->store, /* snapshot */ NULL, slot, /* channel */ NULL, 0, UINT64_MAX);
+    struct store_iter *iter = store_iter_delete_log(dump->store, /* snapshot */ NULL, slot, /* channel */ NULL,
+                                                    /* from */ 0, /* to */ UINT64_MAX);
     struct buf *line = &dump->line;
     enum err err = OK;
 
@@ -207,8 +208,9 @@ static enum err dump_delete_log(struct dump *dump, uint32_t slot, struct why *wh
     return err != OK ? err : iter_err;
 }
 
-/* Prints one line for each dedup row of the slot. Such a row lets a node recognize the retry of a send; its
- * generation is the period of time with which it expires. */
+/* Prints one line for each dedup row of the slot. Such a row remembers a send, so that a retry does not store the
+ * message twice. `id` is a hash of the sender and of the client's number for the message. The rows of one period of
+ * time form a generation, and expire together. */
 static enum err dump_dedup(struct dump *dump, uint32_t slot, struct why *why)
 {
     struct store_iter *iter = store_iter_dedup(dump->store, /* snapshot */ NULL, slot);
@@ -236,8 +238,8 @@ static enum err dump_dedup(struct dump *dump, uint32_t slot, struct why *why)
     return err != OK ? err : iter_err;
 }
 
-/* Prints one line for each row that says that a user has written in a channel. It is idle if the user has no message
- * left there. */
+/* Prints one line for each row that says that a user has written in a channel. The row is marked as idle when the user
+ * has no message left there. */
 static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why *why)
 {
     struct store_iter *iter = store_iter_user_channels(

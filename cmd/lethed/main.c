@@ -225,9 +225,11 @@ static void stop_http_and_node(struct running *running)
     mutex_done(&watchdog.lock);
 }
 
-/* Starts the node. If the data directory belongs to another cluster, and 'cluster.members' is empty, takes the
- * cluster's name and slot count from the directory, and tries again. members: space for NODE_MEMBERS_MAX, which the
- * node's options borrow. */
+/* Starts the node. members: space for NODE_MEMBERS_MAX, which the node's options borrow.
+ *
+ * A data directory records the name and the slot count of its cluster, and the start fails with ERR_WRONG_IDENTITY if
+ * the configuration has others. But a spare node should be able to run on a restored backup without being configured
+ * for it. So if 'cluster.members' is empty, this takes both values from the directory, and tries again. */
 static enum err start_node(struct running *running, struct node_member *members, struct why *why)
 {
     setup_members(running->config, members);

@@ -91,6 +91,7 @@ static uint64_t add_stamp(uint64_t stamp, const char *path)
     return hash64_of_pair(stamp, bytes_of(fields, sizeof(fields)));
 }
 
+/* Returns the stamp of a set, as its files are on disk now. */
 static uint64_t stamp_of(const struct config *config, enum file_set set)
 {
     enum { PATHS_MAX = 4 }; /* each list has one more item: the NULL that ends it */

@@ -98,7 +98,7 @@ static enum err try_listen(struct listen_option wanted, const struct listen_opti
  * compared, because two can be the same without looking so: 0.0.0.0, localhost and 127.0.0.1. */
 static enum err check_port_is_unique(const struct listen_option *wanted, size_t at, struct why *why)
 {
-    unsigned long port = port_of(wanted[at].address);
+    unsigned long port = port_of(wanted[at].address); /* 0 asks for any free port, so it cannot collide */
     for (size_t i = 0; i < LISTEN_OPTIONS; i++)
         if (i != at && port != 0 && port_of(wanted[i].address) == port)
             return why_set(why, ERR_BAD_CONFIG, "'%s' has the same port as '%s'", wanted[at].key, wanted[i].key);
@@ -144,7 +144,7 @@ static enum err check_restart(const struct running *running, struct why *why)
 
 void restart_check_if_asked(const struct running *running)
 {
-    if (!http_begin_restart_check(running->http))
+    if (!http_begin_restart_check(running->http)) /* no request waits for the check */
         return;
 
     struct why why = {0};

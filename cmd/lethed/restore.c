@@ -315,7 +315,8 @@ static enum err confirm_and_restore(const struct arguments *arguments, struct re
     return err;
 }
 
-/* Opens the sources, and lists those that were found in folders. */
+/* Opens the sources. If the operator has named a folder, the restore chooses backup files in it. Their names are
+ * printed, so that the operator sees the choice before confirming. */
 static enum err open_sources(const struct arguments *arguments, struct restore_sources *sources, struct why *why)
 {
     enum err err = OK;

@@ -106,7 +106,9 @@ struct node_options setup_node(const struct config *config, const struct node_me
     snprintf(options.listen, sizeof(options.listen), "%s", config->members_count > 0 ? config->cluster_listen : "");
     snprintf(options.http_address, sizeof(options.http_address), "%s", http_address_of(config));
 
-    /* As the disk fills, the free space must reach the soft limit well before the hard one. */
+    /* With less free disk space than the soft limit, the node refuses new messages from clients. With less than the
+     * hard limit, it also refuses those that other nodes replicate to it. The first must happen well before the second,
+     * so the hard limit is at most half of the soft one. */
     if (options.disk_hard_free_bytes > options.disk_soft_free_bytes / 2)
         options.disk_hard_free_bytes = options.disk_soft_free_bytes / 2;
     return options;

@@ -78,6 +78,7 @@ static enum err add_line_to_file(const char *path, const char *name, struct byte
         buf_append_string(&text, "\n");
     buf_append(&text, line.data, line.len);
 
+    /* The new text is parsed only to check it. */
     if (err == OK)
         err = tokens_parse(path, buf_bytes(&text), &tokens, why);
     if (err == OK)

@@ -30,6 +30,7 @@ static bool may_be_job_id(struct bytes id)
 
 enum err undo_ids_add(struct undo_ids *ids, struct bytes id, struct why *why)
 {
+    /* An id such as 3-17 names a delete. Anything else must name a job. */
     uint64_t slot, log_index;
     if (number_parse_pair(id, UINT64_MAX, &slot, &log_index) && slot <= UINT32_MAX) {
         ids->deletes = alloc_grow(ids->deletes, ids->deletes_count, &ids->deletes_capacity, sizeof(*ids->deletes));

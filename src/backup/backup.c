@@ -286,7 +286,9 @@ static enum err accept_begin(struct backup_reader *reader, struct bytes body, st
     if (!codec_is_done(&codec))
         return damage_error(reader, ERR_BAD_FORMAT, "the head of the slot is invalid", why);
 
-    /* Slots come in order. A slot that has not ended may begin again, and only a search after damage may skip slots. */
+    /* Slots come in order from 0, so after 3 finished slots this must be slot 3. It may be the second BEGIN of slot 3:
+     * a download that broke off starts the slot again. While the reader searches for a frame after damage
+     * (is_skipping), slot 3 may be lost, so any later slot is accepted too. */
     bool is_in_order = reader->is_skipping ? head.slot >= state->slots_done : head.slot == state->slots_done;
     if (!is_in_order)
         return why_set(why, ERR_BAD_FORMAT, "the backup has slot %u where slot %u must be", head.slot,
@@ -310,7 +312,7 @@ static enum err accept_end(struct backup_reader *reader, struct bytes body, stru
     if (!codec_is_done(&codec))
         return damage_error(reader, ERR_BAD_FORMAT, "the end of the slot is invalid", why);
 
-    assert(reader->state.slots_done == reader->state.head.slot);
+    assert(reader->state.slots_done == reader->state.head.slot); /* accept_begin has made them equal */
     reader->state.messages += ret->messages;
     reader->state.channels += ret->channels;
     reader->state.slots_done++;
@@ -350,13 +352,16 @@ enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, str
     if (backup_is_complete(reader))
         return why_set(why, ERR_BAD_FORMAT, "the backup ends at byte %" PRIu64 ", but more bytes follow",
                        reader->state.bytes);
+
+    /* Fewer bytes than those of MAGIC may have arrived, so compare only as many as there are. */
     bool has_magic = memcmp(start, MAGIC, MIN(left_bytes, (size_t)MAGIC_BYTES)) == 0;
     if (!has_magic && reader->state.bytes == 0)
         return why_set(why, ERR_BAD_FORMAT, "this is not a backup");
     if (!has_magic)
         return damage_error(reader, ERR_CORRUPT, "no frame begins here", why);
 
-    /* Take the frame apart. If the input does not have all of it yet, the caller must supply more. */
+    /* Take the frame apart. in.failed means that the input ends inside the frame. That is no error: the result stays
+     * BACKUP_NO_FRAME, and the caller supplies more bytes. */
     struct reader in = reader_of(bytes_of(start, left_bytes));
     (void)reader_bytes(&in, MAGIC_BYTES);
     uint8_t version = reader_u8(&in), kind = reader_u8(&in);
@@ -534,7 +539,7 @@ static struct bytes unescape_marks(struct backup_reader *reader, struct bytes bo
     /* Copy up to the end of each mark, and leave out the zero byte that follows it. */
     for (size_t end; (end = end_of_mark(body, copied_bytes)) != 0; copied_bytes = end + 1)
         buf_append(&reader->body, body.data + copied_bytes, end - copied_bytes);
-    if (copied_bytes == 0)
+    if (copied_bytes == 0) /* there was no mark */
         return body;
     if (copied_bytes < body.len)
         buf_append(&reader->body, body.data + copied_bytes, body.len - copied_bytes);

@@ -177,7 +177,7 @@ struct bytes reader_bytes(struct reader *reader, size_t len)
     }
 
     struct bytes ret = bytes_of(reader->at, len);
-    if (len > 0)
+    if (len > 0) /* `at` is NULL for an empty input, and C allows no arithmetic on NULL */
         reader->at += len;
     return ret;
 }

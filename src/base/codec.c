@@ -142,8 +142,11 @@ void codec_err(struct codec *codec, enum err *value)
         return;
     }
 
-    /* A newer node may send a slug (the name of an error) that this build does not know. Nothing then says whether the
-     * request was applied. err_from_slug returns ERR_INTERNAL for such a slug, so convert back to notice that. */
+    /* A newer node may send a slug (the name of an error) that this build does not know. This node then cannot tell
+     * whether its request was applied, so the result is ERR_OUTCOME_UNKNOWN.
+     *
+     * err_from_slug returns ERR_INTERNAL both for an unknown slug and for that of ERR_INTERNAL itself. To tell them
+     * apart, compare the slug of its result with the one that was read. */
     enum err err = err_from_slug(slug);
     bool is_known = err != OK && strcmp(err_slug(err), slug) == 0;
     *value = is_known ? err : ERR_OUTCOME_UNKNOWN;

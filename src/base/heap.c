@@ -68,7 +68,7 @@ static void sift_down(struct heap *heap, struct heap_node *node)
 
 void heap_push(struct heap *heap, struct heap_node *node, uint64_t key)
 {
-    assert(node->place == 0);
+    assert(node->place == 0); /* it is in no heap yet */
     heap->nodes = alloc_grow(heap->nodes, heap->count, &heap->capacity, sizeof(struct heap_node *));
     node->key = key;
     node->order = heap->next_order++;

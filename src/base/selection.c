@@ -15,6 +15,8 @@
 static enum err check_users(struct bytes users, struct why *why)
 {
     struct bytes name, previous = BYTES_NONE;
+
+    /* A separator at the end is followed by an empty name, which the loop below would not see. */
     if (users.len > 0 && users.data[users.len - 1] == SELECTION_SEPARATOR)
         return why_set(why, ERR_BAD_PARAMETER, "'from_uid' has an empty name");
 

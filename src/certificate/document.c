@@ -335,11 +335,15 @@ static void put_remains_in_words(struct buf *out, const struct certificate_state
     put_sentence(out, job == NULL ? "Backups that began before the delete can have the messages."
                                   : "Backups that began before the job ended can have the messages.");
     put_sentence(out, "The name of a user remains while any block of that user exists.");
+
+    /* Only a job with forget_channels removes the names of channels from the files, and only of those that it has
+     * emptied. Any other certificate promises nothing about them, even if its delete record no longer shows a name. */
     if (job != NULL && job->selection.forget_channels)
         put_sentence(out, "The names of channels that still have messages remain, and of those in which the user wrote "
                           "only before an earlier job, or only messages whose deletes have left the delete log.");
-    else /* even if the delete record no longer has the channel's name, the files can still contain it */
+    else
         put_sentence(out, "The names of the channels can remain.");
+
     if (statement->removed_count > 0)
         put_sentence(out, "The disks of removed nodes can have the messages.");
     if (job != NULL)
@@ -446,6 +450,8 @@ bool certificate_is_signed(const struct certificate_part *part)
 {
     struct buf text = BUF_INIT;
     append_signed_text(&part->statement, &text);
+
+    /* The text is empty if the statement has invalid UTF-8. A signature of an empty text proves nothing. */
     bool ret = text.len > 0 && key_verify(part->public_key, buf_bytes(&text), part->signature);
     buf_done(&text);
     return ret;

@@ -133,11 +133,13 @@ static enum err check_key_is_saved(const struct saved_keys *keys, uint64_t node,
                    node);
 }
 
-/* Returns whether the keys of both parts were saved under the same node name. They then count as one signer: a node
- * that replaces itself keeps its name but gets a new id and key, so whoever runs it could collect a majority of keys.
+/* Returns whether the keys of both parts were saved under the same node name. They then count as one signer.
  *
- * All lines of both keys are compared, because a key can be saved under several names: a single node gets its name only
- * when the cluster grows. */
+ * A node that is replaced keeps its name, but gets a new id and a new key. Whoever runs that one machine can keep the
+ * old key too. If each key counted, that person alone could sign for two of three replicas.
+ *
+ * One key can be saved under several names, because a node that runs alone gets its name only when the cluster grows.
+ * So each line with the key of `a` is compared with each line with the key of `b`. */
 static bool is_same_signer(const struct saved_keys *keys, const struct certificate_part *a,
                            const struct certificate_part *b)
 {
@@ -188,14 +190,16 @@ static uint32_t count_fewest_signers(const struct certificate *certificate, cons
     return fewest;
 }
 
-/* Checks that the signers are a majority of the highest number of replicas that the cluster has had. */
+/* Checks that the signers are a majority of keys->replicas, the highest number of replicas in any saved line. If a
+ * lower number were enough, a forger with few keys could date a certificate back to when the cluster was smaller. */
 static enum err check_majority(uint32_t signers, const struct saved_keys *keys, struct why *why)
 {
     if (signers > keys->replicas / 2)
         return OK;
 
-    /* The certificate may be from a time when the cluster was smaller. To give that hint, find the largest saved number
-     * of replicas of which these signers are a majority; 0: there is none. */
+    /* The check has failed; the rest only chooses the error text. The certificate may really be from a time when the
+     * cluster was smaller: 2 signers are too few for 5 replicas, but were enough for 3. sufficient_for becomes the
+     * largest such number in the saved lines, or stays 0 if there is none. */
     uint64_t most = keys->replicas, sufficient_for = 0;
     for (uint32_t i = 0; i < keys->count; i++)
         if (signers > keys->items[i].replicas / 2)

@@ -293,6 +293,8 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
     long status = 0;
     if (code == CURLE_OK) {
         curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
+
+        /* Either header tells the caller where to continue: at another path, or at the next page of a list. */
         if (find_header(curl, "Location", &next) || find_header(curl, "Lethe-Next-Cursor", &next))
             buf_append_string(&attempt->reply->next, next->value);
     }
@@ -349,8 +351,12 @@ static void record_refusal(struct client_reply *reply, struct client_reply *refu
     buf_append_bytes(&refusal->body, buf_bytes(&reply->body));
 }
 
-/* Tries the servers in turn until one answers. The first 503 reply is saved in *refusal. Returns the same errors as
- * client_call, and also ERR_IO if all servers replied 503. */
+/* Tries the servers in turn until one answers with a status other than 503. The first 503 reply is saved in *refusal.
+ * If none answers, the error tells the caller whether the request may have had an effect:
+ *   ERR_IO               no: each server was unreachable, or replied 503
+ *   ERR_TIMEOUT          a GET was sent but got no reply, or a streamed reply broke off
+ *   ERR_OUTCOME_UNKNOWN  a write was sent but got no reply, so it may have been applied
+ *   ERR_TOO_LARGE        a server has replied, but with more than BODY_MAX_BYTES */
 static enum err try_servers(struct client *client, const struct client_request *request, struct client_reply *reply,
                             struct client_reply *refusal, struct why *why)
 {
@@ -389,8 +395,9 @@ static enum err try_servers(struct client *client, const struct client_request *
             continue;
         }
 
-        /* The caller gets the first error. But ERR_IO promises that the request was not sent, so it gives way to the
-         * error of an attempt that has sent it. */
+        /* This attempt got no reply. Normally the caller gets the error of the first such attempt. But if the first
+         * server was unreachable (ERR_IO) and this one got the request, ERR_IO would wrongly say that nothing was sent.
+         * Then this error replaces it. */
         record_fault(client, reply, attempt.is_sent ? err_if_sent : ERR_IO, code, &attempt_why);
         bool is_first_error = reported_why.text[0] == '\0';
         if (is_first_error || (reported_why.err == ERR_IO && attempt.is_sent))

@@ -139,7 +139,7 @@ void client_table_free(struct client_table *table)
 void client_table_print(const struct client_table *table, struct buf *out)
 {
     size_t widths[COLUMNS_MAX] = {0};
-    assert(table->cells_count % table->columns == 0);
+    assert(table->cells_count % table->columns == 0); /* the last row is complete */
 
     /* Each column is as wide as its widest cell. */
     for (size_t i = 0; i < table->cells_count; i++) {

@@ -34,7 +34,7 @@ static enum err split_address(const char *address, struct bytes *ret_host, struc
     else if (memchr(address, ':', len) != NULL)
         return why_set(why, ERR_BAD_CONFIG, "an IPv6 address must have brackets: '%s'", address);
 
-    if (host.len == 0)
+    if (host.len == 0) /* also if there is no colon */
         return why_set(why, ERR_BAD_CONFIG, "'%s' is not host:port", address);
     if (!number_parse(bytes_of_string(colon + 1), UINT16_MAX, &port))
         return why_set(why, ERR_BAD_CONFIG, "the port of '%s' must be from 0 to 65535", address);
@@ -69,6 +69,7 @@ static enum err check_address(enum config_option option, const char *address, bo
     return err;
 }
 
+/* Checks the form of each option that is one address. Only 'http.listen' must be set. */
 static enum err check_addresses(const struct config *config, struct why *why)
 {
     enum err err = check_address(CONFIG_OPTION_listen, config->listen, /* may_be_empty */ false, why);
@@ -100,7 +101,7 @@ static enum err parse_member(const char *text, struct config_member *ret_member,
     return OK;
 }
 
-/* Sets the text option *field to `host`, followed by the port of `address`. */
+/* Sets the text option *field to `host` with the port of `address`: "db1" and "0.0.0.0:5001" give "db1:5001". */
 static void set_address(const char **field, struct bytes host, const char *address)
 {
     struct buf text = BUF_INIT;

@@ -134,7 +134,7 @@ static enum err read_list_option(struct loader *loader, enum config_option optio
 static enum err read_option(struct loader *loader)
 {
     enum config_option option = config_table_find(loader->path);
-    assert(option != CONFIG_OPTIONS_COUNT);
+    assert(option != CONFIG_OPTIONS_COUNT); /* the caller has checked that the path names an option */
 
     if (loader->event.type == YAML_SEQUENCE_START_EVENT)
         return read_list_option(loader, option);

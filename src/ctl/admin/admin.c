@@ -6,6 +6,7 @@
 #include "ctl/common/jobs.h"
 #include "ctl/common/show.h"
 
+/* Prints a JSON array of alarms as a table. A '>' before a heading aligns that column to the right. */
 static int show_alarms(const json_t *alarms)
 {
     static const char *const headings[] = {"ALARM", "KIND", ">NODE", "ACTIVE", ">COUNT", "SINCE", "DETAIL"};

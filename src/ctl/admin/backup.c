@@ -65,6 +65,7 @@ static bool is_of_cluster(const struct backup_head *head, const char *identity)
     return identity[0] != '\0' && strncmp(cluster_identity_text(&head->cluster).text, identity, strlen(identity)) == 0;
 }
 
+/* Shows how many slots and bytes have arrived. A backup that ends within PROGRESS_DELAY_MS shows nothing. */
 static void show_progress(struct download *download)
 {
     const struct backup_state *state = download->state;
@@ -107,7 +108,7 @@ static bool on_data(struct bytes data, void *arg)
         else
             download->code = write_frame(download, frame.encoded);
 
-        if (frame.kind == BACKUP_END)
+        if (frame.kind == BACKUP_END) /* the slot is complete: keep its log index for the manifest */
             json_array_append_new(download->indexes, jtree_u64(download->state->head.index));
         show_progress(download);
     }
@@ -296,7 +297,8 @@ static int check_no_newer_backup(const struct download *download, const char *pa
     if (code != CTL_OK)
         return code;
 
-    /* The file from before this run may be replaced even if a wrong clock has dated it in the future. */
+    /* If the time in the file is unchanged, it is still the file from before this run. That one is older, and may be
+     * replaced, even if a wrong clock has dated it in the future. */
     bool is_from_other_run = known_ms != initial_backup_ms;
     if (is_from_other_run && known_ms > download->state->began_ms)
         return ctl_fail(CTL_REFUSED, "another run has written a newer backup to '%s' meanwhile, and that one stays",
@@ -357,7 +359,8 @@ static int write_files(struct download *download)
 
     json_t *manifest = manifest_new(download->state, download->indexes);
 
-    /* check_flags has checked this path before the backup existed. It may be another name for the new backup. */
+    /* --manifest and --file may name the same file in two ways, such as "b" and "./b". The manifest would then
+     * overwrite the new backup. The check at the start could not see that if the file did not exist, so check again. */
     code = check_manifest_path(flags->manifest);
     if (code == CTL_OK && flags->manifest != NULL)
         code = manifest_write(manifest, flags->manifest);
