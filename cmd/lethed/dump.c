@@ -311,15 +311,21 @@ static enum err dump_rows(struct dump *dump, uint32_t slot, struct why *why)
 static enum err dump_slot(struct dump *dump, uint32_t slot, bool with_rows, struct why *why)
 {
     struct msg_slot_state state;
-    struct msg_check check;
-    uint64_t base_index = 0, base_term = 0, last_index = 0;
     enum err err = msg_get_slot_state(dump->msg, slot, &state, why);
-    if (err == OK)
-        err = store_log_bounds(dump->store, slot, &base_index, &base_term, &last_index);
     if (err != OK)
         return err;
-    if (state.applied_index == 0 && last_index == 0)
+
+    /* The slot's Raft log has the entries after base_index, up to last_index. Its rows reflect the entries up to the
+     * applied index. */
+    uint64_t base_index = 0, base_term = 0, last_index = 0;
+    err = store_log_bounds(dump->store, slot, &base_index, &base_term, &last_index);
+    if (err != OK)
+        return err;
+    bool was_never_used = state.applied_index == 0 && last_index == 0;
+    if (was_never_used)
         return OK;
+
+    struct msg_check check; /* the digests, and the number of rows of each kind */
 
     if (with_rows)
         err = dump_rows(dump, slot, why);

@@ -155,18 +155,21 @@ static void serve_until_stop_signal(struct signal_source *signals, struct runnin
         if (event == SIGNAL_STOP)
             return;
 
-        /* The periodic work: log how many repeated lines were left out, answer requests that ask whether a restart
-         * would succeed, and load changed tokens and TLS certificates. A reload loads these files itself. */
+        /* The logger suppresses lines that repeat too often. Let it say how many it has left out. */
         log_report_repeats(/* at_exit */ false);
-        restart_check_if_asked(running);
-        if (event != SIGNAL_RELOAD) {
-            reload_changed_files(running);
-            continue;
-        }
 
-        notify_manager(NOTIFY_RELOADING);
-        reload(running);
-        notify_manager(NOTIFY_READY);
+        /* Answer the HTTP requests that ask whether this node could start again if it were stopped now. */
+        restart_check_if_asked(running);
+
+        /* SIGHUP reloads the configuration, the tokens and the TLS certificates. The last two are also loaded without a
+         * signal, when their files change. */
+        if (event == SIGNAL_RELOAD) {
+            notify_manager(NOTIFY_RELOADING);
+            reload(running);
+            notify_manager(NOTIFY_READY);
+        } else {
+            reload_changed_files(running);
+        }
     }
 }
 

@@ -153,10 +153,12 @@ static enum err poll_set(struct running *running, enum file_set set, struct why 
     if (watch->changes_in_a_row == 0)
         return load_and_stamp_set(running, set, why);
 
-    /* The files are still changing. That is an error only if the previous version was invalid (its failure was
-     * reported), or if they have changed at more than CHANGES_MAX polls in a row. */
-    bool has_failed = watch->failed_stamp != watch->loaded_stamp;
-    if (has_failed || watch->changes_in_a_row > CHANGES_MAX)
+    /* The files are still changing, so wait for the next poll. Normally that is no error. But the caller keeps an alarm
+     * raised only while it gets errors, and two cases need the alarm:
+     * - An earlier version of the files was invalid. The alarm must last until a valid one is loaded.
+     * - The files change at every poll, so they would never be loaded. */
+    bool has_failed_since_load = watch->failed_stamp != watch->loaded_stamp; /* a successful load makes them equal */
+    if (has_failed_since_load || watch->changes_in_a_row > CHANGES_MAX)
         return why_set(why, ERR_BUSY, "the files are still changing");
     return OK;
 }
@@ -174,15 +176,18 @@ void reload_changed_files(struct running *running)
         buf_printf(&detail, "%sthe old files of '%s' stay in use until you correct the new ones: %s",
                    detail.len > 0 ? "; " : "", option_names[set], why.text);
 
-        /* Log each version of the files once, and only when it has stopped changing. */
-        if (watch->changes_in_a_row > 0 || watch->polled_stamp == watch->failed_stamp)
+        /* Invalid files fail again at every poll. Log each version only once, when it has stopped changing. */
+        bool is_still_changing = watch->changes_in_a_row > 0;
+        bool is_logged_already = watch->polled_stamp == watch->failed_stamp;
+        if (is_still_changing || is_logged_already)
             continue;
         watch->failed_stamp = watch->polled_stamp;
         log_error("lethed", "cannot use the changed files, the old ones stay in use", "option=%s detail=%s",
                   option_names[set], LOG_QUOTED(why.text));
     }
 
-    /* Raise the alarm if any set has failed, and end it otherwise. */
+    /* Tell the operator with the alarm stale_credentials that old files are in use. If no set has failed, NULL ends
+     * that alarm. */
     node_set_stale_credentials(running->node, detail.len > 0 ? buf_string(&detail) : NULL);
     buf_done(&detail);
 }
@@ -226,30 +231,37 @@ static void update_config_view(struct running *running, const struct config *con
     config_view_free(before);
 }
 
+/* Puts the reloadable options of `loaded` into use. They are swapped with those of running->config, so `loaded` has
+ * their old values afterwards. After an error, they are swapped back. */
+static enum err swap_in_and_apply(struct running *running, struct config *loaded, struct why *why)
+{
+    config_exchange_reloadable(running->config, loaded);
+    enum err err = apply_config(running, why);
+    if (err != OK)
+        config_exchange_reloadable(running->config, loaded);
+    return err;
+}
+
 void reload(struct running *running)
 {
-    struct config fresh;
+    struct config loaded;
     enum config_action action = CONFIG_RUN;
     struct why why = {0};
-    enum err err = config_load(running->argc, running->argv, environ, &fresh, &action, &why);
-    if (err == OK) {
-        /* Swap the reloadable options. `fresh` then has their old values, for the rollback below. */
-        config_exchange_reloadable(running->config, &fresh);
-        err = apply_config(running, &why);
-        if (err != OK)
-            config_exchange_reloadable(running->config, &fresh);
-    }
-
+    enum err err = config_load(running->argc, running->argv, environ, &loaded, &action, &why);
+    if (err == OK)
+        err = swap_in_and_apply(running, &loaded, &why);
     if (err != OK) {
         log_error("lethed", "cannot reload the configuration, nothing changed", "detail=%s", LOG_QUOTED(why.text));
-        config_done(&fresh);
+        config_done(&loaded);
         return;
     }
 
     setup_log(running->config);
 
-    /* `fresh` has the old values of the reloadable options, and the newly configured values of the others. */
-    log_changes(/* before */ &fresh, /* after */ running->config, /* configured */ &fresh);
-    update_config_view(running, &fresh);
-    config_done(&fresh);
+    /* After the swap, `loaded` has the values that are not in use. For a reloadable option, such as the log level, that
+     * is the value from before. For any other, such as the data directory, it is the configured value, which waits for
+     * a restart. So `loaded` is passed in both roles. */
+    log_changes(/* before */ &loaded, /* after */ running->config, /* configured */ &loaded);
+    update_config_view(running, &loaded);
+    config_done(&loaded);
 }

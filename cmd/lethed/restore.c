@@ -323,9 +323,12 @@ static enum err open_sources(const struct arguments *arguments, struct restore_s
     for (uint32_t i = 0; err == OK && i < arguments->paths_count; i++)
         err = restore_add_sources(sources, arguments->paths[i], why);
 
-    for (uint32_t i = sources->count; err == OK && i-- > 0;) /* a folder's files were added in reverse order */
-        if (sources->items[i].found_path != NULL)
+    /* The files of a folder were added from its last to its first. Go backwards, to print them in their order. */
+    for (uint32_t i = sources->count; err == OK && i-- > 0;) {
+        bool is_from_folder = sources->items[i].found_path != NULL;
+        if (is_from_folder)
             printf("Using '%s'.\n", sources->items[i].name);
+    }
     (void)fflush(stdout);
     return err;
 }

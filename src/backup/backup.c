@@ -466,13 +466,17 @@ void backup_skip_rows(struct backup_reader *reader, int fd)
     if (file_offset < 0)
         return; /* a pipe cannot seek */
 
-    /* The file is ahead of the reader by the input that is not accepted yet. */
-    off_t rows_offset = file_offset - (off_t)(reader->input.len - reader->accepted), end_frame_offset = rows_offset;
+    /* The reader reads ahead: its input has bytes after the BEGIN frame that it has not accepted yet. So the first ROWS
+     * frame begins that many bytes before the position of the file. */
+    size_t read_ahead_bytes = reader->input.len - reader->accepted;
+    off_t rows_offset = file_offset - (off_t)read_ahead_bytes;
+
+    off_t end_frame_offset = rows_offset; /* find_end_frame moves it forward */
     uint64_t checksum = 0;
     if (!find_end_frame(fd, &end_frame_offset, &checksum))
         return;
 
-    /* A jump saves nothing if the input has the whole slot already. */
+    /* A jump saves nothing if all ROWS frames are among the bytes that were read ahead. */
     if (end_frame_offset < file_offset)
         return;
     if (lseek(fd, end_frame_offset, SEEK_SET) != end_frame_offset)

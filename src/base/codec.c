@@ -189,13 +189,13 @@ void codec_ranges(struct codec *codec, const struct range **ranges, uint32_t *co
 {
     codec_count(codec, count, max);
 
-    /* When writing, `decoded` stays NULL. */
-    struct range *decoded = codec_is_reading(codec) ? arena_zero(codec->arena, *count * sizeof(*decoded)) : NULL;
+    bool is_reading = codec_is_reading(codec);
+    struct range *decoded = is_reading ? arena_zero(codec->arena, *count * sizeof(*decoded)) : NULL;
 
     uint64_t previous_end = 0;
     for (uint32_t i = 0; i < *count && !codec->in.failed; i++) {
         uint64_t gap = 0, width = 0;
-        if (decoded == NULL) {
+        if (!is_reading) {
             gap = (*ranges)[i].start - previous_end;
             width = (*ranges)[i].end - (*ranges)[i].start;
         }
@@ -205,11 +205,11 @@ void codec_ranges(struct codec *codec, const struct range **ranges, uint32_t *co
         bool ascends = i == 0 || gap > 0;
         bool overflows = gap > UINT64_MAX - previous_end || width > UINT64_MAX - previous_end - gap;
         codec_check(codec, ascends && !overflows);
-        if (decoded != NULL)
+        if (is_reading)
             decoded[i] = (struct range){previous_end + gap, previous_end + gap + width};
         previous_end += gap + width;
     }
 
-    if (decoded != NULL)
+    if (is_reading)
         *ranges = decoded;
 }

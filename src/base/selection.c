@@ -91,17 +91,20 @@ bool selection_next_user(struct bytes *users, struct bytes *ret_name)
 bool selection_has_user(struct bytes users, struct bytes name)
 {
     while (users.len > 0) {
-        /* Split the list around the name that contains its middle byte. */
+        /* The names differ in length, so find the middle one by going back from the middle byte to a name's start. */
         size_t start = users.len / 2;
         while (start > 0 && users.data[start - 1] != SELECTION_SEPARATOR)
             start--;
+
+        /* Split the list in three: the earlier names without their last separator, the middle name, and the later
+         * names. */
+        struct bytes earlier = bytes_of(users.data, start == 0 ? 0 : start - 1);
         struct bytes later = bytes_of(users.data + start, users.len - start), middle = BYTES_NONE;
         selection_next_user(&later, &middle); /* moves the first name of `later` to `middle` */
 
         int order = bytes_compare(name, middle);
         if (order == 0)
             return true;
-        struct bytes earlier = bytes_of(users.data, start == 0 ? 0 : start - 1);
         users = order > 0 ? later : earlier;
     }
     return false;

@@ -165,7 +165,8 @@ static uint64_t earlier_parts_of_signer(const struct certificate *certificate, c
 }
 
 /* Counts the different signers of each slot that the certificate has a statement about, and returns the lowest
- * count. */
+ * count. Every slot needs a majority, so the one with the fewest signers decides. In a set of parts, bit i stands for
+ * certificate->parts[i]. */
 static uint32_t count_fewest_signers(const struct certificate *certificate, const struct saved_keys *keys)
 {
     static_assert(CERTIFICATE_MEMBERS_MAX <= 64, "a set of parts has one bit for each");
@@ -178,7 +179,9 @@ static uint32_t count_fewest_signers(const struct certificate *certificate, cons
         const struct certificate_statement *statement = &certificate->parts[i].statement;
         for (uint32_t k = 0; k < statement->slots_count; k++) {
             uint32_t slot = statement->slots[k].slot;
-            counts[slot] += (stated_by[slot] & same_signer) == 0;
+            bool is_new_signer = (stated_by[slot] & same_signer) == 0;
+            if (is_new_signer)
+                counts[slot]++;
             stated_by[slot] |= 1ull << i;
         }
     }

@@ -164,24 +164,28 @@ static size_t on_body(char *data, size_t size, size_t count, void *arg)
 {
     struct server_attempt *attempt = arg;
     const struct client_request *request = attempt->request;
+    size_t len = size * count;
 
-    /* Only the body of a successful reply is streamed. That of an error is collected like any other. */
-    long status = 0;
-    if (request->on_data != NULL)
+    /* Stream the body if the caller has asked for that, and the reply is a success. The body of an error is collected,
+     * so that it can be shown. */
+    if (request->on_data != NULL) {
+        long status = 0;
         curl_easy_getinfo(attempt->curl, CURLINFO_RESPONSE_CODE, &status);
-    if (status >= 200 && status < 300) {
-        attempt->has_streamed = true;
-        attempt->reply->status = (int)status;
-        attempt->reply->is_ended = !request->on_data(bytes_of(data, size * count), request->arg);
-        return attempt->reply->is_ended ? 0 : size * count;
+        if (status >= 200 && status < 300) {
+            attempt->has_streamed = true;
+            attempt->reply->status = (int)status;
+            bool wants_more = request->on_data(bytes_of(data, len), request->arg);
+            attempt->reply->is_ended = !wants_more;
+            return wants_more ? len : 0;
+        }
     }
 
-    if (attempt->reply->body.len + size * count > BODY_MAX_BYTES) {
+    if (attempt->reply->body.len + len > BODY_MAX_BYTES) {
         attempt->is_too_large = true;
         return 0;
     }
-    buf_append(&attempt->reply->body, data, size * count);
-    return size * count;
+    buf_append(&attempt->reply->body, data, len);
+    return len;
 }
 
 /* Called each time libcurl has a connection and is about to send the request. Records that the request may reach the

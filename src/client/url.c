@@ -36,6 +36,18 @@ static bool is_host(const char *text, size_t len, bool is_v6)
     return len > 0 && len < sizeof(((struct client_server *)0)->host);
 }
 
+/* Parses what follows the host in an address: ":PORT", or nothing for the default port. Returns 0 if it is invalid. */
+static uint16_t parse_port_suffix(const char *suffix, size_t len)
+{
+    if (len == 0)
+        return CLIENT_URL_PORT;
+
+    uint64_t port = 0;
+    if (suffix[0] != ':' || !number_parse(bytes_of(suffix + 1, len - 1), UINT16_MAX, &port))
+        return 0;
+    return (uint16_t)port;
+}
+
 enum err client_url_parse_server(const char *text, struct client_server *ret_server, struct why *why)
 {
     struct client_server server = {.port = 0};
@@ -52,19 +64,14 @@ enum err client_url_parse_server(const char *text, struct client_server *ret_ser
     const char *host = is_v6 ? at + 1 : at;
     size_t host_len = strcspn(host, is_v6 ? "]/" : ":/");
     size_t host_end = is_v6 ? host_len + 2 : host_len;
-    if (!is_host(host, host_len, is_v6) || host_end > host_port_len)
+    bool lacks_closing_bracket = host_end > host_port_len;
+    if (!is_host(host, host_len, is_v6) || lacks_closing_bracket)
         return why_set(why, ERR_BAD_PARAMETER, "server '%.100s' is not host:port", text);
 
-    bool has_port = host_end < host_port_len && at[host_end] == ':';
-    uint64_t port = CLIENT_URL_PORT;
-    bool is_valid = host_end == host_port_len; /* without a port, nothing may follow the host */
-    if (has_port)
-        is_valid =
-            number_parse(bytes_of(at + host_end + 1, host_port_len - host_end - 1), UINT16_MAX, &port) && port != 0;
-    if (!is_valid)
+    server.port = parse_port_suffix(at + host_end, host_port_len - host_end);
+    if (server.port == 0)
         return why_set(why, ERR_BAD_PARAMETER, "the port of server '%.100s' is not a number from 1 to 65535", text);
 
-    server.port = (uint16_t)port;
     memcpy(server.host, host, host_len);
     *ret_server = server;
     return OK;

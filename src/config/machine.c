@@ -23,14 +23,33 @@ static uint64_t clamp(uint64_t value, uint64_t least, uint64_t most)
     return MAX(least, MIN(value, most));
 }
 
+/* Adapts to the machine those limits of the HTTP server that the operator has not set. Such an option still holds its
+ * default, which serves as one bound of its new value. `threads` is the number that the machine can afford. */
+static void fit_http_defaults(struct config *config, uint64_t threads, uint64_t machine_bytes)
+{
+    /* A large machine gets more threads than the default. */
+    if (config->sources[CONFIG_OPTION_threads] == CONFIG_DEFAULT)
+        config->threads = clamp(threads, /* least */ config->threads, HTTP_THREADS_MOST);
+
+    /* A small machine gets lower limits than the defaults. The bodies of requests and replies may take an eighth of its
+     * memory, and the connections another eighth. */
+    uint64_t eighth_bytes = machine_bytes / 8;
+    if (config->sources[CONFIG_OPTION_max_inflight_bytes] == CONFIG_DEFAULT)
+        config->max_inflight_bytes = clamp(eighth_bytes, 8 * CONFIG_MIB, /* most */ config->max_inflight_bytes);
+    if (config->sources[CONFIG_OPTION_max_connections] == CONFIG_DEFAULT)
+        config->max_connections =
+            clamp(eighth_bytes / CONNECTION_BYTES, CONNECTIONS_LEAST, /* most */ config->max_connections);
+}
+
 void config_fit_machine(struct config *config, struct process_limits limits)
 {
     uint64_t machine_bytes = limits.memory_bytes;
 
     /* The HTTP server and the store each get a thread for every second processor, if the memory allows that. */
     uint64_t threads = MIN(limits.processors / 2, machine_bytes / THREAD_MEMORY_BYTES);
-
     config->store_threads = (uint32_t)clamp(threads, STORE_THREADS_LEAST, STORE_THREADS_MOST);
+
+    /* A write passes through several buffers, and each of them may grow to this size. */
     config->buffer_bytes = clamp(machine_bytes / 32, 8 * CONFIG_MIB, 64 * CONFIG_MIB);
 
     /* config->memory_bytes is the memory for caches. It is 0 if the operator has not chosen it. */
@@ -42,15 +61,5 @@ void config_fit_machine(struct config *config, struct process_limits limits)
                           " MiB, so the system may kill the node: lower it",
                           (uint64_t)(machine_bytes / CONFIG_MIB));
 
-    /* The next three options change only if the operator has not set them. A large machine gets more HTTP threads
-     * than the default. */
-    if (config->sources[CONFIG_OPTION_threads] == CONFIG_DEFAULT)
-        config->threads = clamp(threads, config->threads, HTTP_THREADS_MOST);
-
-    /* A small machine gets lower limits than the defaults: an eighth of its memory for each. */
-    if (config->sources[CONFIG_OPTION_max_inflight_bytes] == CONFIG_DEFAULT)
-        config->max_inflight_bytes = clamp(machine_bytes / 8, 8 * CONFIG_MIB, config->max_inflight_bytes);
-    if (config->sources[CONFIG_OPTION_max_connections] == CONFIG_DEFAULT)
-        config->max_connections =
-            clamp(machine_bytes / 8 / CONNECTION_BYTES, CONNECTIONS_LEAST, config->max_connections);
+    fit_http_defaults(config, threads, machine_bytes);
 }

@@ -373,16 +373,17 @@ enum err config_rules_check(struct config *config, struct why *why)
     if (err == OK)
         err = check_origins(&config->cors_origins, why);
 
-    /* An address that other machines can reach needs authentication. */
+    /* An address that other machines can reach needs authentication: tokens for HTTP, and TLS between nodes. */
+    bool has_tokens = config->tokens_file[0] != '\0';
+    bool has_cluster_tls = config->cluster_tls_certificate[0] != '\0';
     if (err == OK)
-        err = check_authenticated(config, CONFIG_OPTION_listen, config->listen, config->tokens_file[0] != '\0',
-                                  "'auth.tokens_file'", why);
+        err = check_authenticated(config, CONFIG_OPTION_listen, config->listen, has_tokens, "'auth.tokens_file'", why);
     if (err == OK && config->admin_listen[0] != '\0')
-        err = check_authenticated(config, CONFIG_OPTION_admin_listen, config->admin_listen,
-                                  config->tokens_file[0] != '\0', "'auth.tokens_file'", why);
+        err = check_authenticated(config, CONFIG_OPTION_admin_listen, config->admin_listen, has_tokens,
+                                  "'auth.tokens_file'", why);
     if (err == OK && config->members_count > 0)
-        err = check_authenticated(config, CONFIG_OPTION_cluster_listen, config->cluster_listen,
-                                  config->cluster_tls_certificate[0] != '\0', "'cluster.tls'", why);
+        err = check_authenticated(config, CONFIG_OPTION_cluster_listen, config->cluster_listen, has_cluster_tls,
+                                  "'cluster.tls'", why);
 
     if (err == OK)
         err = check_tls_options(config, why);

@@ -127,8 +127,11 @@ static void print_with_unit(enum config_type type, uint64_t value, struct buf *o
     /* The units are in ascending order, so the last one that fits wins. */
     const struct config_unit *best = config_table_types[type].units;
     for (const struct config_unit *unit = best; unit->name != NULL; unit++) {
-        bool is_exact = value % unit->factor == 0;
-        if (unit->factor == 1 || (value != 0 && is_exact && unit->factor > best->factor)) /* every unit divides 0 */
+        bool is_exact = value != 0 && value % unit->factor == 0; /* 0 would otherwise be printed as "0TiB" */
+
+        /* Sizes have two units with the factor 1: "B", and then "". Take the later, to print "100" and not "100B". */
+        bool is_base_unit = unit->factor == 1;
+        if (is_base_unit || (is_exact && unit->factor > best->factor))
             best = unit;
     }
     buf_printf(out, "%" PRIu64 "%s", value / best->factor, best->name);

@@ -32,22 +32,27 @@ static int show_alarms(const json_t *alarms)
 int ctl_run_alarm_list(struct ctl *ctl)
 {
     json_t *root = NULL;
-    int code = ctl_get(ctl, "/v1/alarms", &root), write_code = CTL_OK;
+    int code = ctl_get(ctl, "/v1/alarms", &root);
     if (code != CTL_OK)
         return code;
 
-    code = ctl_report_unreachable(root);
+    /* The server has asked all nodes for their alarms. Name those that have not answered. */
+    int unreachable_code = ctl_report_unreachable(root);
+    bool have_all_answered = unreachable_code == CTL_OK;
+
+    /* For an empty list, show_alarms prints "no alarms". That may be false if a node has not answered. */
     const json_t *alarms = json_object_get(root, "alarms");
     bool has_alarms = json_array_size(alarms) > 0;
-    if (code == CTL_OK || has_alarms || ctl->is_json) /* "no alarms" is only true if all nodes have answered */
-        write_code = ctl->is_json ? ctl_write_tree(ctl, root, "alarms") : show_alarms(alarms);
+    if (ctl->is_json)
+        code = ctl_write_tree(ctl, root, "alarms");
+    else if (has_alarms || have_all_answered)
+        code = show_alarms(alarms);
     json_decref(root);
-
-    if (write_code != CTL_OK)
-        return write_code;
+    if (code != CTL_OK)
+        return code;
 
     /* An alarm fails the command, so that a script can check for alarms by the exit code. */
-    return has_alarms ? CTL_REFUSED : code;
+    return has_alarms ? CTL_REFUSED : unreachable_code;
 }
 
 int ctl_run_alarm_clear(struct ctl *ctl)

@@ -115,6 +115,20 @@ static bool on_data(struct bytes data, void *arg)
     return false;
 }
 
+/* Records a server's error reply in download->fault. A status below 500 blames the request, so asking another server
+ * would not help: it ends the whole download. */
+static void handle_error_reply(struct download *download, const struct client_reply *reply)
+{
+    struct buf problem = BUF_INIT;
+    client_print_problem(reply->status, buf_bytes(&reply->body), &problem);
+    why_set(&download->fault, ERR_IO, "%s", buf_string(&problem));
+    why_wrap(&download->fault, "%s", reply->server);
+    buf_done(&problem);
+
+    if (reply->status < 500)
+        download->code = ctl_fail(CTL_REFUSED, "%s", download->fault.text);
+}
+
 /* Asks one server for the current slot, which is the first that is not complete. on_data writes what arrives.
  * Returns whether the slot is complete afterwards; if not, download->fault says why. *ret_is_refused is set to
  * whether the server has replied with an error. */
@@ -137,7 +151,6 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
                                            .arg = download};
 
     struct client_reply reply;
-    struct buf problem = BUF_INIT;
     client_reply_init(&reply);
 
     /* This reason stays if the stream ends early without any other error. */
@@ -146,17 +159,10 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
 
     bool is_done = download->state->slots_done > slot;
     bool is_refused = err == OK && reply.status >= 300;
-    if (is_refused) {
-        client_print_problem(reply.status, buf_bytes(&reply.body), &problem);
-        why_set(&download->fault, ERR_IO, "%s", buf_string(&problem));
-    }
-    if (err == OK) /* the errors of client_call name the server already */
+    if (is_refused)
+        handle_error_reply(download, &reply);
+    else if (err == OK) /* name the server in the reason; the errors of client_call do so already */
         why_wrap(&download->fault, "%s", reply.server);
-
-    /* An error of the request (below 500) ends the whole download. After an error of the server, another one is
-     * asked. */
-    if (is_refused && reply.status < 500)
-        download->code = ctl_fail(CTL_REFUSED, "%s", download->fault.text);
 
     /* Count a failed connection or a broken stream, so that other servers are asked first from now on. An error reply
      * does not count: it costs no time, and may only mean that the node does not hold this slot. */
@@ -166,7 +172,6 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
     /* The rest of a broken stream must not be taken for the start of the next one. */
     backup_discard(download->reader);
     client_reply_done(&reply);
-    buf_done(&problem);
     *ret_is_refused = is_refused;
     return is_done;
 }
@@ -210,7 +215,7 @@ static int fetch_slot(struct download *download)
     uint32_t slot = download->state->slots_done, broken_downloads = 0;
     size_t server_count = client_servers_count(download->client);
     uint64_t deadline_ms = clock_mono_ms() + download->ctl->flags.timeout_ms;
-    struct buf faults = BUF_INIT;
+    struct buf faults = BUF_INIT; /* for the error message: why each server of this round has failed */
     bool is_done = false, was_asked[CLIENT_SERVERS_MAX] = {false};
 
     while (!is_done && download->code == CTL_OK) {
@@ -231,8 +236,10 @@ static int fetch_slot(struct download *download)
             download->code = ctl_fail(CTL_UNREACHABLE, "no node has sent slot %u:%s", slot, buf_string(&faults));
         }
 
-        /* Data has arrived, so --timeout starts again. If the loop goes on, this download broke off midway. */
-        if (download->state->bytes > bytes_before) {
+        /* A server has sent a part of the slot, and then stopped. --timeout limits only the time without data, so it
+         * starts again. Count these cases, or a stream that always breaks would be retried for ever. */
+        bool has_broken_off = !is_done && download->state->bytes > bytes_before;
+        if (has_broken_off) {
             broken_downloads++;
             deadline_ms = clock_mono_ms() + download->ctl->flags.timeout_ms;
         }
