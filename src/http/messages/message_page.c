@@ -100,7 +100,8 @@ static enum err read_bounds(struct request *req, struct page_state *state, struc
     uint64_t from = has_after ? after_seq + 1 : start_seq;
     uint64_t to = has_before ? before_seq - 1 : end_seq;
     if (from > to) {
-        /* Exclusive bounds next to each other select nothing. Any other reversed range is an error. */
+        /* after_seq=5&before_seq=6 gives the range from 6 to 5. That is a valid request, which selects nothing. A range
+         * that is reversed by more, or by inclusive bounds alone, is an error. */
         bool has_exclusive_bound = has_after || has_before;
         if (!has_exclusive_bound || from != to + 1)
             return why_set(why, ERR_BAD_RANGE, "the range starts at %" PRIu64 ", but ends at %" PRIu64, from, to);
@@ -395,23 +396,25 @@ static void ask_page(struct request *req, const struct page_state *state)
         query->page.from_seq = query->page.to_seq = HTTP_MAX_INTEGER;
 }
 
-/* Returns the seq for the page's position: a later `channels:sync` sends only the messages above it. */
+/* Returns the seq up to which a client with this page needs no further message. It goes into the page's position, so
+ * a later `channels:sync` sends only the messages above it. In the query, a bound of 0 means none. */
 static uint64_t covered_seq(const struct page_state *state, const struct msg_page *page)
 {
     const struct msg_page_query *query = &state->query;
     bool is_range = state->seqs == NULL && !state->has_client_msg_no;
     bool moves_up = !query->descending && !query->newest;
 
-    /* If the pages move up, this one covers everything before the next page. */
+    /* The client pages from old to new, and has not reached the end. It still needs the messages of the next page. */
     if (is_range && moves_up && has_next_page(page))
         return page->next_seq - 1;
 
-    /* Without `until`, the range covers all seqs up to its end, also deleted ones. */
+    /* Otherwise the client has seen the upper end of its range: this is the last page upwards, or the pages began at
+     * the top. Return that end, even if its message is deleted. page->last_seq is the end of the channel. */
     if (is_range && query->until_ms == 0)
         return query->to_seq == 0 ? page->last_seq : MIN(query->to_seq, page->last_seq);
 
-    /* With `until`, `seqs` or a search, it is the highest seq on the page. An empty page covers only what lies before
-     * its range. */
+    /* The range ends at a time, or there is no range, so only the messages tell how far the client got. If the page is
+     * empty, return the seq before the range: the client has not asked for older messages. */
     uint64_t highest_seq = query->from_seq == 0 ? 0 : MIN(query->from_seq - 1, page->last_seq);
     for (uint32_t i = 0; i < page->messages_count; i++)
         highest_seq = MAX(highest_seq, page->messages[i].seq);
@@ -454,6 +457,7 @@ static enum err get_page(struct request *req, struct page_state *state, struct m
     if (err != OK)
         return err;
     *page = answer.page;
+    /* For an empty range, a dummy range was read, only to learn the channel's first and last seq. Drop the rest. */
     if (state->is_empty_range) {
         page->messages_count = page->deleted_count = 0;
         page->more = false;
@@ -478,7 +482,8 @@ static bool continue_search(struct request *req, struct page_state *state, const
     if (state->search_reads == HTTP_SEARCH_PIECES)
         return false;
 
-    /* The READ has already made this node's store current, so the next query needs no new call. */
+    /* The READ in req->call has ended, and this node's store is up to date, so no second READ is needed. take_page runs
+     * whatever query that call points to. Replace it by one that continues after this page. */
     state->next_seq = page->next_seq;
     req->queries_count = 0; /* drops the previous query */
     ask_page(req, state);
@@ -550,7 +555,8 @@ static void reply_raw(struct request *req, const struct msg_message *message)
     reply_send(req, 200, MEDIA_RAW);
 }
 
-/* Replies that a message cannot be read. For a deleted one, the reply names the delete, unless delete_index is 0. */
+/* Replies that a message cannot be read. For a deleted one, the reply has the id of the delete. delete_index is the
+ * log index of that delete, or 0 if it is not known. */
 static void refuse_message(struct request *req, enum err err, const struct why *why, uint64_t delete_index)
 {
     reply_problem_begin(req, err, why);
@@ -574,6 +580,8 @@ static void reply_message(struct request *req)
         return;
 
     enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
+    /* Tell the client how fresh the result is, also after an error. If the answer does not know the log index at which
+     * it was read, use that of the READ. */
     reply_set_applied(req, answer.applied_index != 0 ? answer.applied_index : req->call.applied_index);
     if (err != OK) {
         refuse_message(req, err, &why, answer.delete_index);

@@ -2,9 +2,8 @@
 /* /v1/retention: rules that set retention limits for all channels of a type and prefix. Messages beyond the limits
  * are deleted.
  *
- * Slot 0 has the authoritative list of rules, and the other slots have copies (rules_update.h). Each request first
- * reads that list into update.all, and then runs its handler update.decide. After a change, update.done runs when
- * all slots have the copy.
+ * Slot 0 has the authoritative list of rules, and the other slots have copies (rules_update.h). So a request has up to
+ * three steps: read the list from slot 0; reply with it, or change it; after a change, reply once all slots have a copy.
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. A limited token is an access token for only some
  * channels. A caller sees only the rules whose channels its token covers. A dry run reports what a request would do,
@@ -79,7 +78,7 @@ static void reply_rule(struct request *req, const struct retention_rule *rule)
     reply_send(req, 200, MEDIA_JSON);
 }
 
-/* The `decide` of a GET: replies with the rules that the caller may see. */
+/* Continues a GET when the list was read. Replies with the rules that the caller may see. */
 static void reply_list(struct request *req)
 {
     const struct retention_rules all = ((const struct rules *)req->state)->update.all;
@@ -117,8 +116,8 @@ static void reply_dry_run(struct request *req)
 }
 
 /* ---- changes ---------------------------------------------------------------------------------- */
-/* The `done` of a PUT or DELETE: replies when all slots have the rules. After a DELETE that found no rule,
- * state->rule is empty. */
+/* Replies to a PUT or DELETE when all slots have the list. The reply shows the rule that was set or removed. After a
+ * DELETE that found no rule, state->rule is empty, and the reply is 404. */
 static void reply_after_change(struct request *req)
 {
     const struct rules *state = req->state;

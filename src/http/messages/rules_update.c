@@ -93,21 +93,23 @@ void rules_update_propose(struct request *req)
 
 /* ---- dry runs --------------------------------------------------------------------------------- */
 
-/* The dry run's `ask`: sets the query that counts in a slot. A large slot takes several queries. So for the slot being
- * visited, the query continues where the last answer has stopped: `next` is the channel, and `ttls` the progress among
- * its messages with a time to live. */
+/* Callback of the dry run's scan. Sets *ret to the query that counts what the change would delete in `slot`. */
 static void ask_count(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct rules_update *update = (const struct rules_update *)scan;
     (void)limit; /* the answer is a count */
     *ret = (struct msg_query){.kind = MSG_QUERY_RULES, .slot = slot, .rules = update->query};
+
+    /* The scan prepares queries for several slots in advance, and those start at the beginning. Only scan->slot may be
+     * partly counted, because a large slot takes several queries. Continue where its last answer has stopped: at the
+     * channel `next`, and at the place `ttls` among that channel's messages with a time to live. */
     if (slot == scan->slot) {
         ret->rules.after = update->counted.next;
         ret->rules.ttls = update->counted.ttls;
     }
 }
 
-/* The dry run's `visit`: adds the answer of scan->slot to the sums, and notes where that slot continues. */
+/* Callback of the dry run's scan. Adds the answer of scan->slot to the sums, and notes where that slot continues. */
 static enum err add_count(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct rules_update *update = (struct rules_update *)scan;
@@ -120,7 +122,8 @@ static enum err add_count(struct request *req, struct slot_scan *scan, struct wh
         update->counted.held_messages += answer.rules.held_messages;
         update->counted.channels += answer.rules.channels;
 
-        /* The answer is freed below, so the id of the next channel is copied to next_id. An empty id ends the slot. */
+        /* `next` is the channel at which the count continues; its id is empty if the slot is complete. That id is
+         * freed with the answer, so keep a copy in the buffer update->next_id. */
         struct channel next = answer.rules.next;
         update->counted.next = (struct channel){next.type, bytes_of(update->next_id, next.id.len)};
         update->counted.ttls = answer.rules.ttls;

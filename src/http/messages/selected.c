@@ -41,13 +41,16 @@ struct count_state {
     struct channel examples[EXAMPLES_MAX]; /* the first channels that match; ids in the arena */
 };
 
-/* The scan's `ask`: sets the query that counts in a slot. Only scan->slot continues after an earlier answer. */
+/* Callback of the slot scan. Sets *ret to the query that counts the selected messages in `slot`. */
 static void ask_counts(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
     const struct count_state *state = (const struct count_state *)scan;
     (void)limit; /* the answer is a count */
     *ret = (struct msg_query){.kind = MSG_QUERY_SELECTED, .slot = slot, .selected = state->walk.query};
     ret->selected.slot = slot;
+
+    /* A large slot takes several queries, so walk.query has the channel and seq at which scan->slot continues. The scan
+     * also prepares queries for later slots in advance. Those must start at the beginning. */
     if (slot != scan->slot) {
         ret->selected.next = (struct channel){0};
         ret->selected.next_seq = 0;
@@ -72,7 +75,7 @@ static void count_channel(struct request *req, struct count_state *state, const 
     state->bytes += found->bytes;
 }
 
-/* The scan's `visit`: adds the next answer of scan->slot to the counts. */
+/* Callback of the slot scan. Adds the next answer of scan->slot to the counts, and notes where the count continues. */
 static enum err take_counts(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct count_state *state = (struct count_state *)scan;
@@ -107,7 +110,7 @@ static void write_examples(const struct count_state *state, struct buf *out)
     buf_put_u8(out, ']');
 }
 
-/* The scan's `finish` for a count or a dry run: replies with the counts. */
+/* Replies to a count, or to the dry run of a delete, when all slots are counted. */
 static void reply_counts(struct request *req)
 {
     const struct count_state *state = req->state;
@@ -123,6 +126,7 @@ static void reply_counts(struct request *req)
     jwrite_member_u64(out, "channel_count", state->walk.channels);
     jwrite_member_u64(out, "bytes", state->bytes);
     jwrite_member_u64(out, "held_message_count", state->held_messages);
+    /* With forget_channels, a delete also removes empty channels, except those that are held. */
     if (state->walk.query.selection.forget_channels)
         jwrite_member_u64(out, "held_empty_channel_count", state->held_empty_channels);
     write_examples(state, out);
@@ -182,8 +186,9 @@ struct deletion {
     bool has_client_salt, dry_run;
 };
 
-/* Validates the client's salt, and stores it in the deletion. before is the text of 'before', if any. It must be an
- * absolute time: the job id is a hash of the salt and the request, so a relative time would give a retry another id. */
+/* Validates and stores a salt that the client has chosen. The job's id is a hash of the salt and the parsed request, so
+ * a retry with the same salt finds the same job. `before` is the text of the selector's time limit, if any. A relative
+ * time would be parsed to a later one in the retry, and so begin a second job. It is therefore refused. */
 static enum err take_salt(struct request *req, struct bytes salt, struct bytes before, struct why *why)
 {
     struct deletion *deletion = req->state;
@@ -297,24 +302,27 @@ static void begin_job(struct request *req)
     }
     set_job_id(req, deletion->salt, &deletion->command);
 
-    /* The consumers (registered readers of the change feed) of the selected channels must confirm the job's deletes. If
-     * the job will drop its channel id or prefix when it ends, it must note now which consumers are not concerned. That
-     * comes after set_job_id, so that a retry has the same id even if the consumers have changed. */
+    /* A job's status shows whether the consumers (registered readers of the change feed) of its channels have seen its
+     * deletes. But some jobs drop their channel id or prefix when they end, because that can be personal data. It is
+     * then too late to tell which consumers follow other channels. So such a job first reads the consumers, and stores
+     * that list in its command. The list is not part of the id, so a retry finds the job even if they have changed. */
     if (selection_loses_channels(&deletion->command.delete_job.selection))
         confirmations_ask(req, note_excluded_consumers);
     else
         begin_in_slots(req);
 }
 
-/* The scan's `visit` for the count before an erasure. If the time is up or a slot fails, it ends the count as
- * incomplete, instead of delaying or failing the erasure. */
+/* Callback of the slot scan that counts the messages before an erasure. Adds the next answer to the counts. The count
+ * only informs the client, and must not delay or fail the erasure. So if the time is up or a slot has failed, this
+ * clears is_counted and ends the scan without an error. */
 static enum err take_counts_or_give_up(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct deletion *deletion = (struct deletion *)scan;
     bool can_count = clock_mono_ms() < deletion->count_until_ms && slot_scan_call(scan)->err == OK;
     deletion->is_counted = can_count && take_counts(req, scan, why) == OK;
     if (!deletion->is_counted) {
-        scan->items_left = 0; /* together with `more`, ends the scan and runs its `finish` */
+        /* A scan stops early when its page of results is full. Pretend that it is: no room, but more items. */
+        scan->items_left = 0;
         scan->more = true;
     }
     return OK;
@@ -327,7 +335,7 @@ static void count_and_begin(struct request *req, struct deletion *deletion)
     prepare_count(req, &deletion->count, &deletion->command.delete_job.selection);
     deletion->count.scan.visit = take_counts_or_give_up;
     deletion->count.scan.finish = begin_job;
-    deletion->count.scan.takes_errors = true;
+    deletion->count.scan.takes_errors = true; /* a slot that fails must not end the request */
     deletion->count_until_ms = clock_mono_ms() + COUNT_MAX_MS;
     slot_scan_start(req);
 }

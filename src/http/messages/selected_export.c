@@ -38,8 +38,8 @@ struct selected_export {
     struct node_call *calls;
 };
 
-/* Starts confirming the next slots, from export->slot on, with one linearizable read each. Runs next when they have
- * ended; in the stream, next is NULL and the stream's callback runs again. */
+/* Starts confirming the next slots, from export->slot on, with one linearizable read each. The handler `next` runs when
+ * the reads have ended. Once the reply is being streamed, pass NULL: the server then calls write_next_part again. */
 static void start_confirming(struct request *req, struct selected_export *export, request_handler *next)
 {
     uint32_t count = export->slots_count - export->slot;

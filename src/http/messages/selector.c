@@ -89,7 +89,7 @@ enum err selector_of_body(struct request *req, const struct jvalue **ret_body, s
         err = json_fields_name(body, "channel_prefix", &ret->channel_prefix, why);
     if (err == OK && (user != NULL || users != NULL))
         err = read_users(req, user, users, ret, why);
-    if (err == OK && before != NULL)
+    if (err == OK && before != NULL) /* a time can also be a JSON number, which is parsed from its raw text */
         err = read_before(req, before->kind == JVALUE_STRING ? before->string : before->raw, ret, why);
 
     if (err == OK)

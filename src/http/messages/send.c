@@ -39,6 +39,8 @@ static void reply_refusal(struct request *req, const struct send *send, const st
 {
     struct why why;
     message_input_explain(&send->item, result, /* in_batch */ false, &why);
+    /* The channel's last seq is not the expected one. If the client has stated that seq as an ETag in If-Match, replace
+     * the explanation by one about that header. */
     if (result->err == ERR_SEQ_MISMATCH && send->if_match.kind == ETAG_EXACT)
         etag_mismatch(result->last_seq, &why);
 

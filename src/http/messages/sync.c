@@ -264,8 +264,9 @@ static void unpack_after_wait(struct request *req, struct sync *sync)
 
     make_groups(req, sync, readers);
 
-    /* Recover up to which log index each group was read. wait_for_changes has stored that index in the interests, group
-     * by group, with one interest for each channel. */
+    /* Each group must know up to which log index it was read, to notice later changes. sync->packed lacks that index,
+     * but the interest of each channel has it. The interests are in the order of the groups: with groups of 3 and 2
+     * channels, interests 0 to 2 have the index of the first group, and 3 and 4 that of the second. */
     uint32_t first_interest = 0;
     for (uint32_t i = 0; i < sync->groups_count; i++) {
         struct synced_slot *group = &sync->groups[i];
@@ -377,9 +378,11 @@ static bool may_have_changed(struct node *node, const struct synced_slot *group)
     return false;
 }
 
-/* Makes one group's part of a pass. Gets its changes from its READ call if it has one, and otherwise from this
- * node's store if the slot has changed. Sets needs_call if that store cannot answer. The changes are allocated in
- * arena. */
+/* Looks for changes in the channels of one group, and stores them, or an error, in its entries. The changes are
+ * allocated in arena. There are two cases:
+ * - group->call is a READ that has just ended. The changes come from its answer.
+ * - There is no such call, as after a wait. If a channel may have changed, this node's store is read directly. If that
+ *   store cannot answer, sets group->needs_call, which asks the caller to start a READ for the next pass. */
 static void read_group(struct request *req, struct sync *sync, struct synced_slot *group, struct arena *arena)
 {
     struct node *node = http_node(req->http);
@@ -410,7 +413,8 @@ static void read_group(struct request *req, struct sync *sync, struct synced_slo
 
     group->query.changes.max_bytes = MSG_PAGE_MAX_BYTES - sync->bytes;
 
-    /* An answer that another node has sent stays in memory until the reply. Count it, for is_wait_over. */
+    /* An answer of another node stays in memory until the reply. Count it, so that the wait ends before too many pile
+     * up. */
     if (call != NULL && call->answer != NULL)
         sync->remote_bytes += call->answer->len;
     enum err err = call != NULL ? node_answer(node, call, /* query */ 0, arena, &answer, &why)
@@ -453,7 +457,7 @@ static void run_pass(struct request *req);
 static bool start_reads(struct request *req, struct sync *sync, bool is_first)
 {
     uint32_t count = 0;
-    if (!is_first) /* the wait may have been longer than the request timeout */
+    if (!is_first) /* restart the request timeout, which the wait may have used up */
         req->timed_from_ms = clock_mono_ms();
 
     for (uint32_t i = 0; i < sync->groups_count; i++) {

@@ -76,9 +76,11 @@ static void write_record_event(struct request *req, const struct msg_delete_reco
     event_end(req);
 }
 
-/* Writes the events of one answer: edits, then deletes, then new messages. Moves the stream's position past them.
- * Each event's id must let a client continue right after that event without missing anything (struct msg_change has
- * the rules). */
+/* Writes the events of one answer, and moves the stream's position past them. Their order is: edits, deleted ranges
+ * (deletes without a record), delete records, new messages.
+ *
+ * A client that reconnects continues at the id of its last event. So an id must never claim something that only a later
+ * event brings. */
 static void write_change_events(struct request *req, struct tail_stream *tail, const struct msg_change *change)
 {
     /* A position cannot say that a client has only some of the edits and deleted ranges. So all but the last of these
@@ -148,8 +150,9 @@ static enum stream_next write_next_part(struct request *req)
     if (http_is_stopping(req->http))
         return STREAM_ENDS;
 
-    /* Also ask for the channel's state if a `head` event is due. But if this run only takes the result of a READ, the
-     * queries must stay as they were sent. */
+    /* Ask for the changes, and also for the channel's state if a `head` event is due. If that needs a READ, this
+     * function runs twice: it starts the call, and later takes its answers (is_calling is then set). The second run
+     * must keep the number of queries, or it would expect an answer that was never asked for. */
     if (!source->is_calling)
         source->queries_count = now_ms >= tail->head_due_ms ? QUERIES_WITH_HEAD : QUERIES_WITHOUT_HEAD;
     enum err err = stream_query_read(req, source, &waits, &why);
@@ -160,9 +163,9 @@ static enum stream_next write_next_part(struct request *req)
 
     const struct msg_changes *changes = &source->answers[CHANGES_QUERY].changes; /* has one item, for this channel */
     if (changes->items[0].err != OK)
-        return STREAM_ENDS; /* the client gets the error when it reconnects */
+        return STREAM_ENDS; /* the position is of another history; the client is told so when it reconnects */
 
-    if (tail->head_due_ms == 0) /* the first part */
+    if (tail->head_due_ms == 0) /* the stream begins: tell the client how soon to reconnect if it breaks */
         events_write_retry(req);
     write_change_events(req, tail, &changes->items[0]);
     if (source->queries_count == QUERIES_WITH_HEAD) {
@@ -239,8 +242,9 @@ static enum err read_position(struct request *req, struct tail_stream *tail, str
     else if (!has_position)
         return OK;
 
-    /* The first read waits until its replica has reached the position. Log indexes of another history mean nothing
-     * here. */
+    /* The position may come from a node that is ahead of this one. min_index makes the first read wait until the log is
+     * applied that far. Do not wait for a position of another history: its index may never be reached, and the read
+     * refuses it anyway. */
     enum err err = position_parse(text, req->channel, position, why);
     if (err == OK && position->history == node_history(http_node(req->http)))
         tail->options.min_index = MAX(tail->options.min_index, msg_position_min_index(position));

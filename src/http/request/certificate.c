@@ -126,6 +126,7 @@ static void ask_nodes(struct request *req)
 
     for (uint32_t i = 0; i < issuing->cluster.peers_count; i++) {
         struct node_call *call = &issuing->calls[i];
+        /* A JOB call goes to a given node, and not to a slot. req->name is the id of the delete or job to sign for. */
         request_prepare_call(req, call, NODE_CALL_JOB, /* slot */ 0);
         call->job.node = issuing->cluster.peers[i].id;
         call->command = node_job_ask_encode(NODE_JOB_ASK_ATTEST, req->name);

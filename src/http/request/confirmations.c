@@ -30,8 +30,9 @@ void confirmations_ask(struct request *req, request_handler *next)
      * call counts from now. */
     req->call.deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
 
-    /* The answer is large, and `next` frees it right after use. is_long keeps the event loop from reading it in advance
-     * into the request's arena (exchange_read_ahead), where it would stay until the request ends. */
+    /* The answer is large, and a request that waits asks many times. Normally the event loop reads an answer into the
+     * request's arena before it runs `next`, so all of them would stay until the request ends. is_long turns that off:
+     * `next` runs on a worker thread, reads the answer itself, and frees it. */
     req->is_long = true;
     request_wait_calls(req, &req->call, 1, next);
 }

@@ -55,7 +55,8 @@ static void part_done(struct request *req)
         parts->origin.previous_index = result->log_index;
     }
 
-    /* The delete ends here if the command has failed, or its result has no range. */
+    /* The delete ends here if the command has failed, or has covered no range: the slot has refused it, for example
+     * because of a legal hold, or the channel has none of these seqs. parts->next finds the reason in req->call. */
     if (req->call.err != OK || result->deleted.ranges_count == 0) {
         parts->next(req);
         return;
@@ -98,7 +99,8 @@ static void send_part(struct request *req)
         .delete_ = {.channel = req->channel, .ranges = parts->left, .ranges_count = count, .origin = parts->origin}};
 
     parts->sent_ms = clock_mono_ms();
-    if (!http_is_stopping(req->http)) /* each command gets the full request timeout */
+    /* Restart the request timeout for each command, except at shutdown, which a long delete must not hold up. */
+    if (!http_is_stopping(req->http))
         req->timed_from_ms = parts->sent_ms;
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
     request_wait_calls(req, &req->call, 1, part_done);

@@ -77,9 +77,10 @@ static void slice_done(struct request *req)
         return;
     }
 
-    /* While min_index is not reached, wait for another slice. Once it is, make one last call with all the time left: a
-     * linearizable call also waits for all writes that were committed before it began. On a lagging replica, each new
-     * slice would have a later target, and might time out again. */
+    /* The slice has timed out. If the slot has not reached min_index, start another slice. If it has, the call was
+     * waiting for something else: a linearizable read also needs all writes that were committed before the call began.
+     * Each new slice would need newer writes, so a node that lags by more than SLICE_MS would never finish. Give it one
+     * last call with all the time that is left. */
     options->is_last_call = call->applied_index >= options->min_index;
     start_slice(req, options);
 }

@@ -72,7 +72,7 @@ void request_prepare_command(struct request *req, struct node_call *call, uint32
 void request_wait_calls(struct request *req, struct node_call *calls, uint32_t count, request_handler *next)
 {
     struct exchange *ex = exchange_of(req);
-    assert(count > 0 && !ex->waits);
+    assert(count > 0 && !ex->waits); /* a handler can ask for only one wait */
     ex->waits = true;
     ex->wake_ms = 0; /* no timer: only the end of the calls ends this wait */
     req->calls = calls;
@@ -83,7 +83,7 @@ void request_wait_calls(struct request *req, struct node_call *calls, uint32_t c
 void request_wait_until(struct request *req, uint64_t wake_ms, request_handler *next)
 {
     struct exchange *ex = exchange_of(req);
-    assert(wake_ms > 0 && !ex->waits);
+    assert(wake_ms > 0 && !ex->waits); /* 0 would mean a wait for calls; a handler can ask for only one wait */
     ex->waits = true;
     req->calls_count = 0;
     ex->wake_ms = wake_ms;

@@ -80,7 +80,8 @@ static void visit_group(struct request *req)
             return;
         }
 
-        /* If the slot has more items in this node's store, the next iteration reads them without a new call. */
+        /* The visit has set scan->more if the slot has further items. If they are in this node's store, the next
+         * iteration reads them directly. Another node sends only one answer for each call, so it needs a new one. */
         if (!scan->more) {
             scan->slot++;
         } else if (is_remote && !is_page_full(req, scan)) { /* ask the other node for the slot's next items */

@@ -113,12 +113,14 @@ enum err stream_query_read(struct request *req, struct stream_query *reader, boo
     enum err err = OK;
     *ret_waits = false;
 
+    /* If the previous run has started a READ call, that has ended now. Otherwise try this node's store directly, unless
+     * by_call says that it cannot answer. */
     if (reader->is_calling) {
         err = finish_call(req, reader, why);
     } else {
         if (!reader->by_call)
             err = read_without_call(req, reader, why);
-        if (reader->by_call) /* read_without_call may just have set it */
+        if (reader->by_call) /* also if the attempt above has just found that out */
             start_call(req, reader);
     }
 

@@ -457,7 +457,9 @@ enum err token_make(const char *name, const char *roles, char ret_token[TOKEN_TE
     int len = snprintf(token, sizeof(token), "lethe_");
     random_fill(random, sizeof(random));
 
-    /* Append the random bytes in base 32, five bits for each character. */
+    /* Append the random bytes in base 32. `bits` is a queue: a byte enters at its low end whenever fewer than five bits
+     * are left, and each character takes the five highest. 256 bits give 51 such characters, and a last one with the
+     * remaining bit. */
     static const char alphabet[] = "0123456789abcdefghjkmnpqrstvwxyz";
     unsigned bits = 0, bits_count = 0; /* `bits` has `bits_count` bits that are not written yet */
     for (size_t i = 0; i < sizeof(random) || bits_count > 0;) {

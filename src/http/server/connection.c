@@ -57,7 +57,9 @@ void connection_become_idle(struct connection *connection)
      * operator's place do not belong there: they are closed after one request. */
     if (connection->place.kind != PLACE_CLIENT)
         return;
-    connection_end_idle(connection); /* still in the list if the headers were never complete */
+    /* A connection leaves the list when the headers of a request are complete. If the request has ended before that, it
+     * is still there, and must not be added twice. */
+    connection_end_idle(connection);
     connection->idle_since_ms = loop->now_ms;
     list_append(&loop->idle, &connection->idle_link);
     atomic_fetch_add(&loop->idle_count, 1);
@@ -106,6 +108,8 @@ static bool replace_idle(struct connection *connection)
     struct loop *loop = connection->loop;
     LIST_EACH (item, &loop->idle) {
         struct connection *idle = CONTAINER_OF(item, struct connection, idle_link);
+        /* Spare a connection that was used a moment ago. The list begins with the longest idle one, so all later ones
+         * are too recent as well. */
         if (loop->now_ms < idle->idle_since_ms + HTTP_MIN_IDLE_MS)
             return false;
         if (places_can_swap(loop->http, &connection->place, &idle->place)) {
@@ -154,8 +158,8 @@ static struct connection *choose_to_close(struct list *lobby)
     unsigned highest_count = 0;
     LIST_EACH (item, lobby) {
         struct connection *connection = CONTAINER_OF(item, struct connection, lobby_link);
-        /* The list has the oldest first, so skip later connections of the chosen address. Comparing would not do:
-         * another thread may have raised that address's count since it was read. */
+        /* The list has the oldest first, so a later connection of the chosen address must not win. Without this check
+         * it could: another thread may raise the address's count during this loop, above highest_count. */
         if (chosen != NULL && connection->place.address == chosen->place.address)
             continue;
         unsigned count = atomic_load(&connection->place.address->in_lobby);
@@ -209,8 +213,9 @@ void connection_watch_client(struct connection *connection)
         connection->is_watched = epoll_ctl(connection->loop->hangups_fd, EPOLL_CTL_ADD, connection->fd, &event) == 0;
 }
 
-/* Handles the disconnects that hangups_fd reports. A reader that is not waiting now is closed at its next wait, by
- * connection_watch_client. */
+/* Closes the connections of readers whose clients have disconnected. The library does not watch a socket while its
+ * request waits, so the loop does, with the epoll descriptor hangups_fd. A reader that is not waiting at this moment is
+ * only marked, and is closed when it next begins to wait. */
 static void close_abandoned(struct loop *loop)
 {
     struct epoll_event events[128];
@@ -336,8 +341,9 @@ void connection_on_change(void *cls, struct MHD_Connection *handle, void **socke
     free(connection);
 }
 
-/* The library calls connection_on_change during MHD_add_connection, or later, or never if it fails and closes the
- * socket. Until then the connection is in loop->opening. */
+/* The library reports the start of a connection with a callback, which knows only the socket. So `accepted` is kept in
+ * the list loop->opening, where that callback (open_connection) finds it by its descriptor, and frees it. The callback
+ * can come during MHD_add_connection, or later, or never if the library fails and closes the socket. */
 void connection_add(struct loop *loop, struct accepted *accepted)
 {
     accepted->daemon = daemon_choose(loop);

@@ -58,8 +58,10 @@ static struct MHD_Daemon *new_daemon(struct loop *loop)
     /* clang-format on */
 }
 
-/* Registers the epoll descriptor of a new daemon with its loop: the first daemon in poll_fd, the others in
- * daemons_fd. Returns false if that fails. */
+/* Makes the loop wake up when a new daemon has events. Returns false if that fails.
+ *
+ * The first daemon goes into poll_fd, the epoll descriptor on which the loop sleeps, with the tag SOURCE_DAEMON. All
+ * others go into daemons_fd, an epoll descriptor nested in poll_fd, where each event points to its daemon. */
 static bool watch_daemon(struct daemon *daemon)
 {
     struct loop *loop = daemon->loop;

@@ -165,9 +165,8 @@ static void refuse_run(struct request *req)
     reply_problem(req, req->refusal, &req->refusal_why);
 }
 
-/* Returns who has sent the request, by the roles of its token. That decides which limits on memory and connections
- * apply. A node without tokens cannot tell its callers apart, so there the request decides: it is an operator's if
- * the role `admin` or `metrics` would allow it, and it does not ask to wait. */
+/* Returns who has sent the request, by the roles of its token. That decides which limits apply: operators have a small
+ * reserve of connections and memory, so that they can reach an overloaded node. */
 static enum caller_kind classify_caller(struct request *req)
 {
     const unsigned operator_roles = ROLE_ADMIN | ROLE_METRICS;
@@ -175,6 +174,8 @@ static enum caller_kind classify_caller(struct request *req)
     if (req->http->access->path != NULL) {
         roles = access_token_roles(req);
     } else if (req->route != NULL) {
+        /* A node without a tokens file cannot tell its callers apart, so assume the roles that the route asks for. But a
+         * request that asks to wait would occupy the reserve for long, and so counts as a client's. */
         roles = req->route->access & ROLES_ALL;
         if (query_has(&req->query, "wait") || query_has(&req->query, "wait_for"))
             return CALLER_CLIENT;
@@ -273,6 +274,7 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
     ex->req.refusal = err;
     ex->stage = err == OK ? REQUEST_BODY : REQUEST_DISCARD;
     connection_set_deadline(ex, ex->req.http->options.body_timeout_ms);
+    /* The body of a refused request is read only up to a limit, which is small for a caller without a valid token. */
     ex->max_discarded_bytes = err == ERR_UNAUTHORIZED ? HTTP_MAX_ANONYMOUS_BYTES : HTTP_MAX_DISCARDED_BYTES;
 
     if (err != OK && must_refuse_at_once(ex)) {
@@ -355,6 +357,7 @@ static enum MHD_Result on_body(struct exchange *ex, const char *data, size_t len
             discard_body(ex, err);
     }
 
+    /* Only a refused body can get this large: the limit for a body that is collected is lower. */
     if (ex->received_bytes > ex->max_discarded_bytes)
         return MHD_NO;
     pause_body_if_due(ex, len);
@@ -385,8 +388,10 @@ static bool can_continue(struct exchange *ex)
     if (ex->req.refusal != OK)
         return false;
 
-    /* A refusal skips the next handler, which normally frees the results of the calls. Only the answers to READ calls
-     * are freed without it, so memory is checked only after those. Taking 0 bytes checks that some is left. */
+    /* The next handler may build a large reply, so refuse the request if no memory is left; taking 0 bytes checks that.
+     * This is safe only after READ calls, whose answers the exchange frees. The results of other calls are freed by the
+     * next handler, and would leak if a refusal skipped it. A request that may have changed data is not refused either,
+     * because its client must learn the outcome. */
     bool has_read = ex->req.calls_count > 0 && ex->req.calls[0].kind == NODE_CALL_READ;
     if (has_read && request_can_drop_reply(&ex->req))
         ex->req.refusal = inflight_take(ex, 0, &ex->req.refusal_why);

@@ -212,16 +212,16 @@ static bool is_good_target(struct bytes target)
     return true;
 }
 
-/* Applies the two checks at the top of this file, for a malformed head that an old library has accepted.
- * - A head that is smaller than usual, for example without a blank after a colon, is served.
- * - A head that is larger, or has a gap between its strings, may only have extra blanks. But a NUL may also have cut
- *   off the target or a value, so it is served only for GET and HEAD.
- * In both cases the connection is closed after the reply. */
+/* Looks for faults that an old library has hidden, by comparing the received head with its usual form (see the top of
+ * this file). If they differ, the connection is closed after the reply. Whether the request is served depends on how:
+ * - The head is smaller, for example without a blank after a colon. Nothing was lost, so it is served.
+ * - The head has bytes that are in none of its strings. They can be harmless blanks, but also the rest of a target or
+ *   value that a NUL has cut off. A write could then change the wrong data, so only GET and HEAD are served. */
 static enum err check_layout(const struct head_scan *head, const char *method, struct why *why)
 {
     const union MHD_ConnectionInfo *info =
         MHD_get_connection_info(connection_of(head->ex)->handle, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
-    size_t size = info == NULL ? SIZE_MAX : info->header_size;
+    size_t size = info == NULL ? SIZE_MAX : info->header_size; /* an unknown size counts as too large */
     size_t usual_size = head->usual_size + LINE_END;
 
     /* The head begins at `method`, and must end with one empty line after the last header. */

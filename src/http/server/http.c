@@ -63,7 +63,9 @@ static void stop_and_free(struct http *http)
     worker_stop(&http->worker);
     worker_stop(&http->read_threads);
 
-    /* While is_full is set, closing a connection can wake the first loop. That must not happen once it is closed. */
+    /* A listener with is_full set has stopped accepting. Closing a connection can then write to the first loop's
+     * mailbox, to make it accept again. That mailbox is closed below before the connections of the other loops, so clear
+     * the flags. */
     for (int i = 0; i < LISTENERS; i++)
         atomic_store(&http->listeners[i].is_full, false);
     for (uint32_t i = 0; i < http->loops_count; i++)
@@ -157,7 +159,7 @@ enum err http_start(const struct http_options *options, struct node *node, struc
     if (err == OK)
         http->loops = alloc_zero(options->threads * sizeof(*http->loops));
     for (uint32_t i = 0; err == OK && i < options->threads; i++) {
-        http->loops_count++;
+        http->loops_count++; /* first, so that a loop that fails to open is cleaned up too */
         err = loop_open(http, &http->loops[i], why);
     }
 
@@ -222,8 +224,8 @@ bool http_begin_restart_check(struct http *http)
     struct restart_check *check = &http->shared.restart_check;
     mutex_lock(&check->lock);
 
-    /* Each request takes the next number, `asked`, and those up to `ended` have their result. The check that begins now
-     * serves all that have asked so far. */
+    /* The requests are numbered. If `asked` is 7 and `ended` is 4, requests 5 to 7 wait, and the check that begins now
+     * answers them. `begun` remembers the 7, so that a request that arrives during the check waits for the next one. */
     check->begun = check->asked;
     bool is_wanted = check->begun > check->ended;
     mutex_unlock(&check->lock);

@@ -118,8 +118,9 @@ static void wait_for_work(struct loop *loop)
     if (loop->next_trim_ms != 0 && (next_ms == 0 || loop->next_trim_ms < next_ms))
         next_ms = loop->next_trim_ms;
 
-    /* At shutdown, the loop ends when no request waits (mailbox.waiting is 0). Other threads decrement that count
-     * after they have woken the loop, so no wake-up follows. Check the count every END_POLL_MS. */
+    /* At shutdown, the loop can end only when other threads have returned all its requests (mailbox.waiting is 0). Such
+     * a thread may wake the loop first, and lower the count afterwards. The loop could see the old count and then sleep
+     * forever, so it looks again every END_POLL_MS. */
     if (atomic_load(&loop->http->must_end))
         next_ms = loop->now_ms + END_POLL_MS;
     if (loop == &loop->http->loops[0]) /* the loop that accepts connections */
@@ -216,7 +217,7 @@ enum err loop_open(struct http *http, struct loop *loop, struct why *why)
     list_init(&loop->daemons);
     list_init(&loop->busy_daemons);
     watch_init(&loop->watch, &http->shared);
-    loop->to_start_end = &loop->to_start;
+    loop->to_start_end = &loop->to_start; /* the tail pointer of an empty queue */
 
     /* Set all descriptors before the first return, because loop_close closes those that are not -1. */
     loop->mailbox.fd = -1;

@@ -35,7 +35,7 @@ void exchange_done(struct exchange *ex)
 
 void exchange_begin(struct exchange *ex, const char *target)
 {
-    assert(ex->open_calls == 0);
+    assert(ex->open_calls == 0); /* a call of the previous request would still write to this memory */
 
     /* Reset all fields before req.arena. The arena and the buffers keep their memory for this request. */
     memset(ex, 0, offsetof(struct exchange, req.arena));
@@ -220,8 +220,8 @@ void exchange_give_back(struct exchange *ex, uint32_t kind)
     ex->mail.kind = kind;
     mailbox_add(mailbox, &ex->mail);
 
-    /* Wake the loop. Calls often end in batches, so for them on_notification (server/http.c) does that, once for the
-     * whole batch. */
+    /* Adding an item does not wake the event loop; mailbox_deliver does. Skip that for a request whose calls have
+     * ended. The node ends many calls in a row, and then has each loop woken once (on_notification in server/http.c). */
     if (kind != MAIL_ANSWERED)
         mailbox_deliver(mailbox);
 

@@ -90,14 +90,16 @@ static enum err take_shared(struct exchange *ex, uint64_t bytes, struct why *why
     uint64_t max = HTTP_TUNED(http, max_inflight_bytes);
     uint64_t counted_bytes = ex->counted_bytes, others_bytes;
 
-    /* Reserve the bytes in the server's budget first. Streams can push an address above its share. That must not take
-     * memory from other addresses, so the limit is raised by the excess. */
+    /* Reserve the bytes in the server's budget first. Streams can push an address above its share, and other addresses
+     * must not pay for that. So the limit is raised by the excess. For example, max is 100, and an address with a share
+     * of 75 uses 90. The limit is then 115, which still leaves 25 for the others. */
     uint64_t excess = atomic_load(&http->excess_bytes);
     if (!raise_sum(&http->inflight_bytes, counted_bytes, bytes, max + excess, /* may_exceed_if_alone */ false,
                    &others_bytes))
         return refuse_shared("requests and replies", others_bytes, max, "", why);
 
-    /* One address gets only three quarters, so that it cannot lock out the others. Its only request may be larger. */
+    /* One address gets only three quarters, so that it cannot lock out the others. A single large request may exceed
+     * that if the address has no other; otherwise it could never be served. */
     if (!raise_sum(&ex->address->bytes, counted_bytes, bytes, address_share(max), /* may_exceed_if_alone */ true,
                    &others_bytes)) {
         if (bytes > counted_bytes) /* undo the reservation above */
