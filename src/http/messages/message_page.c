@@ -165,25 +165,27 @@ static enum err read_client_msg_no(struct request *req, struct page_state *state
 static enum err check_forms(const struct query *query, struct why *why)
 {
     static const char *const range_parameters[] = {"start_seq", "end_seq", "after_seq", "before_seq",
-                                                   "since",     "until",   "order",     "limit"};
-    static const char *const forms[] = {"seqs", "client_msg_no", "cursor"};
-    enum err both_err = refuse_both(query, "seqs", "client_msg_no", why);
-    if (both_err != OK)
-        return both_err;
+                                                   "since",     "until",   "order"};
+    static const struct {
+        const char *name;
+        bool allows_limit;
+    } alternatives[] = {
+        {"seqs", .allows_limit = false},
+        {"client_msg_no", .allows_limit = false},
+        {"cursor", .allows_limit = true}, /* the size may change from page to page */
+    };
 
-    for (size_t i = 0; i < ARRAY_LEN(forms); i++) {
-        if (!query_has(query, forms[i]))
+    enum err err = refuse_both(query, "seqs", "client_msg_no", why);
+    for (size_t i = 0; err == OK && i < ARRAY_LEN(alternatives); i++) {
+        const char *alternative = alternatives[i].name;
+        if (!query_has(query, alternative))
             continue;
-        size_t count = ARRAY_LEN(range_parameters);
-        if (strcmp(forms[i], "cursor") == 0)
-            count--; /* leaves out the last one, "limit", which may change from page to page */
-        for (size_t j = 0; j < count; j++) {
-            enum err err = refuse_both(query, range_parameters[j], forms[i], why);
-            if (err != OK)
-                return err;
-        }
+        for (size_t j = 0; err == OK && j < ARRAY_LEN(range_parameters); j++)
+            err = refuse_both(query, range_parameters[j], alternative, why);
+        if (err == OK && !alternatives[i].allows_limit)
+            err = refuse_both(query, "limit", alternative, why);
     }
-    return OK;
+    return err;
 }
 
 /* Returns the scope of the request's cursors (cursor.h), so that a cursor of another channel or search is refused. */
@@ -381,17 +383,18 @@ static void ask_page(struct request *req, const struct page_state *state)
     struct msg_query *query = request_ask(req, query_kind_of(state));
     query->seqs = state->seqs;
     query->seqs_count = state->seqs_count;
-    query->names = &state->client_msg_no;
-    query->names_count = state->has_client_msg_no; /* 1 or 0 */
+    query->names = &state->client_msg_no; /* a search takes a list of client_msg_nos */
+    query->names_count = state->has_client_msg_no ? 1 : 0;
     query->from_uid = state->from_uid;
-    query->number = state->next_seq;
-    if (query->kind != MSG_QUERY_PAGE)
+    query->number = state->next_seq; /* where a list of seqs or a search continues */
+    bool is_range = query->kind == MSG_QUERY_PAGE;
+    if (!is_range)
         return;
 
     query->page = state->query;
-    query->page.lists_damaged = true;
-    /* For an empty range, the reply still needs first_seq and last_seq of the channel. So read a range that has no
-     * message. */
+    query->page.lists_damaged = true; /* an unreadable message is reported, and does not fail the page */
+    /* For an empty range, the reply still needs first_seq and last_seq of the channel. So ask for the highest possible
+     * seq, which finds no message. */
     if (state->is_empty_range)
         query->page.from_seq = query->page.to_seq = HTTP_MAX_INTEGER;
 }

@@ -153,13 +153,13 @@ static void change_list(struct request *req, struct rules *state, uint32_t at, b
     struct retention_rules *all = &state->update.all;
     struct retention_rule *items = arena_alloc(&req->arena, (all->count + 1) * sizeof(*items));
     uint32_t count = 0;
-    for (uint32_t i = 0; i <= all->count; i++) { /* `at` can be one past the last rule */
-        if (i == at && !state->removes)
-            items[count++] = state->rule;
-        bool is_dropped = i == at && drops_old;
-        if (i < all->count && !is_dropped)
-            items[count++] = all->items[i];
-    }
+    uint32_t rest_start = drops_old ? at + 1 : at;
+    for (uint32_t i = 0; i < at; i++)
+        items[count++] = all->items[i];
+    if (!state->removes)
+        items[count++] = state->rule;
+    for (uint32_t i = rest_start; i < all->count; i++)
+        items[count++] = all->items[i];
 
     all->items = items;
     all->count = count;
@@ -167,7 +167,8 @@ static void change_list(struct request *req, struct rules *state, uint32_t at, b
 
 /* Checks that the caller may make its PUT or DELETE. old is the stored rule with the requested name, or NULL.
  * is_visible: that rule exists, and the caller may see it. */
-static enum err check_change(struct request *req, const struct retention_rule *old, bool is_visible, struct why *why)
+static enum err check_permission(struct request *req, const struct retention_rule *old, bool is_visible,
+                                 struct why *why)
 {
     const struct rules *state = req->state;
     if (is_visible && !old->is_of_limited_token && !access_is_unlimited(req))
@@ -185,31 +186,46 @@ static enum err check_change(struct request *req, const struct retention_rule *o
     return OK;
 }
 
-/* The `decide` of a PUT or DELETE: refuses it, makes the dry run, or changes the list and sends it to the slots. */
-static void check_and_change(struct request *req)
+/* Removes the rule at index `at`, and sends the new list to the slots. */
+static void remove_rule(struct request *req, uint32_t at)
+{
+    struct rules *state = req->state;
+    state->rule = state->update.all.items[at]; /* the reply shows the removed rule */
+    change_list(req, state, at, /* drops_old */ true);
+    rules_update_propose(req);
+}
+
+/* Ends a DELETE that finds no rule with 404. The request may be the retry of a DELETE that has removed the rule from
+ * slot 0 and then failed. Other slots would still apply that rule, so they first get a copy of the list. */
+static void finish_without_rule(struct request *req)
+{
+    struct rules *state = req->state;
+    state->rule = (struct retention_rule){0}; /* makes reply_after_change send 404 */
+    rules_update_copy(req);
+}
+
+/* Carries out a PUT or DELETE of the rule req->name, when the list was read from slot 0. If another request changes the
+ * list first, this runs again with the new list. */
+static void put_or_delete_rule(struct request *req)
 {
     struct rules *state = req->state;
     struct why why = {.err = OK};
     bool exists;
-    const struct retention_rules *all = &state->update.all;
-    uint32_t at = find_rule(all, req->name, &exists);
+    uint32_t at = find_rule(&state->update.all, req->name, &exists);
+    const struct retention_rule *old = exists ? &state->update.all.items[at] : NULL;
+    bool is_visible = exists && check_rule_access(req, old, /* why */ NULL) == OK;
 
-    /* For a DELETE, a rule that the caller cannot see does not exist. */
-    bool is_visible = exists && check_rule_access(req, &all->items[at], /* why */ NULL) == OK;
-    if (state->removes)
-        state->rule = is_visible ? all->items[at] : (struct retention_rule){0};
-
-    enum err err = check_change(req, exists ? &all->items[at] : NULL, is_visible, &why);
+    enum err err = check_permission(req, old, is_visible, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
+    } else if (state->removes && is_visible) {
+        remove_rule(req, at);
+    } else if (state->removes) { /* a rule that the caller may not see counts as absent */
+        finish_without_rule(req);
     } else if (state->is_dry_run) {
         rules_update_count(req, &(struct msg_rules_query){.counts = true, .rule = state->rule}, reply_dry_run);
-    } else if (state->removes && !is_visible) {
-        /* There is nothing to remove. But an earlier DELETE may have reached only slot 0, so the other slots still get
-         * a copy of the list. */
-        rules_update_copy(req);
     } else {
-        change_list(req, state, at, exists);
+        change_list(req, state, at, /* drops_old */ exists);
         rules_update_propose(req);
     }
 }
@@ -238,7 +254,8 @@ static enum err read_body(struct request *req, struct rules *state, struct why *
         err = retention_check_rule(rule, why);
 
     bool has_filter = type_filter_is_set(rule->channel_type) || rule->channel_prefix.len > 0;
-    if (err == OK && is_all == has_filter)
+    bool has_both_or_neither = is_all == has_filter;
+    if (err == OK && has_both_or_neither)
         err = why_set(why, ERR_BAD_PARAMETER,
                       "the body must have either \"all\":true, or at least one of 'channel_type' and 'channel_prefix'");
     return err == OK ? check_rule_access(req, rule, why) : err;
@@ -248,7 +265,7 @@ static enum err read_body(struct request *req, struct rules *state, struct why *
 static void begin_change(struct request *req, enum err err, const struct why *why)
 {
     struct rules *state = req->state;
-    state->update.decide = check_and_change;
+    state->update.decide = put_or_delete_rule;
     state->update.done = reply_after_change;
     if (err == OK)
         rules_update_begin(req);

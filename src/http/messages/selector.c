@@ -92,7 +92,8 @@ enum err selector_of_body(struct request *req, const struct jvalue **ret_body, s
     if (err == OK && before != NULL) /* a time can also be a JSON number, which is parsed from its raw text */
         err = read_before(req, before->kind == JVALUE_STRING ? before->string : before->raw, ret, why);
 
+    bool has_condition = fields_present(selection_fields(ret)) != 0; /* any field of *ret is set */
     if (err == OK)
-        err = check_all_or_condition(body, /* has_condition */ fields_present(selection_fields(ret)) != 0, why);
+        err = check_all_or_condition(body, has_condition, why);
     return err == OK ? check_selector(req, ret, why) : err;
 }

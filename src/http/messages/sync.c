@@ -81,6 +81,14 @@ static void fail_entry(struct request *req, struct synced_channel *entry, const 
         entry->why = (const void *)arena_copy(&req->arena, bytes_of(why, sizeof(*why))).data;
 }
 
+static bool has_any_error(const struct sync *sync)
+{
+    for (uint32_t i = 0; i < sync->entries_count; i++)
+        if (sync->entries[i].why != NULL)
+            return true;
+    return false;
+}
+
 /* Reads one item of `channels`. Returns an error if the item is malformed. An error of access or of the position is
  * stored in the entry instead, and affects only that channel. */
 static enum err read_entry(struct request *req, const struct jvalue *item, struct synced_channel *entry,
@@ -231,9 +239,8 @@ static void reader_fields(struct codec *codec, struct msg_reader *reader)
  * anyway. */
 static void pack_for_wait(struct request *req, struct sync *sync)
 {
-    for (uint32_t i = 0; i < sync->entries_count; i++)
-        if (sync->entries[i].why != NULL)
-            return;
+    if (has_any_error(sync))
+        return;
 
     /* The channels and positions do not change between waits, so they are encoded only once. */
     if (sync->packed.len == 0) {
@@ -427,26 +434,21 @@ static void read_group(struct request *req, struct sync *sync, struct synced_slo
         fail_group(req, group, err, why);
 }
 
-/* Goes through the entries after a pass, and returns whether any has a change. It may also fail entries, and move
- * sync->wait_end_ms earlier. */
-static bool review_entries(struct request *req, struct sync *sync)
+/* Gives an error to each channel that the caller may no longer read. The tokens may have been reloaded during a wait. */
+static void check_access_again(struct request *req, struct sync *sync)
 {
-    bool has_change = false;
-    for (uint32_t i = 0; i < sync->entries_count; i++) {
-        struct synced_channel *entry = &sync->entries[i];
-        struct why why;
+    struct why why;
+    for (uint32_t i = 0; i < sync->entries_count; i++)
+        if (access_check_channel(req, sync->entries[i].channel, &why) != OK)
+            fail_entry(req, &sync->entries[i], &why);
+}
 
-        /* The tokens may have been reloaded during a wait, so check the access again. */
-        bool has_waited = req->is_reader;
-        if (has_waited && access_check_channel(req, entry->channel, &why) != OK)
-            fail_entry(req, entry, &why);
-
-        /* Report an error soon, but not at once, so that a client that asks again does not spin. */
-        if (entry->why != NULL)
-            sync->wait_end_ms = MIN(sync->wait_end_ms, req->started_us / 1000 + ERROR_WAIT_MS);
-        has_change |= entry->change != NULL;
-    }
-    return has_change;
+static bool has_any_change(const struct sync *sync)
+{
+    for (uint32_t i = 0; i < sync->entries_count; i++)
+        if (sync->entries[i].change != NULL)
+            return true;
+    return false;
 }
 
 static void run_pass(struct request *req);
@@ -533,8 +535,14 @@ static void run_pass(struct request *req)
     for (uint32_t i = 0; i < sync->groups_count; i++)
         read_group(req, sync, &sync->groups[i], &arena);
 
-    bool is_changed = review_entries(req, sync); /* may shorten the wait, so it comes first */
-    if (is_changed || is_wait_over(req, sync))
+    bool has_waited = req->is_reader; /* set by the first wait */
+    if (has_waited)
+        check_access_again(req, sync);
+    /* Report an error soon, but not at once, so that a client that asks again does not spin. */
+    if (has_any_error(sync))
+        sync->wait_end_ms = MIN(sync->wait_end_ms, req->started_us / 1000 + ERROR_WAIT_MS);
+
+    if (has_any_change(sync) || is_wait_over(req, sync))
         send_reply(req, sync);
     else if (!start_reads(req, sync, /* is_first */ false))
         wait_for_changes(req, sync);

@@ -62,11 +62,13 @@ static void write_range_event(struct request *req, struct range range, struct ms
     event_end(req);
 }
 
-/* Writes a `delete` event for a delete record. Its id is the position `before`, moved to the record's log index. */
+/* Writes a `delete` event for a delete record. `before` is a position of the client before it knows this delete. */
 static void write_record_event(struct request *req, const struct msg_delete_record *record, struct msg_position before)
 {
-    before.index = record->log_index;
-    struct buf *out = begin_event(req, "delete", before);
+    /* Records are sent in log order, so after this event the client knows all deletes up to the record's index. */
+    struct msg_position after = before;
+    after.index = record->log_index;
+    struct buf *out = begin_event(req, "delete", after);
     buf_printf(out, "{\"delete_id\":\"%u-%" PRIu64 "\"", record->slot, record->log_index);
     delete_reply_write_ranges(out, "ranges", record->ranges, record->ranges_count);
     jwrite_member_u64(out, "deleted_count", record->deleted_count);
@@ -86,20 +88,23 @@ static void write_change_events(struct request *req, struct tail_stream *tail, c
     /* A position cannot say that a client has only some of the edits and deleted ranges. So all but the last of these
      * events have the id `during`, from which a client that reconnects gets them all again. */
     struct msg_position during = msg_change_during(change, tail->reader.position);
+    struct msg_position before_records = change->start;
+    struct msg_position before_messages = msg_change_after(change, change->start.seq);
+    bool has_deletes = change->deleted_count + change->records_count > 0;
+
     for (uint32_t i = 0; i < change->edited_count; i++) {
-        bool is_last_before_messages =
-            i + 1 == change->edited_count && change->deleted_count + change->records_count == 0;
-        struct msg_position after = is_last_before_messages ? msg_change_after(change, change->start.seq) : during;
+        bool is_last = i + 1 == change->edited_count;
+        struct msg_position after = is_last && !has_deletes ? before_messages : during;
         payload_write_message(begin_event(req, "edit", after), &change->edited[i]);
         event_end(req);
     }
 
     for (uint32_t i = 0; i < change->deleted_count; i++) {
         bool is_last = i + 1 == change->deleted_count;
-        write_range_event(req, change->deleted[i], is_last ? change->start : during);
+        write_range_event(req, change->deleted[i], is_last ? before_records : during);
     }
     for (uint32_t i = 0; i < change->records_count; i++)
-        write_record_event(req, &change->records[i], change->start);
+        write_record_event(req, &change->records[i], before_records);
 
     for (uint32_t i = 0; i < change->messages_count; i++) {
         const struct msg_message *message = &change->messages[i];
@@ -119,9 +124,10 @@ static void write_head_event(struct request *req, const struct tail_stream *tail
     jwrite_member_u64(out, "applied_index", channel->applied_index);
     jwrite_member_u64(out, "served_by", tail->source.served_by);
 
-    /* has_leader tells the client whether the channel's Raft log has a leader. If another node has answered the read
-     * (by_call), it does not matter whether this node knows one. */
-    jwrite_member_bool(out, "has_leader", tail->source.by_call || !node_lacks_leader(http_node(req->http), req->slot));
+    /* Tell the client whether the channel's Raft log has a leader. This node's view of that counts only if the stream
+     * reads this node's store. While another node answers the reads, report true. */
+    bool is_served_remotely = tail->source.by_call;
+    jwrite_member_bool(out, "has_leader", is_served_remotely || !node_lacks_leader(http_node(req->http), req->slot));
     buf_put_u8(out, '}');
     event_end(req);
 }
@@ -270,7 +276,8 @@ void tail_run(struct request *req)
     }
 
     /* The first read sends nothing. It checks the client's position, or finds the end of the channel. */
-    if (tail->reader.position.history != 0)
+    bool has_position = tail->reader.position.history != 0;
+    if (has_position)
         request_ask(req, MSG_QUERY_CHANGES)->changes = changes_query_of(req, tail, /* limit */ 1);
     else
         request_ask(req, MSG_QUERY_CHANNEL);

@@ -48,8 +48,10 @@ static bool decode_valid_statement(struct request *req, const struct node_call *
     statement->removed = issuing->cluster.removed;
     statement->removed_count = issuing->cluster.removed_count;
 
-    /* A statement is about either a job or a single delete. */
-    bool has_one_subject = (statement->job == NULL) != (issuing->record == NULL);
+    /* A statement is about either a delete job, which spans many channels, or a single delete. */
+    bool is_about_job = statement->job != NULL;
+    bool is_about_delete = issuing->record != NULL;
+    bool has_one_subject = is_about_job != is_about_delete;
     return statement->slots_count > 0 && has_one_subject && certificate_is_signed(ret);
 }
 

@@ -91,11 +91,14 @@ static void send_part(struct request *req)
 {
     struct delete_parts *parts = req->delete_parts;
     uint32_t count = MIN(parts->left_count, HTTP_DELETED_AT_ONCE);
+
+    /* The slot refuses a range that ends above the channel's last seq. That is wanted for ranges that no one has checked
+     * yet. Checked ranges can end there only if the channel has been removed since, which is not the client's mistake.
+     * For them, COMMAND_CLAMP makes the slot cut the ranges off at the last seq instead. */
+    uint16_t clamp_flag = parts->is_unchecked ? 0 : COMMAND_CLAMP;
     struct command command = {
         .kind = COMMAND_DELETE,
-        /* Normally the ranges were already checked against the channel's last seq. If the channel has been removed
-         * since, COMMAND_CLAMP makes the command delete nothing instead of failing. */
-        .flags = parts->flags | (parts->is_unchecked ? 0 : COMMAND_CLAMP),
+        .flags = parts->flags | clamp_flag,
         .delete_ = {.channel = req->channel, .ranges = parts->left, .ranges_count = count, .origin = parts->origin}};
 
     parts->sent_ms = clock_mono_ms();

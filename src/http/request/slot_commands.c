@@ -73,7 +73,8 @@ static void group_done(struct request *req)
     state->pending_count = 0;
     for (uint32_t i = 0; i < req->calls_count; i++) {
         struct node_call *call = &req->calls[i];
-        if (slot_commands_check_busy(call) == OK) {
+        bool is_applied = slot_commands_check_busy(call) == OK; /* turns "too many jobs" into the error ERR_BUSY */
+        if (is_applied) {
             node_call_free_result(call);
             continue;
         }
@@ -86,7 +87,8 @@ static void group_done(struct request *req)
 
     /* A command that is applied in only some slots leaves its client with an unknown outcome. So once any slot has
      * applied it, the request waits for busy slots instead of failing. */
-    uint32_t applied_count = state->next_slot - state->pending_count;
+    uint32_t sent_count = state->next_slot; /* the slots get the command in order, from 0 on */
+    uint32_t applied_count = sent_count - state->pending_count;
     uint64_t now_ms = clock_mono_ms();
     bool may_retry = are_all_busy && applied_count > 0 && now_ms < state->retry_until_ms;
     if (failed == NULL)

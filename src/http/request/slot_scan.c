@@ -91,8 +91,10 @@ static void visit_group(struct request *req)
         }
     }
 
-    /* Here `more` means that the page is full. */
-    if (scan->slot >= scan->end_slot || scan->more)
+    /* The loop has either completed the group's last slot, which leaves `more` false, or stopped at a full page. */
+    bool has_filled_page = scan->more;
+    bool has_visited_all = scan->slot >= scan->end_slot;
+    if (has_visited_all || has_filled_page)
         scan->finish(req);
     else
         slot_scan_start(req);

@@ -190,7 +190,9 @@ void acceptor_update(struct loop *loop)
     }
 
     for (int i = 0; i < LISTENERS; i++) {
-        if (!http->listeners[i].is_watched && loop->now_ms >= http->accept_again_ms && can_accept(http, i)) {
+        /* A listener is taken out of epoll while its lobby is full, and for a pause after accept() has failed. */
+        bool is_pause_over = loop->now_ms >= http->accept_again_ms;
+        if (!http->listeners[i].is_watched && is_pause_over && can_accept(http, i)) {
             atomic_store(&http->listeners[i].is_full, false);
             watch_listener(loop, i, /* watch */ true);
         }

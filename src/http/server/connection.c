@@ -181,9 +181,10 @@ void connection_trim_lobbies(struct loop *loop)
         while (loop->lobbies[i].count > places_lobby_share(loop->http, i)) {
             struct connection *connection = choose_to_close(&loop->lobbies[i].connections);
 
-            /* A new connection gets some time to send its headers; in the lobby, idle_since_ms is when it was opened.
-             * Come back when that time is over. next_trim_ms is 0 until a lobby has set it. */
-            uint64_t due_ms = connection->idle_since_ms + HTTP_LOBBY_GRACE_MS;
+            /* A new connection gets some time to send its headers. If that is not over, leave this lobby for now, and
+             * set the loop's timer next_trim_ms (0: not set), unless the other lobby needs it earlier. */
+            uint64_t opened_ms = connection->idle_since_ms;
+            uint64_t due_ms = opened_ms + HTTP_LOBBY_GRACE_MS;
             if (loop->now_ms < due_ms) {
                 if (loop->next_trim_ms == 0 || due_ms < loop->next_trim_ms)
                     loop->next_trim_ms = due_ms;
@@ -227,7 +228,8 @@ static void close_abandoned(struct loop *loop)
         for (int i = 0; i < count; i++) {
             struct connection *connection = events[i].data.ptr;
             connection->has_hung_up = true;
-            if (watch_has(&connection->exchange))
+            bool is_waiting = watch_has(&connection->exchange);
+            if (is_waiting)
                 end_abandoned(connection);
         }
     }

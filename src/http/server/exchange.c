@@ -314,8 +314,9 @@ static void reserve_body(struct exchange *ex, size_t len)
  * down all other clients. */
 static void pause_body_if_due(struct exchange *ex, size_t len)
 {
-    bool has_passed_step =
-        ex->received_bytes / BODY_PAUSE_EVERY_BYTES != (ex->received_bytes - len) / BODY_PAUSE_EVERY_BYTES;
+    uint64_t steps_before = (ex->received_bytes - len) / BODY_PAUSE_EVERY_BYTES;
+    uint64_t steps_now = ex->received_bytes / BODY_PAUSE_EVERY_BYTES;
+    bool has_passed_step = steps_now != steps_before;
     bool is_complete = ex->received_bytes == ex->req.headers.content_length;
     if (!has_passed_step || is_complete)
         return;

@@ -225,7 +225,10 @@ static enum err check_layout(const struct head_scan *head, const char *method, s
     size_t usual_size = head->usual_size + LINE_END;
 
     /* The head begins at `method`, and must end with one empty line after the last header. */
-    bool has_gap = head->has_gap || head->next_line_address + LINE_END - (uintptr_t)method != size;
+    uintptr_t start_address = (uintptr_t)method;
+    uintptr_t expected_end_address = head->next_line_address + LINE_END;
+    bool has_gap_at_end = expected_end_address - start_address != size;
+    bool has_gap = head->has_gap || has_gap_at_end;
     head->ex->must_close |= has_gap || size != usual_size;
 
     bool may_be_cut = has_gap || size > usual_size;

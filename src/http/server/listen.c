@@ -140,10 +140,13 @@ void listen_print_remote(const struct sockaddr *address, char ret_text[LISTEN_RE
 
 uint32_t listen_raise_limit(uint32_t max_connections)
 {
-    /* PER_DAEMON is the number of descriptors for one full instance of libmicrohttpd (a "daemon"): one for each
-     * client, three for the daemon itself, and those for its part of the connections that wait above the limit (the
-     * lobby of places.h). */
-    enum { PER_DAEMON = HTTP_DAEMON_CONNECTIONS + 3 + HTTP_DAEMON_CONNECTIONS / HTTP_LOBBY_DIVISOR };
+    /* The server needs a little more than one descriptor for each allowed connection. It starts one instance of
+     * libmicrohttpd (a "daemon") for every HTTP_DAEMON_CONNECTIONS of them, which takes PER_DAEMON descriptors. */
+    enum {
+        DAEMON_OWN_FDS = 3,
+        LOBBY_FDS = HTTP_DAEMON_CONNECTIONS / HTTP_LOBBY_DIVISOR, /* for connections that wait above the limit */
+        PER_DAEMON = HTTP_DAEMON_CONNECTIONS + DAEMON_OWN_FDS + LOBBY_FDS
+    };
     uint64_t needed_fds = (uint64_t)max_connections * PER_DAEMON / HTTP_DAEMON_CONNECTIONS + HTTP_OTHER_DESCRIPTORS;
     uint64_t limit = process_raise_file_limit();
     if (limit >= needed_fds)

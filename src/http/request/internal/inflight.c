@@ -57,20 +57,25 @@ void inflight_set(struct exchange *ex, uint64_t bytes)
     add_to_shared(ex, difference);
 }
 
-/* Raises the amount that one request contributes to *sum from `counted_bytes` to `bytes`, and never lowers it. Returns
- * false if the sum would exceed max, unless may_exceed_if_alone is set and no other request contributes. Sets
- * *ret_others_bytes to the amount of all other requests. */
+/* Counts more memory for one request in *sum, the total of a budget of `max` bytes. The total includes counted_bytes
+ * for this request so far, and afterwards `bytes`, if that is more.
+ *
+ * Returns false, and changes nothing, if the other requests leave less than `bytes`, or nothing at all. With
+ * may_exceed_if_alone, the only user of the budget is never refused. Always sets *ret_others_bytes to what the other
+ * requests use. */
 static bool raise_sum(atomic_uint_fast64_t *sum, uint64_t counted_bytes, uint64_t bytes, uint64_t max,
                       bool may_exceed_if_alone, uint64_t *ret_others_bytes)
 {
-    uint64_t used = atomic_load(sum);
+    uint64_t own_bytes = MAX(bytes, counted_bytes);
+    uint64_t total = atomic_load(sum), others_bytes;
     do {
-        *ret_others_bytes = used - counted_bytes;
-        bool fits = *ret_others_bytes < max && bytes <= max - *ret_others_bytes;
-        bool is_exempt = may_exceed_if_alone && *ret_others_bytes == 0;
+        others_bytes = total - counted_bytes;
+        *ret_others_bytes = others_bytes;
+        bool fits = others_bytes < max && bytes <= max - others_bytes;
+        bool is_exempt = may_exceed_if_alone && others_bytes == 0;
         if (!fits && !is_exempt)
             return false;
-    } while (!atomic_compare_exchange_weak(sum, &used, *ret_others_bytes + (MAX(bytes, counted_bytes))));
+    } while (!atomic_compare_exchange_weak(sum, &total, others_bytes + own_bytes));
     return true;
 }
 
