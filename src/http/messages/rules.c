@@ -3,7 +3,7 @@
  * are deleted.
  *
  * Slot 0 has the authoritative list of rules, and the other slots have copies (rules_update.h). So a request has up to
- * three steps: read the list from slot 0; reply with it, or change it; after a change, reply once all slots have a copy.
+ * three steps: read the list from slot 0; show or change it; after a change, reply once all slots have a copy.
  *
  * Terms: A slot is a shard of the channels, with its own Raft log. A limited token is an access token for only some
  * channels. A caller sees only the rules whose channels its token covers. A dry run reports what a request would do,

@@ -434,7 +434,7 @@ static void read_group(struct request *req, struct sync *sync, struct synced_slo
         fail_group(req, group, err, why);
 }
 
-/* Gives an error to each channel that the caller may no longer read. The tokens may have been reloaded during a wait. */
+/* Fails each channel that the caller may no longer read. The tokens may have been reloaded during a wait. */
 static void check_access_again(struct request *req, struct sync *sync)
 {
     struct why why;

@@ -92,7 +92,7 @@ static void send_part(struct request *req)
     struct delete_parts *parts = req->delete_parts;
     uint32_t count = MIN(parts->left_count, HTTP_DELETED_AT_ONCE);
 
-    /* The slot refuses a range that ends above the channel's last seq. That is wanted for ranges that no one has checked
+    /* The slot refuses ranges that end above the channel's last seq. That is wanted if they were not checked
      * yet. Checked ranges can end there only if the channel has been removed since, which is not the client's mistake.
      * For them, COMMAND_CLAMP makes the slot cut the ranges off at the last seq instead. */
     uint16_t clamp_flag = parts->is_unchecked ? 0 : COMMAND_CLAMP;

@@ -174,7 +174,7 @@ static enum caller_kind classify_caller(struct request *req)
     if (req->http->access->path != NULL) {
         roles = access_token_roles(req);
     } else if (req->route != NULL) {
-        /* A node without a tokens file cannot tell its callers apart, so assume the roles that the route asks for. But a
+        /* A node without a tokens file cannot tell its callers apart, so assume the roles of the route. But a
          * request that asks to wait would occupy the reserve for long, and so counts as a client's. */
         roles = req->route->access & ROLES_ALL;
         if (query_has(&req->query, "wait") || query_has(&req->query, "wait_for"))

@@ -64,7 +64,7 @@ static void stop_and_free(struct http *http)
     worker_stop(&http->read_threads);
 
     /* A listener with is_full set has stopped accepting. Closing a connection can then write to the first loop's
-     * mailbox, to make it accept again. That mailbox is closed below before the connections of the other loops, so clear
+     * mailbox, to make it accept again. That mailbox is closed before the connections of the other loops, so clear
      * the flags. */
     for (int i = 0; i < LISTENERS; i++)
         atomic_store(&http->listeners[i].is_full, false);

@@ -221,7 +221,7 @@ void exchange_give_back(struct exchange *ex, uint32_t kind)
     mailbox_add(mailbox, &ex->mail);
 
     /* Adding an item does not wake the event loop; mailbox_deliver does. Skip that for a request whose calls have
-     * ended. The node ends many calls in a row, and then has each loop woken once (on_notification in server/http.c). */
+     * ended. The node ends many calls in a row, and then wakes each loop once (on_notification in server/http.c). */
     if (kind != MAIL_ANSWERED)
         mailbox_deliver(mailbox);
 
