@@ -124,7 +124,7 @@ static bool parse_with_unit(enum config_type type, const char *text, uint64_t *r
 /* Prints a value in the largest unit that divides it, or 0 in the smallest unit. */
 static void print_with_unit(enum config_type type, uint64_t value, struct buf *out)
 {
-    /* The units are in ascending order, so the last one that fits wins. */
+    /* The units are in ascending order, so the largest one that fits wins. */
     const struct config_unit *best = config_table_types[type].units;
     for (const struct config_unit *unit = best; unit->name != NULL; unit++) {
         bool is_exact = value != 0 && value % unit->factor == 0; /* 0 would otherwise be printed as "0TiB" */

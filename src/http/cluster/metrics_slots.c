@@ -208,7 +208,7 @@ static void write_node_gauges(struct request *req, const char *prefix, struct su
                        sums->pending[i].count);
 
     metrics_head(out, prefix, "deletes_pending_oldest_seconds", "gauge",
-                 "Age of the oldest delete that deletes_pending counts; 0 if there is none.");
+                 "Age of the oldest pending delete (see deletes_pending); 0 if there is none.");
     for (uint32_t i = 0; i < sums->pending_count; i++) {
         uint64_t oldest_ms = sums->pending[i].oldest_ms;
         uint64_t age_ms = oldest_ms == 0 || oldest_ms > now_ms ? 0 : now_ms - oldest_ms;
