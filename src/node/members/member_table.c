@@ -472,7 +472,8 @@ enum err table_boot(struct node *node, struct why *why)
     struct members *table = &node->membership->table;
 
     /* Start with revision 0; load_newest replaces it if a later one is stored. `first` is the table with which the
-     * cluster began. A blank node and the nodes of a restored cluster have none, and build a provisional one. */
+     * cluster began. A blank node, a node that was added later, and the nodes of a restored cluster have none, and
+     * build a provisional one. */
     if (members_is_blank(node))
         table_from_options(node, table);
     else if (node->membership->first.rows_count > 0)
