@@ -467,11 +467,11 @@ static enum err add_first_unpurged(struct job_page_search *listing, bool backwar
  * Reads their index entries, but usually only two rows. */
 static enum err list_awaited(struct job_page_search *listing)
 {
+    /* Look at all stored proofs, not only at those above the floor. The floor waits for the last change of a job, such
+     * as the unblocking of its user. So it can have passed the end of a job whose only proof is recent. */
     struct job_source source = listing->source;
-    const struct msg_awaited_query proofs = {.slot = source.slot,
-                                             .floor = listing->floor.requested,
-                                             .max_index = UINT64_MAX,
-                                             .recent = listing->query->recent};
+    const struct msg_awaited_query proofs = {
+        .slot = source.slot, .floor = 0, .max_index = UINT64_MAX, .recent = listing->query->recent};
     enum err err = ignore_recent_proofs(source.store, source.snapshot, &proofs, &listing->proven);
     if (err == OK)
         err = find_candidates(listing);
