@@ -2816,8 +2816,9 @@ paths:
       summary: Returns a page of a channel in ascending order.
       description: >-
         With `pull_mode` 1 (up), the range is [start, end), and end 0 means no end. With `pull_mode` 0 (down),
-        it is (end, start], newest messages first, and start 0 means the newest message. If both are 0, the
-        newest messages are returned. `more` tells whether the range has messages outside this page.
+        it is (end, start], the page has the newest messages of the range, and start 0 means the newest message.
+        If both are 0, the newest messages are returned. The messages of a page are always in ascending order.
+        `more` tells whether the range has messages outside this page.
       parameters:
       - $ref: '#/components/parameters/pretty'
       requestBody:

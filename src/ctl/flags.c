@@ -15,7 +15,7 @@ const struct ctl_flag_text ctl_flag_texts[] = {
     {"channel list", "channel-type", "only channels of this type"},
     {"channel list", "channel-prefix", "only channels whose id starts with TEXT"},
     {"get", "limit", "show at most N messages (default without a range: 50)"},
-    {"tail", "limit", "begin with at most N stored messages (default: 10; with --after-seq, all)"},
+    {"tail", "limit", "begin with at most N stored messages (default: 10; with --after-seq, all); ignored with both --after-seq and -f"},
     {"changes", "follow", "continue with new changes"},
     {"import", "yes", "import the file's retention settings even if they delete messages at once"},
     {"export", "all", "export all channels, or those of --channel-type and --channel-prefix"},
@@ -122,7 +122,7 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("min-lag", 0, NUMBER, &flags->min_lag, "N", "with --lagging: log entries that count as lag (default: 1)", .min = 1),
         FLAG("wait", 0, OPTIONAL_TIME, &flags->wait_ms, "TIME", "stop waiting after TIME, while the job continues (default: no limit; --wait alone: 5m)", .min = 1, .max = DAY_MS, .is_given = &flags->has_wait),
         FLAG("purged", 0, SWITCH, &flags->is_purged, NULL, "show or wait until the messages are removed from the files of all replicas"),
-        FLAG("confirmed", 0, SWITCH, &flags->is_confirmed, NULL, "show or wait until all consumers have confirmed the delete"),
+        FLAG("confirmed", 0, SWITCH, &flags->is_confirmed, NULL, "show or wait until all consumers have confirmed the delete; not with --purged"),
         FLAG("cursor", 0, TEXT, &flags->cursor, "CURSOR", "start at this cursor, from 'changes' or 'consumer show'"),
         FLAG("state", 0, TEXT, &flags->state, "STATE", "only jobs in this state: open (not finished, purged or confirmed), queued, running, done, held, failed or cancelled"),
         FLAG("from-start", 0, SWITCH, &flags->is_from_start, NULL, "begin with all stored messages (default: now)"),
@@ -137,7 +137,7 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
         FLAG("data-dir", 0, LIST, &flags->data_dirs, "DIR,...", "directories to search: the data directories of the nodes"),
         FLAG("no-wait", 0, SWITCH, &flags->is_no_wait, NULL, "start the job, and do not wait for its end"),
         FLAG("through-index", 0, NUMBER, &flags->through_index, "INDEX", "remove only entries up to this log index; needs --slot", .min = 1, .is_given = &flags->has_through_index),
-        FLAG("force-floor", 0, SWITCH, &flags->is_forced, NULL, "also remove newer records; a replica that missed their deletes then needs a full copy"),
+        FLAG("force-floor", 0, SWITCH, &flags->is_forced, NULL, "also remove newer records, with their jobs and certificates; a replica that missed their deletes then needs a full copy"),
     };
     /* clang-format on */
     static_assert(sizeof(rows) <= sizeof(table->rows), "struct ctl_flag_table is too small");
