@@ -162,7 +162,7 @@ static void reply_ready(struct request *req, const struct node_cluster *cluster,
         write_checks_text(&req->out, checks);
     buf_append_string(&req->out, is_verbose ? "readyz check passed\n" : "ok\n");
 
-    /* The short form shows the warnings only if there is more than a missing or lagging replica. */
+    /* Without `verbose`, the warnings are shown only if data is damaged or a disk is nearly full. */
     bool is_serious = cluster->slots_read_only > 0 || cluster->slots_full > 0 || cluster->slots_uncopyable > 0;
     if (is_verbose || is_serious)
         JTREE_EACH (warning, warnings)
@@ -204,14 +204,14 @@ static void reply_cannot_restart(struct request *req, const struct why *reason)
     reply_problem(req, ERR_CONFLICT, &why);
 }
 
-/* Polls until the main thread has checked whether this node could start again. Then checks the slots, or replies
- * with an error. */
+/* Waits for the restart check that begin_stop_check has asked the main thread for. If this node could start again, the
+ * request goes on to find out whether a slot needs the node. Otherwise it gets an error. */
 static void await_restart_check(struct request *req)
 {
     const struct restart_wait *wait = req->state;
     struct restart_check *check = &req->http->restart_check;
-    /* Requests for a check are numbered, and check->ended is the highest number that was served. Until it reaches this
-     * request's number, check->result is from an older check, and may be out of date. */
+    /* wait->number is this request's ticket, and check->ended is the last ticket that the main thread has served. Until
+     * it has served this ticket, check->result is that of an older check. */
     mutex_lock(&check->lock);
     bool has_ended = check->ended >= wait->number;
     struct why why = check->result;
@@ -219,7 +219,8 @@ static void await_restart_check(struct request *req)
 
     uint64_t now_ms = clock_mono_ms();
     if (has_ended && why.err == OK) {
-        /* The slots are checked last, because their state changes fastest. */
+        /* Ask whether each slot keeps its majority without this node. This comes last, because the answer is the first
+         * to go out of date. */
         slots_check_stop(req, readyz_when_safe);
     } else if (has_ended) {
         reply_cannot_restart(req, &why);
@@ -237,8 +238,7 @@ static void begin_stop_check(struct request *req)
     struct restart_wait *wait = req->state = arena_alloc(&req->arena, sizeof(*wait));
     wait->end_ms = clock_mono_ms() + RESTART_WAIT_MS;
 
-    /* Ask for a restart check by taking the next number. The main thread polls `asked`, and sets `ended` to the highest
-     * number that its check has served. */
+    /* Take a ticket for a restart check. The main thread sees that `asked` has grown, and runs the check. */
     struct restart_check *check = &req->http->restart_check;
     mutex_lock(&check->lock);
     wait->number = ++check->asked;
@@ -248,8 +248,10 @@ static void begin_stop_check(struct request *req)
 
 /* ---- the reply of readyz -------------------------------------------------------------------------- */
 
-/* Answers GET /readyz. With the parameter `maintenance` it runs twice: first to call begin_stop_check, and again,
- * with is_safe, if that has found the node safe to stop. */
+/* Answers GET /readyz: the node is ready if all checks pass that the client has not excluded.
+ *
+ * With ?maintenance=1, the node must also be safe to stop. The first call, with is_safe false, starts to find that out
+ * (begin_stop_check). If the node is safe to stop, this function is called again with is_safe true, and replies. */
 static void readyz_answer(struct request *req, bool is_safe)
 {
     struct why why = {.err = OK};
@@ -269,7 +271,8 @@ static void readyz_answer(struct request *req, bool is_safe)
 
     node_get_cluster(http_node(req->http), cluster);
     fill_checks(req, cluster, checks);
-    /* `maintenance` asks whether this node can be stopped. It can, even if its replicas are behind. */
+    /* The check `replicas` fails while this node's data is behind the leaders. That is no reason to keep the node
+     * running, so `maintenance` ignores it. */
     checks[NODE_READY_REPLICAS].is_excluded |= maintenance;
 
     const struct ready_check *failed = first_failed(checks);

@@ -72,10 +72,11 @@ static const struct provider *provider_of_id(struct bytes id, uint64_t *ret_numb
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
 
-/* Returns a job as JSON, without its items. Takes ownership of job->details. */
+/* Returns a job as JSON, without its items: first the members that all jobs have, and then those of its kind, which are
+ * in job->details. Frees job->details. */
 static json_t *summary_json(const struct job_view *job)
 {
-    uint64_t thousandths = job->done * 1000 / job->total; /* rounded down, so that 1 means finished */
+    uint64_t thousandths = job->done * 1000 / job->total; /* rounded down: an unfinished job never shows 1.000 */
     bool has_detail = job->detail != NULL && job->detail[0] != '\0';
     bool has_ended = job->state != NODE_JOB_QUEUED && job->state != NODE_JOB_RUNNING;
     bool is_cancellable = job->cancel == JOB_CANCEL_ALLOWED || (job->cancel == JOB_CANCEL_UNTIL_ENDED && !has_ended);
@@ -123,7 +124,7 @@ static json_t *item_json(const struct job_view *job, uint32_t *at)
                         {"bytes_after", is_family ? jtree_u64(item->after_bytes) : NULL}, {"nodes", nodes});
 }
 
-/* A consistency check can have 65,536 items, so they are written one by one and not as one tree. */
+/* A job can have 65,536 items. To save memory, they are written one by one and not built as one JSON tree. */
 void job_reply(struct request *req, const struct job_view *job)
 {
     json_t *json = summary_json(job);
@@ -175,7 +176,8 @@ void job_list_continue(struct request *req, struct job_list *list)
         buf_append_string(&req->out, "null");
     }
 
-    /* Say why jobs may be missing from the list, and which nodes did not report theirs. */
+    /* The list may be incomplete. "unknown" has the error text of a provider that could not get its jobs, and
+     * "unreachable" has the nodes that were needed for their jobs but gave no answer. */
     buf_append_string(&req->out, ",\"unknown\":");
     jtree_append_take(&req->out, jtree_nonempty(list->unknown));
     buf_append_string(&req->out, ",\"unreachable\":");
@@ -215,11 +217,16 @@ static enum err parse_list_query(struct request *req, struct job_list *list, str
     list->limit = (uint32_t)limit;
     list->scope = cursor_scope("jobs", (struct channel){0}, state); /* a cursor is valid only for the same `state` */
 
-    /* By default, begin above the highest sort key of a job, and ask only the first provider, that of deletes. */
+    /* The jobs are listed newest first, and a page has those that sort below list->below. The first page begins at the
+     * top; a cursor replaces this value. */
     list->below = (struct msg_job_place){UINT64_MAX, UINT64_MAX};
+
+    /* The providers before index list->end are asked. Every caller gets the delete jobs, whose provider is the
+     * first. */
     list->end = PROVIDER_DELETES + 1;
 
-    /* Only an admin sees the jobs of the other providers, and they are all on the first page. */
+    /* Without a cursor, this is the first page. There an admin also gets all jobs of the other providers, which are too
+     * few to need pages. */
     if (!query_find(&req->query, "cursor", &cursor_text)) {
         if (access_check_role(req, ROLE_ADMIN, /* why */ NULL) == OK)
             list->end = PROVIDERS;

@@ -35,7 +35,7 @@ static void await_full_backup_stored(struct request *req)
 }
 
 /* Checks that the cluster_id in the body is that of this cluster, so that the backup of another cluster does not
- * count. A node that its cluster rejects, or that has none, cannot check that. */
+ * count. */
 static enum err check_cluster_id(struct request *req, const struct jvalue *body, struct why *why)
 {
     struct bytes identity = BYTES_NONE;
@@ -46,6 +46,8 @@ static enum err check_cluster_id(struct request *req, const struct jvalue *body,
     if (identity.len == 0)
         return why_set(why, ERR_BAD_PARAMETER, "'cluster_id' is needed: the id of the cluster in the backup");
 
+    /* Only an accepted member can speak for the cluster. `rejection` says why this node is none, for example because it
+     * was removed. */
     node_get_cluster(http_node(req->http), cluster);
     if (cluster->rejection != OK)
         return why_set(why, cluster->rejection, "%s", err_sentence(cluster->rejection));
@@ -56,13 +58,15 @@ static enum err check_cluster_id(struct request *req, const struct jvalue *body,
     return OK;
 }
 
+/* Handles POST /v1/admin/backup:confirm: records the current time as that of the last backup. */
 void backup_confirm_run(struct request *req)
 {
     struct why why = {.err = OK};
     const struct jvalue *body = NULL;
     bool is_full = false;
 
-    /* Only a token that can get a backup may say that it has one, and that needs the role read in addition to admin. */
+    /* Only a client that may download a backup may confirm one. That takes the roles admin and read, and the route has
+     * checked only admin. */
     enum err err = access_check_role(req, ROLE_READ, &why);
     if (err == OK)
         err = json_fields_parse(req, &body, &why);
@@ -75,7 +79,8 @@ void backup_confirm_run(struct request *req)
         return;
     }
 
-    /* Keep the recorded time in req->number, and reply when it is on disk. */
+    /* node_record_backup returns the time that it records, but does not wait for the disk. The handlers below find that
+     * time in req->number, and reply when it is stored. */
     req->number = node_record_backup(http_node(req->http), is_full ? NODE_BACKUP_FULL : NODE_BACKUP_ANY);
     if (is_full)
         await_full_backup_stored(req);

@@ -79,9 +79,12 @@ static void on_batch_done(struct request *req)
 {
     struct balance *balance = req->state;
     for (uint32_t i = 0; i < req->calls_count; i++) {
-        /* The batch has the moves that were started last. */
+        /* This batch is the last calls_count of the moves started so far. `at` is the move's index in the plan. */
         uint32_t at = balance->started_count - req->calls_count + i;
         balance->results[at] = (struct result){req->calls[i].err, req->calls[i].why};
+
+        /* The reply says how many slots each node leads afterwards. The plan's numbers assume that all moves
+         * succeed. */
         if (req->calls[i].err != OK)
             uncount_failed_move(&balance->plan, &balance->plan.moves[at]);
     }
@@ -111,6 +114,8 @@ static void start_batch(struct request *req)
     request_wait_calls(req, calls, count, on_batch_done);
 }
 
+/* Handles POST /v1/admin/leaders:balance: plans the moves, and starts the first batch. A dry run only shows the
+ * plan. */
 void leaders_balance_run(struct request *req)
 {
     struct why why = {.err = OK};

@@ -150,6 +150,8 @@ static void write_certificates(struct request *req, const char *prefix, uint64_t
         buf_printf(&req->out, "%s%s{use=\"peers\"} %" PRIu64 "\n", prefix, name, peers_expiry_s);
 }
 
+/* Handles GET /metrics. It normally runs on the event loop, so that it answers even while a slow disk blocks all
+ * disk-read threads. */
 void metrics_run(struct request *req)
 {
     const char *prefix = req->http->options.metrics_prefix;
@@ -161,8 +163,8 @@ void metrics_run(struct request *req)
     buf_printf(out, "%sbuild_info{version=\"%s\"} 1\n", prefix, LETHE_VERSION);
     write_node_metrics(out, prefix, metrics);
 
-    /* This function first runs on the event loop, so that it answers even if a slow disk blocks all disk-read threads.
-     * If the metrics of the slots need the disk, discard the output, and run it again on such a thread. */
+    /* metrics_write_slots returns false if it needs a value from the disk, for which the event loop must not wait. Then
+     * start over: with is_long set, request_yield runs this function again on a disk-read thread. */
     if (!metrics_write_slots(req, prefix)) {
         buf_clear(out);
         req->is_long = true;

@@ -78,8 +78,8 @@ static struct pending *find_or_add_pending(struct sums *sums, node_id node)
     return pending;
 }
 
-/* Adds the deletes of this slot that the replica has not applied yet to the total of its node. It reads them from
- * this node's delete log, unless the replica is up to date or that log is empty. */
+/* For the metrics deletes_pending*: counts the deletes that one replica of a slot has not applied yet, and adds them to
+ * the total of the replica's node. This node leads the slot, and finds the deletes in its own delete log. */
 static void add_pending_deletes(struct node *node, const struct node_slot *slot, const struct node_replica *replica,
                                 struct sums *sums)
 {
@@ -87,7 +87,8 @@ static void add_pending_deletes(struct node *node, const struct node_slot *slot,
     if (pending == NULL || replica->applied_index >= slot->applied_index)
         return;
 
-    /* Without the slot's counts, a delete_log_count of 0 does not mean that the log is empty. */
+    /* An empty delete log has nothing to count. But delete_log_count is also 0 if it could not be read from the store
+     * (has_counts is false). The node's total is then unknown. */
     pending->is_unknown |= !slot->has_counts;
     if (slot->delete_log_count == 0)
         return;
@@ -100,6 +101,7 @@ static void add_pending_deletes(struct node *node, const struct node_slot *slot,
     enum err err = node_count_deletes(node, slot->slot, replica->applied_index, max, sums->may_wait, &count, &oldest_ms,
                                       /* why */ NULL);
     if (err != OK) {
+        /* ERR_WOULD_WAIT: the records are only on disk. metrics_write_slots may then retry on another thread. */
         sums->is_incomplete |= err == ERR_WOULD_WAIT;
         pending->is_unknown = true; /* the metrics of this replica are left out */
         return;
@@ -130,7 +132,7 @@ static void add_led_slot(struct request *req, const struct node_slot *slot, stru
     struct node *node = http_node(req->http);
     uint32_t voters_count = 0, live_voters_count = 0;
     sums->led++;
-    sums->undecided += slot->undecided;
+    sums->undecided += slot->undecided; /* its replicas differ, and no majority of them is equal */
 
     for (uint32_t i = 0; i < slot->replicas_count; i++) {
         const struct node_replica *replica = &slot->replicas[i];
@@ -140,12 +142,13 @@ static void add_led_slot(struct request *req, const struct node_slot *slot, stru
         if (replica->node == node_self(node))
             continue;
         sums->states[replica->state]++;
-        sums->checked[replica->checked]++;
+        sums->checked[replica->checked]++; /* by the result of the last comparison of the replicas */
         sums->lagging += is_lagging(node, replica);
         add_pending_deletes(node, slot, replica, sums);
     }
-    /* A slot is at risk if a voter is down, and one more would cost it the majority. Slots with one or two voters
-     * can never lose any, and are not counted. */
+
+    /* A slot is at risk if a voter is down, and one more failure would leave it without a majority. A slot with one or
+     * two voters tolerates no failure by design, so it is not counted. */
     uint32_t majority = voters_count / 2 + 1;
     if (voters_count > 2 && live_voters_count < voters_count && live_voters_count <= majority)
         sums->at_risk++;
@@ -219,6 +222,7 @@ static void write_node_gauges(struct request *req, const char *prefix, struct su
     }
 }
 
+/* Writes the gauges that count slots. */
 static void write_slot_totals(struct buf *out, const char *prefix, const struct sums *sums, uint32_t slots_count)
 {
     write_gauge(out, prefix, "slots", "Slots in the cluster.", slots_count);
@@ -247,9 +251,11 @@ static void write_slot_gauge(struct buf *out, const char *prefix, const struct s
     metrics_head(out, prefix, gauge->name, "gauge", gauge->help);
 
     for (uint32_t i = 0; i < slots_count; i++) {
+        /* Skip a slot that has no replica here, or whose value could not be read from the store. */
         if (!all[i].holds || (gauge->needs_counts && !all[i].has_counts))
             continue;
 
+        /* The gauge shows the field of struct node_slot that lies at gauge->offset. */
         uint64_t value;
         memcpy(&value, (const char *)&all[i] + gauge->offset, sizeof(value));
         buf_printf(out, "%s%s{slot=\"%u\"} %" PRIu64 "\n", prefix, gauge->name, i, value);
@@ -284,10 +290,12 @@ bool metrics_write_slots(struct request *req, const char *prefix)
     struct sums *sums = arena_zero(&req->arena, sizeof(*sums));
     sums->may_wait = req->is_long; /* is_long: this runs on a thread that may wait for the disk */
 
-    /* Copy all slots, and add them up. The event loop must not wait for a value that is only on disk. So return false
-     * then, and the caller tries again on a thread that may wait. While the disk is slow, that could hold up all
-     * metrics, so the value is left out instead. */
+    /* On the event loop, a value that is only on disk cannot be read. Normally this function then returns false, to be
+     * retried on a disk-read thread. But if the disk is slow, a retry would delay the whole reply, so the value is left
+     * out instead. */
     bool may_retry = !req->is_long && !metrics_is_disk_slow(req);
+
+    /* Copy the state of each slot into `all`, and add it to the sums. */
     for (uint32_t i = 0; i < slots_count; i++) {
         memset(&all[i], 0, sizeof(all[i]));
         all[i].slot = i;
@@ -295,6 +303,8 @@ bool metrics_write_slots(struct request *req, const char *prefix)
         if (!is_found)
             all[i].replicas_count = 0;
         add_slot(req, &all[i], sums);
+
+        /* Retry if the slot's delete records or its counts could not be read. */
         if (may_retry && (sums->is_incomplete || !all[i].has_counts))
             return false;
     }

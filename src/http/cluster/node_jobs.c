@@ -201,6 +201,8 @@ void compaction_run(struct request *req)
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
         err = json_fields_name(body, "family", &family, &why);
+
+    /* If the body names another node, jobs_begin_elsewhere forwards the request to it, and takes care of the reply. */
     if (err == OK && jobs_begin_elsewhere(req, body, NODE_JOB_ASK_COMPACT, family, &err, &why))
         return;
 

@@ -60,6 +60,7 @@ static const char *describe_down_node(struct request *req, const struct node_ope
     if (down == NULL)
         return NULL;
 
+    /* If connections with the node are refused for a known reason, give that reason. Otherwise give its address. */
     bool is_refused = down->refusal[0] != '\0';
     char text[sizeof(down->refusal) + 128];
     snprintf(text, sizeof(text), "no connection to node %" PRIu64 "%s: %s%s", down->id,
@@ -76,7 +77,8 @@ static struct job_view view_of(struct request *req, const struct node_operation 
     bool has_member = operation->what != NODE_MEMBER_PLAN;
     bool is_done = operation->state == NODE_OPERATION_DONE;
 
-    /* Begin with the view of an operation that has ended. A value of NULL omits its JSON member. */
+    /* An operation is done, cancelled or running. This view is complete for the first two; a running operation
+     * overwrites the state and the progress below. In JTREE_OBJECT, a value of NULL omits its member. */
     struct job_view view = {
         .id = node_operations_id(req, operation->revision),
         .kind = kind_of(operation),
@@ -157,13 +159,14 @@ static const struct node_operation *operation_at(const struct node_placement *pl
     return &placement->earlier[placement->earlier_count - 1 - at];
 }
 
-/* Runs when req->call has returned the placement. Replies with the operation whose revision is req->number. */
+/* Shows one job, after req->call has fetched the placement. req->number is the revision from the job's id, and selects
+ * the operation. */
 static void reply_with_operation(struct request *req)
 {
     struct node_placement *placement = node_operations_take(req);
     const struct node_operation *operation;
     if (placement == NULL)
-        return;
+        return; /* the call has failed, and node_operations_take has replied */
 
     for (uint32_t i = 0; (operation = operation_at(placement, i)) != NULL; i++)
         if (operation->revision == req->number)

@@ -59,7 +59,8 @@ static json_t *placement_json(const struct node_placement *placement, const char
         {"settled_slot_count", jtree_u64(placement->settled)}, {"nodes", nodes}, {"moves", moves});
 }
 
-/* Replies with the placement that req->call has returned. A 202 also points to the job, if that is still running. */
+/* Replies with the placement that req->call has returned. The status is 202 if the request has started a change. While
+ * that change runs, the header Location names its job, so that the client can follow it. */
 static void reply_with_placement(struct request *req, int status)
 {
     struct node_placement *placement = node_operations_take(req);
@@ -143,7 +144,8 @@ void nodes_add_run(struct request *req)
         send_change(req, &change);
 }
 
-/* Parses and starts a change other than adding a node. req->number is the id of the node that it concerns. */
+/* Parses and starts any change except adding a node. req->number is the id of the node to drain, undrain or remove. For
+ * a change of the whole cluster, the caller puts this node's id there as a placeholder. */
 static void parse_and_send_change(struct request *req, enum node_member_what what)
 {
     struct node_member_change change = {.what = what, .id = (node_id)req->number};
@@ -152,6 +154,8 @@ static void parse_and_send_change(struct request *req, enum node_member_what wha
     uint64_t replica_count = 0;
 
     enum err err = json_fields_parse(req, &body, &why);
+
+    /* NODE_MEMBER_PLAN assigns the slots to the nodes again, optionally with a new number of replicas for each slot. */
     if (err == OK && what == NODE_MEMBER_PLAN)
         err = json_fields_number(body, "replica_count", 1, RAFT_MEMBERS_MAX, &replica_count, /* ret_has */ NULL, &why);
     change.replica_count = (uint8_t)replica_count;

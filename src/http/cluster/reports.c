@@ -88,7 +88,9 @@ void reports_collect(struct request *req, reports_handler *next, void *arg)
             continue;
 
         jobs_prepare_ask(req, &calls[calls_count], peer->id, NODE_JOB_ASK_REPORT, BYTES_NONE);
-        /* Replace the request's deadline, which earlier calls may have used up. */
+
+        /* By default a call ends at the request's deadline, which may be near. Give the node the full time to
+         * answer. */
         calls[calls_count++].deadline_ms = clock_mono_ms() + REPORTS_WAIT_MS;
     }
 

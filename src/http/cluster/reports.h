@@ -27,8 +27,10 @@ struct reports {
 
 typedef void reports_handler(struct request *req, const struct reports *reports);
 
-/* Asks all other members at once, and runs next after at most REPORTS_WAIT_MS. Does not ask members that are known to
- * be down. Never fails. Uses req->state. Return from the handler after this call. */
+/* Collects a report from each node of the cluster, and passes them to `next`, with `arg` in reports->arg. A node that
+ * is known to be down, or does not answer within REPORTS_WAIT_MS, gets a `failure` in place of its report.
+ *
+ * Overwrites req->state. The calling handler must return after this call, because `next` continues the request. */
 void reports_collect(struct request *req, reports_handler *next, void *arg);
 /* Returns the value of `unreachable` for a reply: each member without a report, and the reason. */
 json_t *reports_unreachable_json(const struct reports *reports);

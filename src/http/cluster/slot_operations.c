@@ -89,6 +89,8 @@ static void on_batch_done(struct request *req)
                 (struct fault){.slot = call->slot, .err = call->err, .why = call->why};
             continue;
         }
+
+        /* call->admin is the slot's result. Write it as the next item of the reply. */
         assert(call->admin != NULL);
         operation->write(&req->out, call->slot, call->admin);
         free(call->admin);
@@ -244,6 +246,7 @@ void config_run(struct request *req)
     }
     mutex_unlock(&req->http->config_lock);
 
+    /* The program that starts the HTTP server need not give it the configuration. lethed does. */
     if (json_array_size(values) == 0) {
         json_decref(values);
         struct why why;

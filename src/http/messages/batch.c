@@ -193,8 +193,9 @@ static void assign_part(struct batch_request *batch, struct message_input *item,
     uint32_t table_index = find_table_index(batch, item->channel);
     uint16_t index = batch->part_table[table_index];
 
-    /* Normally a message joins its channel's newest part. But expected_last_seq applies to a whole part. So outside an
-     * atomic batch, such a message gets a part of its own, and fails alone. */
+    /* `index` is the newest part of the message's channel, and normally the message joins it. But if an
+     * expected_last_seq is not met, its whole part fails. So a message with that condition gets a new part, which is
+     * closed to later messages. An atomic batch needs no such split, because it fails as a whole anyway. */
     bool stands_alone = item->has_expected_last_seq && !batch->is_atomic;
     bool is_new = index == NO_INDEX || batch->parts[index].is_closed || stands_alone;
     if (is_new) {
@@ -213,6 +214,8 @@ static void assign_part(struct batch_request *batch, struct message_input *item,
     item->part = index;
     batch->parts[index].messages_count++;
     group->messages_count++;
+
+    /* Estimate the size of the command, for check_command_sizes. */
     group->bytes += fields_len(message_fields(&item->message)) + HTTP_MESSAGE_OVERHEAD_BYTES;
     if (is_new)
         group->bytes += item->channel.id.len + HTTP_MESSAGE_OVERHEAD_BYTES;
@@ -234,8 +237,8 @@ static void group_items(struct request *req, struct batch_request *batch)
         if (batch->items[i].err == OK)
             assign_part(batch, &batch->items[i], groups_by_slot);
 
-    /* A command lists its parts in the order of their creation. So a part begins after the messages of its group's
-     * earlier parts, which placed_counts adds up. */
+    /* A command has the messages of its first part, then those of its second part, and so on. Compute where each part
+     * begins. placed_counts has, for each group, the number of messages in its parts so far. */
     uint32_t *placed_counts = arena_zero(&req->arena, batch->groups_count * sizeof(*placed_counts));
     for (uint32_t i = 0; i < batch->parts_count; i++) {
         struct part *part = &batch->parts[i];
@@ -252,7 +255,8 @@ static void group_items(struct request *req, struct batch_request *batch)
         struct part *part = &batch->parts[item->part];
         item->index = part->first_index + part->filled_count;
 
-        /* Few messages bring their own timestamp or seq. The first that does creates the array for the whole part. */
+        /* An "original" is the timestamp, seq or import position that the client has given for a message. Few messages
+         * have one, so part->originals, which is parallel to part->messages, is allocated only when needed. */
         if (message_input_has_original(item) && part->originals == NULL)
             part->originals = arena_zero(&req->arena, part->messages_count * sizeof(*part->originals));
         if (part->originals != NULL)
@@ -296,16 +300,18 @@ static struct blob *encode_group(struct request *req, const struct batch_request
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
-/* Returns the outcome of one message. Sets *ret_result if its command was applied. Otherwise sets *ret_why, which
- * describes an error. */
+/* Returns OK or the error of one message. If its slot has applied the command, *ret_result gets the slot's result for
+ * the message. Otherwise *ret_result is unchanged, and *ret_why gets the text of the error, if there is one. */
 static enum err outcome_of(const struct batch_request *batch, const struct message_input *item,
                            const struct msg_append_result **ret_result, const struct why **ret_why)
 {
+    /* The message was never sent. */
     if (item->err != OK || batch->is_dry_run) {
         *ret_why = item->why;
         return item->err;
     }
 
+    /* The message was sent. If its command has failed as a whole, the message has that error. */
     const struct slot_group *group = &batch->groups[batch->parts[item->part].slot_group];
     const struct node_call *call = group->call;
     if (call->err != OK) {
@@ -313,6 +319,7 @@ static enum err outcome_of(const struct batch_request *batch, const struct messa
         return call->err;
     }
 
+    /* The command was applied, and has a result for each message. */
     uint32_t at = item->index;
     assert(at < call->result->appends_count);
     *ret_result = &call->result->appends[at];
@@ -395,14 +402,16 @@ static void refuse_whole(struct request *req, enum err err, const struct why *wh
     reply_problem_end(req);
 }
 
-/* Refuses the whole batch because its message number `index` was refused, with `result`, when the command was
- * applied. */
+/* Replies with an error for a whole atomic batch, because the slot has refused the message at `index`. `result` is the
+ * slot's result for that message. */
 static void refuse_by_result(struct request *req, const struct msg_append_result *result, uint32_t index)
 {
     struct why why;
     const struct batch_request *batch = req->state;
     message_input_explain(&batch->items[index], result, /* in_batch */ true, &why);
-    /* That text blames expected_last_seq. Replace it if the client gave its condition as If-Match. */
+
+    /* A client can require a last seq with expected_last_seq or with the header If-Match. The text in `why` speaks of
+     * expected_last_seq, so replace it if the client has used the header. */
     if (result->err == ERR_SEQ_MISMATCH && batch->if_match.kind == ETAG_EXACT)
         etag_mismatch(result->last_seq, &why);
 
@@ -432,15 +441,16 @@ static bool refuse_if_any_failed(struct request *req, const struct batch_request
     return false;
 }
 
-/* If all calls failed, replies with one of their errors and returns true. Clients and proxies can handle that status
- * better than a 200 in which every message has failed. An error of unknown outcome is preferred, because it tells
- * the client that messages may have been stored. */
+/* If the commands of all slots have failed, replies with one of their errors and returns true. Clients and proxies
+ * handle an error status better than a 200 in which every message has failed. */
 static bool refuse_if_all_calls_failed(struct request *req)
 {
     const struct node_call *worst = NULL;
     for (uint32_t i = 0; i < req->calls_count; i++) {
         if (req->calls[i].err == OK)
             return false;
+
+        /* Prefer an error that leaves the outcome unknown: the client must learn that messages may have been stored. */
         if (worst == NULL || err_kind(req->calls[i].err) == ERR_KIND_UNKNOWN)
             worst = &req->calls[i];
     }
@@ -467,10 +477,13 @@ static void set_etag(struct request *req, const struct batch_request *batch)
 static void reply_after_commands(struct request *req)
 {
     struct batch_request *batch = req->state;
-    /* Each slot has its own log, so the reply can name an applied log index only for a single slot. */
+
+    /* The header Lethe-Applied-Index is a position in one slot's log, so a batch for several slots does not get it. */
     if (req->calls_count == 1)
         reply_set_applied(req, req->calls[0].applied_index);
 
+    /* The reply is a single error if all commands have failed, or any message of an atomic batch. Otherwise it lists
+     * the result of each message. */
     bool is_refused = refuse_if_all_calls_failed(req);
     if (!is_refused && batch->is_atomic)
         is_refused = refuse_if_any_failed(req, batch);
@@ -495,6 +508,8 @@ static bool check_atomic(struct request *req, const struct batch_request *batch)
             return false;
         }
 
+        /* An atomic command cannot carry imported messages. It also has only one part, so a message after the first
+         * cannot start a new part with expected_last_seq. */
         bool is_import = command_original_is_import(&item->original);
         bool has_late_condition = i > 0 && item->has_expected_last_seq;
         if (is_import || has_late_condition) {
@@ -532,8 +547,9 @@ static void fail_imports_after_invalid(struct request *req, struct batch_request
     }
 }
 
-/* For a dry run, fails the messages whose timestamps a real run would refuse in an empty channel: out of order, or
- * in the future. Imports are skipped, because their rules depend on what is stored. */
+/* Checks the timestamps in a dry run, and fails each message that is in the future, or older than the batch's previous
+ * message in the same channel. A dry run reads no channel, so it cannot compare with stored messages. For the same
+ * reason it skips imported messages, whose rules depend on what is stored. */
 static void fail_bad_timestamps(struct request *req, struct batch_request *batch)
 {
     uint64_t now_ms = node_time_ms(http_node(req->http));
@@ -551,7 +567,8 @@ static void fail_bad_timestamps(struct request *req, struct batch_request *batch
             continue;
         }
 
-        /* Describe the error with the result that a real run would have. Its timestamp_ms is the violated bound. */
+        /* To get the same error text as a real run, build the result that the slot would return. Its timestamp_ms is
+         * the earliest or the latest time that is allowed. */
         struct msg_append_result result = {.err = ERR_TIMESTAMP_TOO_EARLY, .timestamp_ms = *last_ms};
         if (time_ms > now_ms)
             result = (struct msg_append_result){.err = ERR_TIMESTAMP_IN_FUTURE, .timestamp_ms = now_ms};
@@ -608,7 +625,8 @@ static void send_commands(struct request *req, struct batch_request *batch)
     request_wait_calls(req, calls, batch->groups_count, reply_after_commands);
 }
 
-/* Handles a batch. with_channel: each message names its channel. Otherwise the path names it. */
+/* Handles a request with a batch: parses and checks all messages, groups them by slot, and sends a command to each
+ * slot. with_channel: each message names its channel. Otherwise the path names it. */
 static void start_batch(struct request *req, bool with_channel)
 {
     struct why why = {.err = OK};
@@ -633,6 +651,7 @@ static void start_batch(struct request *req, bool with_channel)
     if (is_atomic && !check_atomic(req, batch))
         return;
 
+    /* An import must not advance past an invalid message. A dry run stores nothing, so it cannot do that. */
     if (!is_dry_run)
         fail_imports_after_invalid(req, batch);
     group_items(req, batch);

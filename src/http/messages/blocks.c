@@ -41,9 +41,11 @@ static int compare_names(const void *a, const void *b)
     return bytes_compare(*(const struct bytes *)a, *(const struct bytes *)b);
 }
 
-/* Merges the users of one slot into the page. Slots differ only while a block begins or ends, so most add nothing. */
+/* Merges the blocked users that one slot has returned into the page. The page keeps the first page->limit names of all
+ * slots so far, sorted and without duplicates. */
 static void add_users(struct request *req, struct blocked_users *page, const struct msg_blocks *found)
 {
+    /* Append the names that the page lacks, and sort again. Usually all slots have the same names. */
     uint32_t sorted_count = page->count;
     for (uint32_t i = 0; i < MIN(found->count, page->limit); i++)
         if (bsearch(&found->users[i], page->users, sorted_count, sizeof(*page->users), compare_names) == NULL)
@@ -51,7 +53,7 @@ static void add_users(struct request *req, struct blocked_users *page, const str
     if (page->count > sorted_count)
         qsort(page->users, page->count, sizeof(*page->users), compare_names);
 
-    /* Cut the array back to one page. */
+    /* Another page follows if the slot has more names than it has returned, or if names are cut off here. */
     bool slot_has_more = found->more && page->count > 0;
     if (slot_has_more || page->count > page->limit)
         page->more = true;
@@ -107,7 +109,7 @@ static enum err read_page_parameters(struct request *req, struct blocked_users *
     return err;
 }
 
-/* Handles GET /v1/blocks. */
+/* Handles GET /v1/blocks: lists one page of the blocked users, sorted by name. */
 void blocks_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -118,7 +120,7 @@ void blocks_run(struct request *req)
         return;
     }
 
-    /* add_users appends up to a page of a slot's users before it cuts the array back to one page. */
+    /* Make room for two pages: add_users first appends a slot's users, and only then drops those that do not fit. */
     page->users = arena_alloc(&req->arena, 2 * page->limit * sizeof(*page->users));
 
     /* The scan would end early if items_left reached 0. Nothing decreases it here, so every slot is visited. */

@@ -28,9 +28,8 @@
 #include "http/messages/retention_limits.h"
 #include "http/request/slot_scan.h"
 
-/* Writes a channel as JSON. leader is the node that leads its slot. Retention limits are included only in lists
- * (is_listed). The reply for a single channel has an ETag that does not change when the limits do, so a cached copy
- * would show old limits. */
+/* Writes a channel as JSON. leader is the node that leads its slot. is_listed: the channel is an item of a list, and
+ * not the whole reply. */
 static void write_channel(const struct request *req, struct buf *out, const struct msg_channel *channel, node_id leader,
                           bool is_listed)
 {
@@ -52,6 +51,7 @@ static void write_channel(const struct request *req, struct buf *out, const stru
     if (channel->hold.len > 0)
         held_write_name(req, out, channel->hold);
 
+    /* If messages were imported from another system, say how far the import has come. */
     if (channel->import_position.count != 0) {
         jwrite_key(out, "import_position");
         buf_put_u8(out, '{');
@@ -60,6 +60,8 @@ static void write_channel(const struct request *req, struct buf *out, const stru
         buf_put_u8(out, '}');
     }
 
+    /* Only a list shows the retention limits. The reply for a single channel can be cached by its ETag, which does not
+     * change with the limits, so a client could keep seeing old ones. */
     const struct retention limits = {.max_age_ms = channel->retention_max_age_ms,
                                      .max_messages = channel->retention_max_messages,
                                      .max_bytes = channel->retention_max_bytes};
@@ -80,13 +82,14 @@ static void reply_channel(struct request *req)
     if (!read_options_channel(req, &channel))
         return;
 
-    channel.channel = req->channel; /* also for a channel that does not exist yet */
+    /* Take the name and the slot from the request, so that they are set even if the channel does not exist yet. */
+    channel.channel = req->channel;
     channel.slot = req->slot;
 
     etag_set_channel(req, &channel);
 
-    /* Reply 304 if the client has this ETag. A held channel always gets the body: it can name the hold, and the ETag
-     * stays the same if another hold takes its place. */
+    /* reply_is_unchanged replies with 304 if the client already has this ETag. Skip that for a held channel: the body
+     * can have the name of the hold, and that name can change while the ETag stays the same. */
     if (channel.hold.len == 0 && reply_is_unchanged(req))
         return;
 
@@ -220,8 +223,8 @@ static void add_candidate(struct request *req, struct channels_state *state, str
     state->bytes += item.json.len;
 }
 
-/* Sorts the candidates, and frees those that do not fit on the page. The first of these becomes the bound. The
- * candidates are in the request's scratch arena, and scan.items_left is the size of the page. */
+/* Reduces the candidates (state->items) to one page: sorts them, and keeps the first ones, up to the client's limit
+ * (scan.items_left) or the maximum size of a reply. The first candidate that does not fit becomes the bound. */
 static void trim_candidates(struct request *req, struct channels_state *state)
 {
     struct arena old_arena = *request_scratch(req);
@@ -234,7 +237,8 @@ static void trim_candidates(struct request *req, struct channels_state *state)
     while (sorted_count > 0 && is_past_horizon(state, &sorted[sorted_count - 1].rank))
         sorted_count--;
 
-    /* An arena cannot free single items. So copy those that fit into a new arena, and free the old one. */
+    /* The candidates are in the request's scratch arena, which cannot free single items. So start a new arena and an
+     * empty list, add the candidates that fit again, and free the old arena. */
     arena_init(request_scratch(req));
     state->items = NULL;
     state->bytes = state->count = state->capacity = 0;
@@ -299,7 +303,8 @@ static bool should_trim(const struct channels_state *state)
     return state->count > page_limit + page_limit / 4 || state->bytes > HTTP_REPLY_MAX_BYTES + HTTP_REPLY_MAX_BYTES / 4;
 }
 
-/* Adds one piece of scan.slot to the candidates, and sets scan->more if more of that slot must be read. */
+/* Adds the channels that the current slot has returned (`found`) to the candidates. Then decides whether the scan reads
+ * another piece of this slot (scan->more), or goes on to the next slot. */
 static void take_piece(struct request *req, struct channels_state *state, const struct msg_channels *found)
 {
     struct slot_scan *scan = &state->scan;
@@ -309,13 +314,14 @@ static void take_piece(struct request *req, struct channels_state *state, const 
     if (should_trim(state))
         trim_candidates(req, state);
 
-    /* In a list by name, the rest of the slot sorts after `last`. So it is not needed if `last` is beyond the page. */
+    /* Normally a slot is read to its end. But a slot returns its channels by name. So in a list by name, if the last
+     * channel of this piece is already beyond the page, the rest of the slot is too. */
     scan->more = found->more && last.channel.id.len > 0;
     if (scan->more && !state->is_by_time && is_beyond_page(state, &last))
         scan->more = false;
 
-    /* With include_empty=false, empty channels are read but do not fill the page. So that many of them cannot make the
-     * request long, the page ends at `last`, and the next page continues there. */
+    /* With include_empty=false, a slot could return any number of empty channels without filling the page. To keep the
+     * request short, give up after empty_skipped_max of them. The last channel read becomes the horizon. */
     if (scan->more && !state->is_by_time && state->empty_skipped_count >= state->empty_skipped_max) {
         copy_rank(&state->horizon, last);
         scan->more = false;
@@ -366,9 +372,9 @@ static void send_page(struct request *req, struct channels_state *state)
         next.name = last->channel.id;
     }
 
-    /* The page ends at the bound (it is full) or at the horizon (too many empty channels), whichever comes first. In
-     * the second case the next page begins at the horizon, or it would read the same empty channels again. With
-     * neither, this is the last page. */
+    /* The page is full if a channel before the horizon did not fit (the bound). If the page is not full but there is a
+     * horizon, reading has stopped in a long run of empty channels. The next page then begins after the horizon, so
+     * that it does not read the same empty channels again. */
     bool is_full = has_rank(&state->bound) && !is_past_horizon(state, &state->bound.rank);
     if (!is_full && has_rank(&state->horizon)) {
         next.numbers[CURSOR_TYPE] = state->horizon.rank.channel.type;
@@ -377,7 +383,7 @@ static void send_page(struct request *req, struct channels_state *state)
 
     state->scan.more = is_full || has_rank(&state->horizon);
     slot_scan_reply(req, &state->scan, &next);
-    arena_done(request_scratch(req));
+    arena_done(request_scratch(req)); /* frees the candidates */
 }
 
 /* Writes a channel of the page, and adds the member `first_message` with the message that `call` has read. The
@@ -491,13 +497,14 @@ static enum err read_cursor(struct request *req, struct channels_state *state, s
 
     state->after = (struct rank){state->is_by_time ? cursor.numbers[CURSOR_TIME] : 0,
                                  {(uint8_t)cursor.numbers[CURSOR_TYPE], cursor.name}};
+
+    /* A client can forge a cursor that cursor_parse accepts, so the channel in it must be checked. */
     if (channel_check(state->after.channel, /* why */ NULL) != OK)
-        return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged"); /* a client can forge the CRC */
+        return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
     return OK;
 }
 
-/* Reads `order` and `include_empty`. There is no index by time or of non-empty channels, so order=recent and
- * include_empty=false need a prefix, which limits what a page reads. */
+/* Reads the parameters `order` and `include_empty`. */
 static enum err read_order(struct request *req, struct channels_state *state, struct why *why)
 {
     struct bytes order;
@@ -512,11 +519,13 @@ static enum err read_order(struct request *req, struct channels_state *state, st
     if (err != OK)
         return err;
 
+    /* Channels are indexed only by name. To sort them by time, or to find those that are not empty, one page may have
+     * to read them all. So the client must narrow the list with a prefix. */
     bool may_read_all_channels = state->is_by_time || !state->includes_empty;
     if (may_read_all_channels && state->prefix.len == 0)
         return why_set(why, ERR_BAD_PARAMETER, "'%s' needs a 'channel_prefix'",
                        state->is_by_time ? "order=recent" : "include_empty=false");
-    state->scan.is_unbounded = may_read_all_channels;
+    state->scan.is_unbounded = may_read_all_channels; /* restarts the timeout after each piece */
     return OK;
 }
 
@@ -564,8 +573,9 @@ static enum err read_list_parameters(struct request *req, struct channels_state 
     scan->end_slot = is_one_slot ? (uint32_t)slot + 1 : slots;
     set_slot_limits(state);
 
-    /* The scope includes the order, prefix, type and slot, so that a cursor of another list is refused. The type and
-     * the slot count from 1 here, because 0 stands for "any". */
+    /* A cursor must be refused in a list with another order, prefix, type or slot, so the scope depends on all four.
+     * The order and the prefix are hashed. The type and the slot are added like two digits of a number in base
+     * SCOPE_TYPE_STEP. Each digit is 0 for "any", and otherwise the value plus 1. */
     const char *list = state->is_by_time ? "recent channels" : "channels";
     state->scope = cursor_scope(list, (struct channel){0, BYTES_NONE}, state->prefix);
     state->scope += (uint64_t)(state->type + 1) * SCOPE_TYPE_STEP;

@@ -103,8 +103,9 @@ static void ask_for_lags(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
 {
     struct consumers_request *state = (struct consumers_request *)scan;
 
-    /* state->progress is a table with a column for each consumer, and a row for each of the consecutive slots that are
-     * read at the same time. Later slots use the rows again. */
+    /* The query points to an array with an element for each consumer, which must last until the slot has answered. Up
+     * to HTTP_LIST_SLOTS_AT_ONCE consecutive slots are asked at a time. So state->progress has that many arrays (rows),
+     * and the slots use them in turn. */
     uint32_t row = slot % HTTP_LIST_SLOTS_AT_ONCE;
     struct consumer_progress *progress = &state->progress[row * state->count];
     (void)limit;
@@ -130,6 +131,7 @@ static enum err take_lags(struct request *req, struct slot_scan *scan, struct wh
         err = why_set(why, ERR_BAD_PARAMETER, "'cursor' lies in the future: it must be one that the feed has sent");
 
     for (uint32_t i = 0; err == OK && i < state->count; i++) {
+        /* A delete that is older than the consumer has waited only since the consumer was created. */
         uint64_t since_ms = consumer_pending_since(state->shown[i], answer.lags.since_ms[i]);
         bool is_earliest = state->pending_since_ms[i] == 0 || since_ms < state->pending_since_ms[i];
         if (since_ms != 0 && is_earliest)
@@ -235,6 +237,7 @@ static void reply_consumer(struct request *req)
     reply_send(req, 200, MEDIA_JSON);
 }
 
+/* Replies to GET /v1/consumers, after the lags were read. */
 static void reply_list(struct request *req)
 {
     const struct consumers_request *state = req->state;
@@ -242,7 +245,7 @@ static void reply_list(struct request *req)
     for (uint32_t i = 0; i < state->count; i++) {
         jwrite_comma(&req->out);
         write_summary(req, state->shown[i], state->pending_since_ms[i]);
-        buf_put_u8(&req->out, '}');
+        buf_put_u8(&req->out, '}'); /* write_summary leaves the object open */
     }
     buf_append_string(&req->out, "]}");
     reply_send(req, 200, MEDIA_JSON);
@@ -284,7 +287,7 @@ void consumer_get_run(struct request *req)
 }
 
 /* ---- changes ---------------------------------------------------------------------------------- */
-/* Returns the error that the client gets for an outcome, or OK. */
+/* Translates the outcome of creating, confirming or removing a consumer into the error for the client, or OK. */
 static enum err error_of(const struct request *req, enum consumer_outcome outcome, struct why *why)
 {
     int len = (int)req->name.len;
@@ -365,17 +368,19 @@ static void send_command(struct request *req)
     request_wait_calls(req, &req->call, 1, reply_after_command);
 }
 
-/* Returns whether the cursor of a PUT is ahead of the stored cursor in some slot. */
+/* Returns whether the cursor of a PUT is ahead of the stored cursor in some slot. If not, it need not be stored. */
 static bool is_cursor_ahead(const struct consumers_request *state, const struct consumer *stored)
 {
     const struct consumer *stated = &state->command.stated;
     for (uint32_t slot = 0; slot < stated->slots_count; slot++) {
         uint64_t confirmed_index = consumer_confirmed(stored, state->cluster, slot);
 
-        /* Storing a cursor appends an entry to slot 0's log: storing index 100 may add entry 101. The reader then sends
-         * 101, storing that would add 102, and so on without end. So slot 0 records its latest run of entries that
-         * changed only consumers, from run_after + 1 to run_last. They contain no deletes, so a stored cursor that has
-         * reached the run counts as being at its end. */
+        /* Slot 0 is special, because storing a cursor adds an entry to its log. A reader that confirms index 100 adds
+         * entry 101, then confirms 101 and adds 102, and so on without end.
+         *
+         * To break this loop, slot 0 reports its latest run of consecutive entries that changed only consumers:
+         * run_after + 1 to run_last. The run has no deletes to confirm. So a consumer that has confirmed everything
+         * before the run counts as having confirmed the run too. */
         bool has_confirmed_any = confirmed_index > 0;
         bool has_reached_run = slot == 0 && has_confirmed_any && confirmed_index >= state->all.run_after;
         if (has_reached_run)
@@ -405,16 +410,17 @@ static bool choose_action(struct consumers_request *state, const struct consumer
         return true;
     }
 
-    /* Restoring a backup gives the cluster a new id, and makes all stored cursors invalid. Such a consumer is created
-     * again, but only by a request that brings a new cursor. */
+    /* The cluster ids differ if a backup was restored since the consumer was stored. Its stored cursor is then invalid.
+     * A PUT with a cursor creates the consumer again; a PUT without one changes nothing. */
     if (stored->stated.cluster != state->cluster) {
         bool has_cursor = state->command.stated.slots_count > 0;
         state->command.action = CONSUMER_CREATE;
         return has_cursor;
     }
 
-    /* since_index is the log index of the consumer's creation. With it, the command has no effect on a consumer that is
-     * removed and created again in the meantime. */
+    /* The normal case: the consumer exists, and confirms a cursor. Before the command is applied, someone could remove
+     * the consumer and create another with the same name. So the command identifies it by the log index of its creation
+     * (since_index). */
     state->command.action = CONSUMER_CONFIRM;
     state->command.since_index = stored->since_index;
     return is_cursor_ahead(state, &stored->stated);
@@ -430,17 +436,17 @@ static bool is_right_feed(const struct consumers_request *state, const struct co
     return state->origin == FEED_FROM_START || state->origin == FEED_FROM_NOW;
 }
 
-/* Continues a PUT after the consumers were read: refuses it, replies at once if it would change nothing, or sends
- * its command. */
+/* Continues a PUT after the consumers were read. A PUT creates a consumer, or stores a newer cursor for one. */
 static void continue_put(struct request *req)
 {
     struct consumers_request *state = req->state;
     const struct consumer *stated = &state->command.stated;
-    const struct consumer_state *stored = NULL; /* from `all`: the name is taken even if the caller cannot see it */
+    const struct consumer_state *stored = NULL; /* NULL: the consumer is new */
     struct why why = {.err = OK};
     if (!take_consumers(req, state))
         return;
 
+    /* Search all consumers, because a name is taken even if the caller may not see its consumer. */
     for (uint32_t i = 0; i < state->all.count; i++)
         if (bytes_is_equal(state->all.items[i].stated.name, req->name))
             stored = &state->all.items[i];
@@ -452,10 +458,11 @@ static void continue_put(struct request *req)
         return;
     }
 
-    /* A new cursor is stored only if it passes two checks. Its feed must have begun at the right place, or the reader
-     * may have missed deletes. And it must not be ahead of any slot's log, or it would confirm future deletes. If this
-     * node has applied the logs that far, it is not. Otherwise read_lags asks the slots, and refuses the PUT if it
-     * is. */
+    /* There are four cases, in this order:
+     * - The PUT would change nothing. Reply as to a GET.
+     * - The cursor is from a feed that began elsewhere than it should, and may have skipped deletes. Refuse it.
+     * - This node has applied all logs up to the cursor, so the cursor cannot confirm future deletes. Store it.
+     * - The cursor is ahead of this node. read_lags asks each slot, and refuses a cursor that is ahead of its log. */
     bool would_change = choose_action(state, stored);
     if (!would_change)
         read_lags(req, state, reply_consumer);
@@ -545,7 +552,8 @@ static void continue_delete(struct request *req)
     if (!take_consumers(req, state) || reply_if_missing(req, state))
         return;
 
-    /* consumer_check_same compares the filter and the owner. A DELETE names no filter, so give it the stored one. */
+    /* shown[0] is the consumer that the path names. Only its owner must match, but consumer_check_same also compares
+     * the filter. So copy the stored filter into the command first. */
     const struct consumer *stored = &state->shown[0]->stated;
     state->command.stated.channel_type = stored->channel_type;
     state->command.stated.channel_prefix = stored->channel_prefix;

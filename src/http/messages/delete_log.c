@@ -139,8 +139,8 @@ static void reply_status(struct request *req, const struct status_state *state)
     reply_send(req, 200, MEDIA_JSON);
 }
 
-/* Replies that there is no certificate of erasure yet, and names the nodes that have not purged the delete, as in
- * "node 2 (node_down), node 3 (iterator)". */
+/* Refuses a request for a certificate, because the proof does not have the purge yet. The error names each node that
+ * has not purged the delete, with its reason: "the purge waits for node 2 (node_down), node 3 (not purged yet)". */
 static void refuse_certificate(struct request *req, const struct status_state *state)
 {
     struct buf nodes = BUF_INIT;
@@ -175,12 +175,13 @@ static bool must_wait(const struct status_state *state)
 
 static void read_record(struct request *req);
 
-/* Ends a round: begins the next one after a pause, or replies. */
+/* Ends a round. If the delete has not reached the state that the client waits for, and there is time left, the next
+ * round begins after a pause. Otherwise replies with what the client has asked for: the status or the certificate. */
 static void reply_or_wait(struct request *req)
 {
     struct status_state *state = req->state;
     uint64_t now_ms = clock_mono_ms();
-    state->has_asked_replicas = false;
+    state->has_asked_replicas = false; /* the next round asks them again */
 
     /* Each pause is 1.5 times as long as the last. */
     state->pause_ms = MIN(MAX(state->pause_ms * 3 / 2, FIRST_PAUSE_MS), LONGEST_PAUSE_MS);
@@ -208,8 +209,8 @@ static bool are_answers_ahead_of_proof(const struct status_state *state)
     return are_purged || (are_applied && !state->proof.is_applied);
 }
 
-/* Runs when the replicas have said how far they have applied and purged. Reads the proof again if it is out of date;
- * otherwise ends the round. */
+/* Runs when the slot's leader has asked the replicas how far they have applied and purged. Keeps their answers for the
+ * reply, and normally ends the round. */
 static void take_replica_answers(struct request *req)
 {
     struct status_state *state = req->state;
@@ -220,18 +221,21 @@ static void take_replica_answers(struct request *req)
     node_call_free_result(&req->call);
     state->has_asked_replicas = true;
 
-    /* If the answers prove something new, the slot's leader has added that to the proof before it ended the call. */
+    /* If the leader finds that all replicas have applied or purged the delete, it records that in the proof before it
+     * answers. state->proof was read earlier and is then out of date, so read the record and the proof again. */
     if (are_answers_ahead_of_proof(state))
         read_record(req);
     else
         reply_or_wait(req);
 }
 
-/* Runs when the consumers were read from slot 0. Notes which of them have confirmed the delete. Then asks the
- * replicas for their state, unless the proof makes that needless or this round has already asked them. */
+/* The second step of a round. Runs when slot 0, which stores the consumers, has returned them. Notes which of them have
+ * confirmed the delete, and goes on to ask the replicas. */
 static void take_consumers(struct request *req)
 {
     struct status_state *state = req->state;
+
+    /* A consumer that reads the delete's channel has confirmed the delete if it has reached log_index in this slot. */
     const struct confirmable deletes = {.selection = selection_of_record(state->record.channel, state->record.trace),
                                         .indexes = &state->log_index,
                                         .first_slot = req->slot,
@@ -239,6 +243,8 @@ static void take_consumers(struct request *req)
     enum err err = confirmations_take(req, &deletes, &state->confirmations, /* why */ NULL);
     (void)err; /* if slot 0 could not be read, the reply says that the consumers are unknown */
 
+    /* The replicas have nothing to add if the proof says that all have purged the delete. They have already answered if
+     * take_replica_answers has sent this round back to read a newer proof. */
     if (state->proof.is_purged || state->has_asked_replicas) {
         reply_or_wait(req);
     } else {
@@ -313,8 +319,10 @@ static enum err read_wait(struct request *req, struct status_state *state, struc
     return confirmations_read_wait(req, /* needs_wait_for */ true, &state->until_ms, why);
 }
 
-/* Starts a request for the status of a delete or, with is_certificate, for its certificate. A certificate exists
- * only after the purge, so that is the state for which its `wait` waits. */
+/* Starts a request for the status of a delete or, with is_certificate, for its certificate.
+ *
+ * The parameter `wait` says how long the client is willing to wait. For a status, `wait_for` names the state to wait
+ * for. A request for a certificate always waits for the purge, because there is no certificate before it. */
 static void start_status(struct request *req, bool is_certificate)
 {
     struct why why = {.err = OK};
@@ -368,8 +376,8 @@ static void write_record(struct buf *out, const struct msg_delete_record *record
     jwrite_member_u64(out, "channel_type", record->channel.type);
     jwrite_member_string(out, "channel_id", record->channel.id);
 
-    /* An empty channel can be "forgotten": removed together with its name. Its records then have no id, and identify it
-     * by its number. `forgets` marks the last of them. */
+    /* An empty channel can be "forgotten": it is removed, and its name is erased even from its delete records. They
+     * identify the channel by a number instead. `forgets` is true in the record that has removed the channel. */
     if (record->channel.id.len == 0) {
         jwrite_member_u64(out, "channel_number", record->trace.number);
         jwrite_member_bool(out, "forgets", record->trace.is_last);
@@ -412,9 +420,10 @@ static void write_csv_text(struct buf *out, struct bytes text)
     buf_put_u8(out, '"');
 }
 
+/* Writes the first line of a list in CSV: the names of the columns. */
 static void write_csv_header(struct buf *out)
 {
-    struct fields given = delete_origin_given(NULL); /* operator and reason; only their names are needed */
+    struct fields given = delete_origin_given(NULL); /* describes the columns "operator" and "reason" */
     buf_append_string(out, "delete_id,channel_type,channel_id,ranges,deleted_count,deleted_at,log_index");
     for (uint32_t i = 0; i < given.count; i++)
         buf_printf(out, ",%s", given.table[i].name);
@@ -482,8 +491,8 @@ static enum err take_records(struct request *req, struct slot_scan *scan, struct
 
     struct msg_deletes found = answer.deletes;
 
-    /* Queries to other nodes are sent for several slots at once, each with all the room that the page had then. Earlier
-     * slots may have used some of it since. Leave the records that no longer fit for the next page. */
+    /* The slot may have returned more records than fit: several slots are asked at once, and the earlier ones have
+     * filled part of the page since. Leave the extra records for the next page. */
     if (found.count > scan->items_left) {
         found.count = (uint32_t)scan->items_left;
         found.more = true;
@@ -525,8 +534,10 @@ static void finish_list(struct request *req)
 static enum err read_filters(struct request *req, struct list_state *state, struct why *why)
 {
     struct msg_deletes_query *query = &state->query;
-    /* Expiries and edits also write delete records. The list leaves out these "automatic" records by default. With a
-     * filter by operator or reason it includes them, or else operator=retention would find nothing. */
+
+    /* The server also writes delete records when messages expire or are edited. By default the list leaves out these
+     * "automatic" records. But a client that filters by operator or reason gets them, so that it can find the expiries
+     * with operator=retention. */
     bool includes_automatic = query_has(&req->query, "operator") || query_has(&req->query, "reason");
     enum err err = slot_scan_parse(req, &state->scan, why);
     if (err == OK)

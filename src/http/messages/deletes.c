@@ -138,8 +138,8 @@ enum err deletes_read_before(const struct request *req, struct bytes text, uint6
                        "'before' must be an RFC 3339 time, milliseconds since 1970, or a duration "
                        "before now like -1h");
 
-    /* A duration counts back from the time that a majority of the nodes confirms, so that one wrong clock deletes
-     * nothing early. times_parse has counted it back from now_ms, so compute it again. */
+    /* times_parse has subtracted a duration such as -1h from now_ms. If that clock is ahead, too many messages would be
+     * deleted. So recover the duration, and subtract it from the time that a majority of the nodes confirms. */
     bool is_duration = text.data[0] == '-';
     if (is_duration) {
         uint64_t trusted_ms = node_ago_ms(node, /* age_ms */ 0); /* the confirmed "now"; 0: there is none */
@@ -177,8 +177,12 @@ static bool has_member(const struct jvalue *body, const char *name)
     return jvalue_find(body, name) != NULL;
 }
 
-/* Reads which messages the body selects. It must use exactly one form. But `keep` and `before` may come with
- * `ranges`: that is a "plan", the ranges that an earlier dry run has found, and these are then deleted. */
+/* Reads which messages the body selects. It must use exactly one form: `start_seq` with `end_seq`, `ranges`, `seqs`,
+ * `keep` or `before`.
+ *
+ * There is one exception. After a dry run with `keep` or `before`, a client can repeat the request and add the `ranges`
+ * that the dry run has found. These ranges are the "plan". Exactly they are deleted, even if the channel has
+ * changed. */
 static enum err read_form(struct request *req, const struct jvalue *body, struct delete_state *state, struct why *why)
 {
     bool is_one_range = has_member(body, "start_seq") || has_member(body, "end_seq");
@@ -203,8 +207,8 @@ static enum err read_form(struct request *req, const struct jvalue *body, struct
     if (has_member(body, "seqs"))
         return read_seq_list(req, jvalue_find(body, "seqs"), /* are_ranges */ false, state, why);
 
-    /* What remains is `keep` or `before`. Read a plan first, because read_seq_list also sets request.form, which the
-     * code below must overwrite. */
+    /* The form is `keep` or `before`. The plan is read first, because read_seq_list sets request.form as for a plain
+     * list of ranges. The code after it then sets the right form. */
     if (state->request.has_plan) {
         enum err err = read_seq_list(req, jvalue_find(body, "ranges"), /* are_ranges */ true, state, why);
         if (err != OK)
@@ -290,11 +294,13 @@ static void reply_unfinished(struct request *req, const struct delete_state *sta
 {
     struct why why;
 
-    /* ERR_KIND_REFUSED: the last part was certainly not applied, so only earlier parts were. */
+    /* req->call is the part that has failed. If it was refused, it has deleted nothing, but earlier parts have. After
+     * any other error, it may or may not have been applied. */
     why_set(&why, req->call.err, "%s; to try again, delete the 'ranges' of this reply",
             err_kind(req->call.err) == ERR_KIND_REFUSED ? "a part of the messages is deleted"
                                                         : "the messages may or may not be deleted");
-    /* ERR_KIND_BROKEN is an internal error. It is logged, and the log needs the original cause. */
+
+    /* An internal error keeps its original text instead, because reply_problem_begin writes that text to the log. */
     bool is_broken = err_kind(req->call.err) == ERR_KIND_BROKEN;
 
     reply_problem_begin(req, req->call.err, is_broken ? &req->call.why : &why);
@@ -326,7 +332,7 @@ static void reply_refusal(struct request *req, enum err err, struct why *why, co
     reply_problem_end(req);
 }
 
-/* Runs when all parts were applied, or one has failed. req->call is the command of the last part. */
+/* Replies to a delete when all its parts were applied, or one has failed. req->call is the part that was sent last. */
 static void reply_after_commands(struct request *req)
 {
     const struct delete_state *state = req->state;
@@ -334,6 +340,8 @@ static void reply_after_commands(struct request *req)
     enum err_kind kind = err_kind(req->call.err);
     reply_set_applied(req, req->call.applied_index);
 
+    /* Messages may be deleted despite an error: the failed part may have been applied after all, as after a timeout or
+     * an internal error (ERR_KIND_BROKEN), or earlier parts were. The client must then learn what remains. */
     bool is_outcome_unknown = kind == ERR_KIND_UNKNOWN || kind == ERR_KIND_BROKEN;
     bool is_partly_applied = req->call.err != OK && state->parts.count > 0;
     if (is_outcome_unknown || is_partly_applied) {
@@ -344,9 +352,10 @@ static void reply_after_commands(struct request *req)
     if (reply_calls_error(req))
         return;
     assert(result != NULL);
-    /* The command was applied, but the channel may have refused the delete, or had nothing to delete. If no delete
-     * record was written (`logged`), the reply's body has no log index. The header Lethe-Applied-Index then gets that
-     * of the command, so that the client knows which state the reply describes. */
+
+    /* A command writes no delete record (`logged` is false) if the channel has refused it, or had nothing to delete.
+     * The body of the reply then has no log index. Put the command's index in the header Lethe-Applied-Index, so that
+     * the client still knows which state the reply describes. */
     if (!result->deleted.logged)
         reply_set_applied(req, result->log_index);
 
@@ -387,8 +396,8 @@ static void refuse_beyond_last(struct request *req)
     reply_refusal(req, ERR_END_BEYOND_LAST, &(struct why){.err = OK}, &(struct msg_delete_result){.last_seq = 0});
 }
 
-/* Continues after the read that has resolved the request into ranges: refuses the delete, replies if there is
- * nothing to send, or sends it. */
+/* Runs when the preview of a delete was read. Normally sends the preview's ranges to the slot. Replies at once if the
+ * delete is refused, is a dry run, or has nothing to do. */
 static void delete_resolved(struct request *req)
 {
     struct delete_state *state = req->state;
@@ -405,16 +414,17 @@ static void delete_resolved(struct request *req)
         err = preview->err;
     reply_set_applied(req, answer.applied_index);
 
-    /* Some of the requested messages may be gone already. An undo of the earlier delete would bring them back, although
-     * this client wants them deleted too. The demand prevents that, but only a command can record it. So with a demand
-     * (last_seq is not 0), a command is sent even if nothing is left to delete. */
+    /* Suppose that this client deletes seqs 1 to 10, and an earlier delete has already removed them. An undo of the
+     * earlier delete must not bring them back. So this request's demand must be recorded, and that takes a command even
+     * if nothing is left to delete. demand.last_seq is 0 if there is no demand. */
     bool has_preview = err == OK || err == ERR_END_BEYOND_LAST;
     bool has_demand = has_preview && !state->dry_run && preview->demand.last_seq != 0;
     if (has_demand)
         state->parts.origin.demand = preview->demand;
 
-    /* A forgotten channel has no seqs, so any range is refused as beyond its last one. But an undo could bring its
-     * messages back too. So send a command with only the demand, and refuse afterwards. */
+    /* This error comes with a demand if the channel was forgotten. The channel has no seqs now, so every range ends
+     * beyond its last seq, but an undo could bring its messages back. So first send a command that only records the
+     * demand. refuse_beyond_last then replies with the error. */
     if (err == ERR_END_BEYOND_LAST && has_demand) {
         delete_parts_send(req, &state->parts, refuse_beyond_last);
         return;
@@ -447,7 +457,8 @@ static bool needs_read(const struct delete_state *state)
     return delete_parts_is_long(&state->request) || state->dry_run || state->if_match.kind != ETAG_NONE;
 }
 
-/* Starts a delete that has been parsed into state. If parsing has failed with err, replies with that. */
+/* Starts a delete after a route has parsed it into `state`. err and why are the result of that parsing, so that all
+ * routes report their errors here. */
 static void start_delete(struct request *req, struct delete_state *state, enum err err, struct why *why)
 {
     if (err == OK)
@@ -458,13 +469,15 @@ static void start_delete(struct request *req, struct delete_state *state, enum e
     }
 
     if (!needs_read(state)) {
-        state->parts.is_unchecked = true; /* the command itself compares the ranges with the last seq */
+        /* No preview has compared the ranges with the last seq. The slot does that when it applies the command. */
+        state->parts.is_unchecked = true;
         send_ranges(req, state, state->request.ranges, state->request.ranges_count);
         return;
     }
 
+    /* Read the preview first. Each request_ask adds a query to that read; If-Match also needs the channel's state. */
     state->request.channel = req->channel;
-    req->is_long = delete_parts_is_long(&state->request); /* the preview may wait for the disk */
+    req->is_long = delete_parts_is_long(&state->request); /* if so, continue on a disk-read thread */
     request_ask(req, MSG_QUERY_PREVIEW)->preview = state->request;
     if (state->if_match.kind != ETAG_NONE)
         request_ask(req, MSG_QUERY_CHANNEL);
