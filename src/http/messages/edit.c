@@ -25,12 +25,12 @@
 
 struct edit_state {
     struct command command;
-    bool has_version; /* false: only If-Match names the version to replace */
+    bool has_expected_version; /* false: only If-Match names the version to replace */
     uint64_t message_id;
 };
 
-/* Parses a JSON body: the new payload into item, and the version and origin into edit. An error in the payload is
- * stored in item, and the function then returns OK. */
+/* Parses the JSON body of an edit. Stores the new payload in item, the expected version and the origin in edit, and
+ * "erase" in *ret_erases. The caller must check item->err too: an invalid payload is reported only there. */
 static enum err read_json_body(struct request *req, struct message_input *item, struct command_edit *edit,
                                bool *ret_erases, struct why *why)
 {
@@ -55,7 +55,8 @@ static enum err read_json_body(struct request *req, struct message_input *item, 
     return json_fields_number(body, "expected_version", 1, MESSAGE_VERSION_MAX - 1, &edit->expected_version, NULL, why);
 }
 
-/* Builds state->command from the body and the query. */
+/* Builds the edit's command, state->command, from the request. A request has one of two forms. Either the body is JSON,
+ * with the new payload and the parameters. Or the body is the raw payload, and the parameters are in the query. */
 static enum err read_command(struct request *req, struct edit_state *state, struct why *why)
 {
     struct command *command = &state->command;
@@ -67,7 +68,9 @@ static enum err read_command(struct request *req, struct edit_state *state, stru
         err = read_json_body(req, &item, edit, &erases, why);
     else if (message_input_read_raw(req, &item) == OK)
         err = query_number(&req->query, "expected_version", 1, MESSAGE_VERSION_MAX - 1, &edit->expected_version, why);
-    if (item.err != OK) { /* an invalid payload is reported in item */
+
+    /* In both forms, item.err reports an invalid payload, and err any other mistake. */
+    if (item.err != OK) {
         *why = *item.why;
         return item.err;
     }
@@ -76,14 +79,15 @@ static enum err read_command(struct request *req, struct edit_state *state, stru
 
     /* An edit must name the version that it replaces, so that a late retry cannot bring a replaced payload back. */
     bool has_etag = req->headers.if_match != NULL && strcmp(req->headers.if_match, "*") != 0;
-    state->has_version = edit->expected_version != 0;
-    if (!state->has_version && !has_etag)
+    state->has_expected_version = edit->expected_version != 0;
+    if (!state->has_expected_version && !has_etag)
         return why_set(
             why, ERR_BAD_PARAMETER,
             "'expected_version' is missing: it is 1 if the message was never edited. Or send the ETag of the "
             "message as 'If-Match'");
 
-    /* With only If-Match, 1 is a placeholder. check_and_send_edit sets the real version. */
+    /* If the client sent only If-Match, the version is still 0, which command_check would refuse. Use 1 until
+     * check_and_send_edit knows the real version. */
     edit->expected_version = MAX(edit->expected_version, 1);
 
     /* With a raw body, erase, operator and reason are in the query. With JSON, the query has none of them, and these
@@ -155,7 +159,7 @@ static void reply_after_command(struct request *req)
     if (reply_calls_error(req))
         return;
 
-    /* The name of a hold that has refused the command is in result->deleted, also for an edit. */
+    /* Deletes and edits share one field for the name of the legal hold that refused them: result->deleted.hold. */
     if (result->edited.err == ERR_HELD)
         held_problem(req, result->deleted.hold, "the message was not edited");
     else if (result->edited.err != OK)
@@ -185,12 +189,14 @@ static void check_and_send_edit(struct request *req)
     uint64_t version = message_version(&answer.message.body);
     bool etag_matches = etag_matches_message(req, &answer.message);
 
-    /* Without expected_version, If-Match names the version to replace. An ETag that does not match may come from a
-     * retry of the last edit, which replaced version - 1. */
-    if (!state->has_version)
+    /* The command needs a version number, even if the client sent only If-Match. If the ETag matches, the client means
+     * the current version. If not, the client may be retrying an edit that has succeeded and so changed the ETag.
+     * Assume the previous version then; is_retry checks this below. */
+    if (!state->has_expected_version)
         edit->expected_version = etag_matches ? version : version - 1;
 
-    /* Two edits can succeed: the one that replaces the current version, and a retry of the one that made it. */
+    /* Normally an edit must replace the current version. A retry of the last edit is accepted too, and is answered as a
+     * duplicate. It names the previous version, and brings the payload that the message already has. */
     bool is_retry = version > 1 && version == edit->expected_version + 1 &&
                     bytes_is_equal(answer.message.body.payload, edit->payload);
     bool replaces_current = etag_matches && version == edit->expected_version && version < MESSAGE_VERSION_MAX;
@@ -204,6 +210,8 @@ static void check_and_send_edit(struct request *req)
     request_wait_calls(req, &req->call, 1, reply_after_command);
 }
 
+/* Handles an edit in three steps. This one parses the request and reads the current message. check_and_send_edit and
+ * reply_after_command follow. */
 void edit_run(struct request *req)
 {
     struct why why = {.err = OK};

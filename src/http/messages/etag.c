@@ -101,13 +101,14 @@ enum err etag_read(const struct request *req, struct etag *ret, struct why *why)
         return OK;
     }
 
-    /* Parse "<last_seq>-<delete_version>" leniently, then format the numbers again and compare. */
+    /* A channel's ETag is "<last_seq>-<delete_version>" in hex, with the suffix -h if the channel is held. To validate
+     * the text, format an ETag from the parsed values: the two must be equal. */
     if (text[0] == '"') {
         ret->last_seq = strtoull(text + 1, &end, 16);
         ret->delete_version = *end == '-' ? strtoull(end + 1, &end, 16) : 0;
         bool is_held = *end == '-';
         format_channel_etag(tag, sizeof(tag), ret->last_seq, ret->delete_version, is_held);
-        if (strcmp(tag, text) == 0) /* accept only the exact form that this file writes */
+        if (strcmp(tag, text) == 0)
             ret->kind = ETAG_EXACT;
     }
     if (ret->kind != ETAG_EXACT)

@@ -30,7 +30,10 @@ void etag_set_message(struct request *req, const struct msg_message *message, bo
 /* Returns whether If-Match allows an edit of this version of the message. It does if it is absent, "*", the
  * message's ETag, or, for a message that was never edited, the ETag that its send returned. */
 bool etag_matches_message(const struct request *req, const struct msg_message *message);
-/* Adds If-Match to the conditions of a send. Errors: ERR_BAD_PARAMETER  it contradicts expected_last_seq */
+/* Makes a send conditional on its If-Match header, parsed as etag. Sets the preconditions in `part`, the part of the
+ * command that has the channel's new messages.
+ *
+ * Errors: ERR_BAD_PARAMETER if the client also gave expected_last_seq, and the ETag has another last seq */
 MUST_USE enum err etag_add_condition(const struct etag *etag, struct command_part *part, struct why *why);
 /* Reads If-Match. Errors: ERR_BAD_PARAMETER  it is not a single ETag of a channel, nor "*" */
 MUST_USE enum err etag_read(const struct request *req, struct etag *ret, struct why *why);

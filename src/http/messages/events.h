@@ -13,8 +13,8 @@ enum { EVENTS_ALIVE_MS = 15000 }; /* a stream sends an event at least this often
 void events_start(struct request *req, request_stream_more *more, void *state);
 /* Writes the reconnection delay for a browser's EventSource. Call it before the first event. */
 void events_write_retry(struct request *req);
-/* Begins an event in req->out, and returns that buffer for the data: one JSON object. id: needs no escapes; may be
- * empty. */
+/* Writes the start of an event to req->out, and returns that buffer. The caller appends one JSON object as the event's
+ * data, and calls event_end. id is written without escaping; if it is empty, the event has no id. */
 struct buf *event_begin(struct request *req, const char *name, struct bytes id);
 
 /* Ends the event that event_begin has begun. */

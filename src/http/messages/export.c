@@ -128,7 +128,7 @@ static void begin_stream(struct request *req)
     enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     struct msg_channel channel = answer.channel;
     if (err == OK)
-        err = request_become_reader(req, &why);
+        err = request_become_reader(req, &why); /* fails if too many streams are open */
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -139,7 +139,8 @@ static void begin_stream(struct request *req)
     if (export->end_seq == 0 || export->end_seq > channel.last_seq)
         export->end_seq = channel.last_seq;
 
-    /* An empty range has no pages. With 0, the stream sends only the totals. */
+    /* The range is empty if it starts after the channel's last message. Setting 0 tells write_next_part that no page is
+     * left, so that it sends only the totals. */
     if (export->next_seq_to_send > export->end_seq)
         export->next_seq_to_send = 0;
 
@@ -150,12 +151,17 @@ static void begin_stream(struct request *req)
     request_stream(req, MEDIA_NDJSON, write_next_part, export);
 }
 
+/* Handles an export: parses the range, and reads the channel's state to learn its last seq. begin_stream follows. */
 void export_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct export *export = req->state = arena_zero(&req->arena, sizeof(*export));
     export->next_seq_to_send = 1;
+
+    /* This only sets the query. read_options_start, below, starts the read. */
     request_ask(req, MSG_QUERY_CHANNEL);
+
+    /* Without start_seq, the export begins at 1. Without end_seq, that field stays 0, which means "to the end". */
     enum err err = read_options_parse(req, &export->options, &why);
     if (err == OK)
         err = query_number(&req->query, "start_seq", 1, HTTP_MAX_INTEGER, &export->next_seq_to_send, &why);

@@ -102,8 +102,8 @@ static void write_delete(struct buf *out, uint32_t slot, const struct feed_event
     jwrite_member_known(out, "deleted_at", event->number != 0, event->deleted_at_ms);
 }
 
-/* Writes the member of a `forget` event: the channels that were removed together with their names, as ranges of
- * channel numbers. */
+/* Writes "channel_numbers" for a `forget` event, which tells the client to drop whole channels. The names of these
+ * channels are no longer stored, so the event uses the numbers that came with their messages. */
 static void write_channel_numbers(struct buf *out, const struct range *ranges, uint32_t count)
 {
     jwrite_key(out, "channel_numbers");
@@ -124,6 +124,8 @@ static void write_event(struct request *req, uint32_t slot, const struct feed_ev
     static const char *const names[] = {
         [FEED_MESSAGE] = "message", [FEED_DELETE] = "delete", [FEED_EDIT] = "edit", [FEED_FORGET] = "forget"};
     struct buf *out = event_begin(req, names[event->kind], /* id */ BYTES_NONE);
+
+    /* Open the JSON object. For a message or an edit, it is the message's usual object with more members. */
     if (event->kind == FEED_MESSAGE || event->kind == FEED_EDIT) {
         payload_write_message(out, event->message);
         out->len--; /* drops the closing brace, so that more members can follow */
@@ -132,6 +134,8 @@ static void write_event(struct request *req, uint32_t slot, const struct feed_ev
     } else {
         buf_put_u8(out, '{');
     }
+
+    /* Add the members of the other two kinds. `forget` tells the client to drop whole channels. */
     if (event->kind == FEED_DELETE)
         write_delete(out, slot, event);
     else if (event->kind == FEED_FORGET)
@@ -239,7 +243,8 @@ static enum err read_batch(struct request *req, const struct node_call *call, st
     if (err != OK)
         return err;
 
-    /* The answer may come from another node, and its scan goes into the cursor. So check the slot that it names. */
+    /* The caller will store the batch's scan position in the cursor. Do not trust it blindly, since it may come from
+     * another node: it must be in the slot that was read. */
     const struct feed_scan *scan = &answer.feed.next.scan;
     if (scan->phase != FEED_NO_SCAN && scan->slot != call->slot)
         return why_set(why, ERR_BAD_FORMAT, "the answer for slot %u is of another slot", call->slot);
@@ -259,14 +264,16 @@ static void advance_past_batch(struct feed *feed, const struct node_call *call, 
     struct lane *lane = &feed->lanes[call->slot];
     uint64_t now_ms = clock_mono_ms();
 
-    /* A cursor event has the cursor and the flag `caught_up`. Note if either may have changed. */
+    /* The client needs a new cursor event if the cursor moves. That event also tells it whether all slots have caught
+     * up, which can change if this slot is or was behind. */
     bool has_progress = batch->next.index != feed->cursor.slots[call->slot].index || batch->count > 0;
     bool is_or_was_behind = batch->more || lane->is_behind;
     if (has_progress || is_or_was_behind)
         feed->has_cursor_news = true;
     feed_cursor_set(&feed->cursor, call->slot, &batch->next);
 
-    /* The cursor has no channel names, so the stream keeps the name at which a scan continues. */
+    /* If a scan is under way, remember the type and id of the channel at which it continues. The cursor has only that
+     * channel's number, and knowing the name saves the next query some work. */
     if (batch->next.scan.phase != FEED_NO_SCAN) {
         feed->scan_type = batch->next.at.type;
         feed->scan_id_len = batch->next.at.id.len;
@@ -274,8 +281,8 @@ static void advance_past_batch(struct feed *feed, const struct node_call *call, 
             memcpy(feed->scan_id, batch->next.at.id.data, feed->scan_id_len);
     }
 
-    /* A slot without more events pauses, so that its next batch gathers several. call->answer is set only if another
-     * node did the read. */
+    /* Start the lane afresh, which also clears its failures. A slot that has caught up pauses briefly, so that new
+     * events are collected into one batch. call->answer is set only if another node did the read. */
     *lane = (struct lane){.sent_id = batch->next.sent_id,
                           .paused_until_ms = batch->more ? 0 : now_ms + GATHER_MS,
                           .periodic_read_ms = now_ms + CHECK_EVERY_MS,
@@ -340,8 +347,8 @@ static void end_round(struct feed *feed)
     feed->calls_count = feed->turns_taken = 0;
 }
 
-/* Writes the next part of the stream, with at most one batch from each slot of the round. Ends the round when it has
- * no time or no events left. */
+/* Writes events of the current round, whose READs have ended, to req->out. One call writes at most one batch from each
+ * slot, so a round can take several calls. Ends the round when ROUND_MS have passed or no slot has more to send. */
 static enum err continue_round(struct request *req, struct feed *feed, struct why *why)
 {
     enum err err = OK;
@@ -349,9 +356,8 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
         feed->round_end_ms = clock_mono_ms() + ROUND_MS;
     bool has_time = feed->turns_taken == 0 || clock_mono_ms() < feed->round_end_ms;
 
-    /* The turns cycle through the round's slots, and continue from one part to the next. With 3 slots, turns 0 to 2
-     * write the first batch of each. Turn 3 is the first slot's again, which uses it only if it has more events that
-     * can be read without a new READ. */
+    /* Go round-robin through the slots, starting where the previous call stopped. On its first turn, a slot always
+     * writes a batch. On later turns it is skipped, unless it has more events in this node's store. */
     for (uint32_t i = 0; i < feed->calls_count; i++, feed->turns_taken++) {
         if (!has_time || err != OK || req->out.len >= PART_BYTES)
             break;
@@ -370,8 +376,9 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
     for (uint32_t i = 0; i < feed->calls_count; i++)
         has_more |= can_read_again(feed, &feed->calls[i]);
 
-    /* A batch from another node must not wait for the next part: its messages could be deleted meanwhile, and would
-     * still be sent. Ending the round drops it, and the next round reads that slot again. */
+    /* A local batch is fetched at its turn, so it is always fresh. But a batch from another node arrived with the READ.
+     * If it were kept for the next call, it could send messages that were deleted meanwhile. So end the round, which
+     * drops the batch. The next round reads its slot again. */
     bool must_drop_batch = has_unsent_remote_answer(feed);
     if (err != OK || !has_time || !has_more || must_drop_batch)
         end_round(feed);
@@ -428,14 +435,18 @@ static void begin_round(struct request *req, struct feed *feed, uint64_t now_ms)
         struct lane *lane = &feed->lanes[slot];
         if (!should_read(req, feed, slot, may_scan, now_ms))
             continue;
-        if (lane->failures > 0 && node_lacks_leader(http_node(req->http), slot)) { /* a READ would only wait */
+
+        /* A slot that has failed and has no leader would hold up the round until its READ times out. Try it later. */
+        if (lane->failures > 0 && node_lacks_leader(http_node(req->http), slot)) {
             lane->paused_until_ms = now_ms + LEADERLESS_MS;
             continue;
         }
 
+        /* A slot that needs a scan gets here only if the cursor has room for one. It takes that room, so the remaining
+         * slots of this round cannot begin a scan. */
         add_read(req, feed, slot, BATCH_ITEMS, /* may_scan */ lane->needs_scan);
         if (lane->needs_scan)
-            may_scan = false; /* only one scan at a time */
+            may_scan = false;
         feed->next_slot = (slot + 1) % slots_count;
     }
 }
@@ -446,8 +457,8 @@ static uint64_t cursor_due_ms(const struct feed *feed)
     return feed->cursor_written_ms + (feed->has_cursor_news ? CURSOR_EVERY_MS : EVENTS_ALIVE_MS);
 }
 
-/* Waits until a slot changes or a timer is due. A paused slot is not watched; the stream wakes up when the pause
- * ends. */
+/* Puts the stream to sleep when no slot can be read now. It wakes up when a watched slot changes, or at the earliest of
+ * these times: a cursor event is due, a slot's pause ends, or a slot's periodic read is due. */
 static void wait_for_changes(struct request *req, struct feed *feed, uint64_t now_ms)
 {
     uint64_t wake_ms = cursor_due_ms(feed);
@@ -461,13 +472,13 @@ static void wait_for_changes(struct request *req, struct feed *feed, uint64_t no
             continue;
         }
 
-        /* Even an idle slot is read from time to time. That read can be overdue while the slot waits for its scan, so
-         * sleep at least GATHER_MS, or the stream would spin. */
+        /* The periodic read notices if an idle slot has lost its leader. Its time can be in the past, because a slot
+         * that needs a scan is not read while another slot scans. The minimum sleep prevents a busy loop then. */
         uint64_t next_read_ms = MAX(lane->periodic_read_ms, now_ms + GATHER_MS);
         wake_ms = MIN(wake_ms, next_read_ms);
 
-        /* Watch the slots that have caught up. One that is behind would have been read by now, unless it waits for
-         * another slot's scan to end; a change would not help it. */
+        /* Watch only the slots that have caught up. A slot that is still behind here is waiting for another slot's
+         * scan, and could not be read even if it changed. */
         if (!lane->is_behind)
             feed->interests[interests_count++] =
                 (struct request_interest){.slot = slot, .index = feed->cursor.slots[slot].index};
@@ -528,9 +539,9 @@ static enum stream_next write_next_part(struct request *req)
 }
 
 /* ---- starting -------------------------------------------------------------------------------- */
-/* Before the stream begins, each slot is read to validate the client's cursor. Takes the result of one such READ, and
- * prepares the slot's lane. Returns an error only if the request must be refused. Otherwise a slot that has failed is
- * just marked as unavailable. */
+/* Handles the result of one slot's READ for check_slots, and prepares the slot's lane for the stream. Returns an error
+ * if the request must be refused: the cursor is wrong, or from=now finds no starting point. After any other failure the
+ * slot is only marked as unavailable, and the stream tries it again. */
 static enum err take_check_answer(struct request *req, struct feed *feed, const struct node_call *call, struct why *why)
 {
     struct feed_batch batch = {0};
@@ -547,7 +558,7 @@ static enum err take_check_answer(struct request *req, struct feed *feed, const 
         feed->cursor.slots[call->slot].index = now_index;
     }
 
-    /* If no slot answers, all are read a second time. Only the result of the last try counts. */
+    /* check_slots may make two passes over the slots. Forget a failure from the first pass. */
     feed->lanes[call->slot].failures = 0;
     feed->any_slot_answered |= err == OK;
     feed->lanes[call->slot].is_behind = true; /* so that a round reads the slot */
@@ -556,8 +567,9 @@ static enum err take_check_answer(struct request *req, struct feed *feed, const 
     return OK;
 }
 
-/* Validates the cursor in all slots, ROUND_SLOTS at a time, and then starts the stream. It runs again when each
- * group of READs has ended. */
+/* Reads each slot once before the stream starts, so that a wrong cursor can still be refused with an HTTP status. The
+ * slots are read in groups of ROUND_SLOTS, and this function is called again after each group. After the last group it
+ * starts the stream, provided that at least one slot has answered. */
 static void check_slots(struct request *req)
 {
     struct feed *feed = req->state;
@@ -568,7 +580,8 @@ static void check_slots(struct request *req)
     for (uint32_t i = 0; err == OK && i < feed->calls_count; i++)
         err = take_check_answer(req, feed, &feed->calls[i], &why);
 
-    /* If no slot has answered within the short timeout, try them all once more with the full one. */
+    /* The first pass over the slots uses a short timeout. If no slot at all has answered, the cluster may just be slow.
+     * So make a second pass, with the request's full timeout. */
     bool has_tried_all = feed->next_slot == feed->cursor.slot_count;
     if (has_tried_all && !feed->any_slot_answered && !feed->uses_full_timeout) {
         feed->uses_full_timeout = true;
@@ -586,7 +599,8 @@ static void check_slots(struct request *req)
     if (err != OK) {
         reply_problem(req, err, &why);
     } else if (feed->calls_count > 0) {
-        req->is_long = true; /* reading the answers may wait for the disk */
+        /* The next call of check_slots may wait for the disk. is_long moves it to a thread that may block. */
+        req->is_long = true;
         request_wait_calls(req, feed->calls, feed->calls_count, check_slots);
     } else {
         feed->next_slot = 0;
@@ -644,14 +658,14 @@ static enum err choose_slots(struct request *req, struct feed_cursor *cursor, st
         cursor->slots[slot].is_included = is_wanted[slot];
     }
 
-    /* Drop a scan in a slot that is no longer read. */
+    /* The cursor may record an unfinished scan of one slot. Drop it if the client has now left that slot out. */
     if (!cursor->slots[cursor->scan.slot].is_included)
         cursor->scan = (struct feed_scan){.phase = FEED_NO_SCAN};
     return err;
 }
 
-/* Replaces feed->cursor, a new one for this cluster and filter, by the client's cursor in text. Refuses a cursor of
- * another cluster or filter. */
+/* Decodes the client's cursor from text into feed->cursor. On entry, feed->cursor is a blank cursor that identifies
+ * this cluster and the request's filter. The client's cursor must agree with it in both. */
 static enum err read_cursor(struct request *req, struct feed *feed, struct bytes text, struct why *why)
 {
     struct feed_cursor fresh = feed->cursor;
@@ -708,6 +722,8 @@ static enum err read_query(struct request *req, struct feed *feed, struct why *w
     if (err != OK)
         return err;
 
+    /* Begin with a blank cursor. Its `cluster` is the id from node_history, which is 0 until the node is in a
+     * cluster. */
     feed->cursor = feed_cursor_new(node_history(node), feed->filter, node_slot_count(node), &req->arena);
     if (feed->cursor.cluster == 0)
         return why_set(why, ERR_UNREADY, "this node is not part of a cluster yet");
@@ -716,13 +732,14 @@ static enum err read_query(struct request *req, struct feed *feed, struct why *w
     return err == OK ? choose_slots(req, &feed->cursor, why) : err;
 }
 
+/* Handles GET /v1/changes: parses the query and sets up the feed's state. check_slots then starts the stream. */
 void feed_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct feed *feed = req->state = arena_zero(&req->arena, sizeof(*feed));
     enum err err = read_query(req, feed, &why);
     if (err == OK)
-        err = request_become_reader(req, &why);
+        err = request_become_reader(req, &why); /* fails if too many streams are open */
     if (err != OK) {
         reply_problem(req, err, &why);
         return;

@@ -91,8 +91,9 @@ static void ask_revision(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
     *ret = (struct msg_query){.kind = MSG_QUERY_RULES, .slot = slot};
 }
 
-/* Runs when scan->slot has answered with its copy of the holds. Keeps the lowest revision of all slots in
- * oldest_revision. A slot that cannot be read is only noted, and does not fail the request. */
+/* The reply to a GET says for each hold whether all slots have it. For that, a slot scan calls this function with each
+ * slot's copy of the list, to find the oldest revision. A slot that cannot be read is only noted, and does not fail the
+ * request. */
 static enum err take_revision(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct holds_state *state = (struct holds_state *)scan;
@@ -107,14 +108,15 @@ static enum err take_revision(struct request *req, struct slot_scan *scan, struc
     return OK;
 }
 
-/* Replies with all holds. A hold's member `complete` says whether every slot has it: a slot has it if its revision
- * is at least that of the hold. The member is null if the answer depends on a slot that could not be read. */
+/* Replies to a GET with all holds. For each, "complete" says whether it has reached every slot. It is null (unknown) if
+ * all slots that answered have the hold, but some slot did not answer. */
 static void reply_list(struct request *req)
 {
     const struct holds_state *state = req->state;
     const struct holds *holds = &state->update.all.holds;
     buf_append_string(&req->out, "{\"holds\":[");
     for (uint32_t i = 0; i < holds->count; i++) {
+        /* A hold's revision is that of the first list that had it. A slot with an older list lacks the hold. */
         bool is_missing_in_a_slot = holds->items[i].revision > state->oldest_revision;
         jwrite_comma(&req->out);
         write_hold(&req->out, &holds->items[i]);
@@ -170,7 +172,8 @@ static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
         ret->channels.after = state->after;
 }
 
-/* Adds the channels that the hold covers to the counts, and notes where the slot's list continues. */
+/* The dry run of a PUT reads each slot's channels page by page, to count what the new hold would protect. This function
+ * adds the matching channels of one page, `found`, to the counts. */
 static void add_covered_channels(struct holds_state *state, const struct msg_channels *found)
 {
     struct selection filter = hold_filter(&state->hold);
@@ -183,6 +186,8 @@ static void add_covered_channels(struct holds_state *state, const struct msg_cha
         state->bytes += channel->bytes;
     }
 
+    /* If the slot has more channels, the scan asks it again, for those after this page's last one. That channel's id is
+     * copied, because the caller frees the page. */
     state->update.scan.more = found->more;
     state->after = (struct channel){0};
     if (found->more) {
@@ -305,7 +310,7 @@ static void reply_after_set(struct request *req)
     end_reply(req);
 }
 
-/* Reads the hold of a PUT. A hold for all channels must have "all":true, so that an omitted filter cannot widen it. */
+/* Parses the body of a PUT into state->hold and state->is_dry_run. */
 static enum err read_body(struct request *req, struct holds_state *state, struct why *why)
 {
     struct hold *hold = &state->hold;
@@ -327,8 +332,10 @@ static enum err read_body(struct request *req, struct holds_state *state, struct
     if (err != OK)
         return err;
 
+    /* The body needs either a filter or "all":true, but not both. So a client that forgets the filter does not put all
+     * channels on hold by accident. */
     struct selection filter = hold_filter(hold);
-    bool has_filter = fields_present(selection_fields(&filter)) != 0; /* a field is not empty */
+    bool has_filter = fields_present(selection_fields(&filter)) != 0;
     if (is_all == has_filter)
         return why_set(why, ERR_BAD_PARAMETER,
                        "the body must have either \"all\":true, or at least one of 'channel_type', 'channel_id' and "
@@ -369,8 +376,8 @@ static void reply_expiring_counts(struct request *req)
     end_reply(req);
 }
 
-/* Continues a DELETE after the holds were read from slot 0: removes the hold from the list, and sends that to the
- * slots. A dry run instead counts the messages that would expire without the hold. */
+/* Continues a DELETE after the list of holds was read from slot 0. Removes the hold, and has all slots store the new
+ * list. A dry run instead counts the messages that would expire without the hold. */
 static void lift_hold(struct request *req)
 {
     struct holds_state *state = req->state;
@@ -379,9 +386,9 @@ static void lift_hold(struct request *req)
     uint32_t at = holds_find(holds, req->name, &exists);
     state->hold = exists ? holds->items[at] : (struct hold){0};
 
-    /* If slot 0 has no such hold, other slots may still have it from an unfinished DELETE. So they get a copy of the
-     * list, also in a dry run: a 404 must mean that no slot has the hold. */
     if (!exists) {
+        /* The reply will be 404, which must mean that no slot has the hold. But an earlier DELETE may have failed after
+         * it removed the hold from slot 0 only. So first copy slot 0's list to the others, even in a dry run. */
         rules_update_copy(req);
     } else if (state->is_dry_run) {
         rules_update_count(req, &(struct msg_rules_query){.lifted = state->hold.name}, reply_expiring_counts);
@@ -391,8 +398,8 @@ static void lift_hold(struct request *req)
     }
 }
 
-/* Ends a DELETE when no slot has the hold any more. Replies with the hold that was lifted, or with 404 if there was
- * none, which an empty name indicates. */
+/* Ends a DELETE, once no slot has the hold any more. Replies with the hold that was lifted. If the hold did not exist,
+ * lift_hold has left state->hold empty, and the reply is 404. */
 static void reply_after_lift(struct request *req)
 {
     const struct holds_state *state = req->state;

@@ -268,7 +268,7 @@ static enum err read_import_position(struct request *req, const struct jvalue *o
     if (value == NULL)
         return OK;
 
-    /* The body is parsed only down to the members of a message, so this value is still text. */
+    /* The parser of the body has left nested objects as text, so parse this one now. */
     enum err err = jvalue_parse(value->raw, /* node_depth */ 1, &req->arena, &value, why);
     if (err == OK && value->kind == JVALUE_OBJECT)
         err = json_fields_number(value, "timestamp", 0, INT64_MAX, &ret->time_ms, &has_time, why);
@@ -279,8 +279,8 @@ static enum err read_import_position(struct request *req, const struct jvalue *o
     return err;
 }
 
-/* Reads the members of an imported message. `message_seq` needs the role `read`, because the message is compared with
- * the one stored at that seq, and the result reveals whether they are equal. */
+/* Reads the optional members with which an imported message keeps its times, version and seq, and its import position.
+ * An ordinary send has none of them. */
 static enum err read_original(struct request *req, struct message_input *item, const struct jvalue *object)
 {
     struct command_original *original = &item->original;
@@ -296,13 +296,17 @@ static enum err read_original(struct request *req, struct message_input *item, c
     if (err == OK && command_original_is_import(original) && item->has_expected_last_seq)
         err = why_set(&why, ERR_BAD_PARAMETER,
                       "'expected_last_seq' cannot be used with 'message_seq' or 'import_position'");
+
+    /* If the channel already has a message at `message_seq`, the reply tells whether the two are equal. That reveals
+     * stored data, so the client needs the role `read`. */
     if (err == OK && original->seq != 0)
         err = access_check_member(req, item->channel, "message_seq", ROLE_READ, &why);
     return err == OK ? OK : fail_with_why(req, item, &why);
 }
 
-/* Reads an item that is a hole, not a message. `hole` is the object's member 'deleted_range', or 'skipped_range' for
- * seqs that were never used. Importing a hole needs the role `delete`. */
+/* Parses an item of an import that is a hole, such as {"deleted_range":{"start_seq":3,"end_seq":5}}. `object` is the
+ * whole item. `hole` is its member 'deleted_range' or, for seqs that were never used, 'skipped_range'. The client needs
+ * the role `delete` for either. */
 static enum err read_hole(struct request *req, struct message_input *item, const struct jvalue *object,
                           const struct jvalue *hole, struct why *why)
 {
@@ -310,12 +314,13 @@ static enum err read_hole(struct request *req, struct message_input *item, const
     const char *name = arena_string(&req->arena, hole->key);
     original->is_skipped = strcmp(name, "skipped_range") == 0;
 
+    /* Refuse members that make sense only for a message, such as a payload. */
     for (const struct jvalue *member = object->first; member != NULL; member = member->next)
         if (member != hole && !words_has("channel_type channel_id timestamp import_position", member->key))
             return why_set(why, ERR_BAD_PARAMETER, "'%s' and '%.*s' cannot be used together", name,
                            (int)member->key.len, (const char *)member->key.data);
 
-    /* The body is parsed only down to the members of a message, so the range is still text. */
+    /* The parser of the body has left nested objects as text, so parse the range now. A missing seq stays 0. */
     const struct jvalue *range = NULL;
     enum err err = jvalue_parse(hole->raw, /* node_depth */ 1, &req->arena, &range, why);
     if (err == OK && range->kind == JVALUE_OBJECT)
@@ -352,12 +357,14 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
     if (value->kind != JVALUE_OBJECT)
         return fail_must_be(req, item, "message", "a JSON object");
 
-    /* The route lists the members that a message may have. 'message_id' is not among them, and suggests that the client
-     * sends the lines of an export. So that error gets a hint. */
+    /* Refuse unknown members. The route lists the allowed ones: in message_members if its body has an array of
+     * messages, and in members if the body is the message itself. */
     const struct route *route = req->route;
     struct why why;
     const char *members = route->message_members != NULL ? route->message_members : route->members;
     enum err err = json_fields_check(req, value, members, &why);
+
+    /* A client that sends 'message_id' is probably sending the lines of an export. Give it a hint. */
     if (err != OK && jvalue_find(value, "message_id") != NULL)
         why_set(&why, err,
                 "unknown member 'message_id': the server sets it; to store an export, use 'lethectl import'");
@@ -395,7 +402,8 @@ enum err message_input_read_raw(struct request *req, struct message_input *item)
     struct why *why = item->why = arena_zero(&req->arena, sizeof(*why));
 
     item->message.payload = req->body;
-    item->message.payload_encoding = PAYLOAD_BASE64; /* for replies in JSON; the stored bytes are not encoded */
+    /* The bytes are stored as they are. The encoding only says how JSON replies will show them. */
+    item->message.payload_encoding = PAYLOAD_BASE64;
     enum err err = check_payload_size(req, item);
     if (err != OK)
         return err;
@@ -423,12 +431,14 @@ void message_input_explain(const struct message_input *item, const struct msg_ap
 {
     /* For an error about the timestamp, result->timestamp_ms is the bound that the message has violated. */
     uint64_t seq = result->seq, bound_ms = result->timestamp_ms, given_ms = item->original.timestamp_ms;
-    /* The time in the future can also be that of the import position, so report the later of the two. */
+
+    /* An imported message can have two times: its timestamp and the time in its import position. Either can be the one
+     * in the future, so report the later one. */
     if (result->err == ERR_TIMESTAMP_IN_FUTURE)
         given_ms = MAX(item->original.timestamp_ms, item->original.import_position.time_ms);
 
     bool is_import_with_seq = item->original.seq != 0;
-    *ret_why = (struct why){.err = OK}; /* other errors get no text of their own */
+    *ret_why = (struct why){.err = OK};
     if (result->err == ERR_TIMESTAMP_TOO_EARLY)
         why_set(ret_why, result->err, "'timestamp' is %" PRIu64 ", but the last message of the channel has %" PRIu64,
                 given_ms, bound_ms);
@@ -438,6 +448,8 @@ void message_input_explain(const struct message_input *item, const struct msg_ap
     else if (result->err == ERR_SEQ_TAKEN)
         why_set(ret_why, result->err, "the channel has or had another message at seq %" PRIu64, seq);
     else if (result->err == ERR_SEQ_SKIPPED && !is_import_with_seq)
+        /* This import relies on the channel's import position to skip the messages that were imported before. A
+         * forgotten channel has lost that position, so the import could bring a deleted message back. */
         why_set(ret_why, result->err,
                 "a forgotten channel had this name, and may have had this message: use another name");
     else if (result->err == ERR_SEQ_SKIPPED)
@@ -480,6 +492,8 @@ void message_input_write_result(struct buf *buf, const struct message_input *ite
     at = LITERAL_PUT(at, ",\"timestamp\":");
     at = digits_put(at, result->timestamp_ms);
     at = result->duplicate ? LITERAL_PUT(at, ",\"duplicate\":true") : LITERAL_PUT(at, ",\"duplicate\":false");
+
+    /* A retry can find that the message of the first try has been deleted since. */
     if (result->deleted)
         at = LITERAL_PUT(at, ",\"is_deleted\":true");
     at = LITERAL_PUT(at, ",\"slot\":");

@@ -197,8 +197,8 @@ static uint64_t cursor_scope_of(const struct request *req, const struct page_sta
     return cursor_scope(state->has_client_msg_no ? "client_msg_no" : "messages", req->channel, state->client_msg_no);
 }
 
-/* Continues at the parameter `cursor`, if there is one. It has the range and order of the first request, and in
- * cursor.name the position of the previous page. */
+/* A client asks for the next page with the parameter `cursor`. If the request has one, restores from it what
+ * write_cursor saved: the range, the order, the next seq, and the previous page's position (as text in cursor.name). */
 static enum err read_cursor(struct request *req, struct page_state *state, struct why *why)
 {
     struct bytes text;
@@ -212,6 +212,8 @@ static enum err read_cursor(struct request *req, struct page_state *state, struc
     if (position_parse(cursor.name, req->channel, &state->previous_position, /* why */ NULL) != OK)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
 
+    /* There are two flags, and with either the pages go from new messages to old ones. They differ in the order within
+     * a page: with CURSOR_NEWEST it is ascending. */
     state->next_seq = cursor.numbers[CURSOR_NEXT];
     struct msg_page_query *query = &state->query;
     bool goes_down = cursor.numbers[CURSOR_FLAGS] != 0;
@@ -262,17 +264,18 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
 
     query->limit = (uint32_t)limit;
 
-    /* `newest` makes an ascending page take the last messages of the range instead of the first, as a chat window
-     * shows them. A descending page begins at the last message anyway, and so does not need the flag. If the request
-     * has a cursor, read_cursor has set the flag. */
+    /* For a first page in ascending order, choose at which end of the range it lies. By default it has the newest
+     * messages, as in a chat window. It has the oldest if the client gave a starting point (begins_at_start). For later
+     * pages, read_cursor has restored this choice. */
     if (!query_has(&req->query, "cursor"))
         query->newest = !query->descending && !begins_at_start(&req->query);
     return err;
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
-/* Adds the versions of the edited messages to a hash. Restoring a backup can take an edit back, and a different edit
- * then gets the same version. So the time of the edit is hashed too. */
+/* Mixes the edits of a page's messages into the hash for its ETag, so that an edit changes the ETag. The number of
+ * edits alone would not do: restoring a backup can undo an edit, and the next edit then brings the count back to the
+ * same number. So the time of the last edit is hashed too. */
 static uint64_t hash_edits(uint64_t hash, const struct msg_message *messages, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
@@ -289,12 +292,12 @@ static uint64_t hash_edits(uint64_t hash, const struct msg_message *messages, ui
  * Payloads need not be hashed, because only an edit changes them. */
 static void set_page_etag(struct request *req, const struct msg_page *page)
 {
-    enum { FIRST_MESSAGE = 5, LAST_MESSAGE, NUMBERS_COUNT };
+    enum { FIRST_MESSAGE_AT = 5, LAST_MESSAGE_AT, NUMBERS_COUNT }; /* indexes in numbers[], after its first five */
     uint64_t numbers[NUMBERS_COUNT] = {page->first_seq, page->last_seq, page->messages_count, page->more,
                                        page->next_seq};
     if (page->messages_count > 0) {
-        numbers[FIRST_MESSAGE] = page->messages[0].seq;
-        numbers[LAST_MESSAGE] = page->messages[page->messages_count - 1].seq;
+        numbers[FIRST_MESSAGE_AT] = page->messages[0].seq;
+        numbers[LAST_MESSAGE_AT] = page->messages[page->messages_count - 1].seq;
     }
 
     uint64_t hash = hash64_of(bytes_of(numbers, sizeof(numbers)), ETAG_SEED);
@@ -341,6 +344,8 @@ static bool has_next_page(const struct msg_page *page)
     return page->more && page->next_seq != 0;
 }
 
+/* Replies with a page as JSON: its messages, the ranges of seqs that are deleted or damaged (unreadable), and the
+ * cursor of the next page. first_seq and last_seq are those of the whole channel. */
 static void reply_page(struct request *req, const struct page_state *state, const struct msg_page *page)
 {
     struct buf *out = &req->out;
@@ -377,8 +382,9 @@ static enum msg_query_kind query_kind_of(const struct page_state *state)
     return state->has_client_msg_no ? MSG_QUERY_CLIENT_MSG_NO : MSG_QUERY_PAGE;
 }
 
-/* Adds the query for the page to the request. Each kind of query uses only its own fields. */
-static void ask_page(struct request *req, const struct page_state *state)
+/* Adds the query for the page to the request; it does not start the read. The query is of one of three kinds: a list of
+ * seqs, a search, or a range. The fields for the first two are always set, and ignored where they do not apply. */
+static void add_page_query(struct request *req, const struct page_state *state)
 {
     struct msg_query *query = request_ask(req, query_kind_of(state));
     query->seqs = state->seqs;
@@ -393,14 +399,14 @@ static void ask_page(struct request *req, const struct page_state *state)
 
     query->page = state->query;
     query->page.lists_damaged = true; /* an unreadable message is reported, and does not fail the page */
-    /* For an empty range, the reply still needs first_seq and last_seq of the channel. So ask for the highest possible
-     * seq, which finds no message. */
+    /* A range like after_seq=5&before_seq=6 selects nothing, but the reply still needs the channel's first and last
+     * seq. To get those, ask for the highest possible seq, where there is no message. */
     if (state->is_empty_range)
         query->page.from_seq = query->page.to_seq = HTTP_MAX_INTEGER;
 }
 
-/* Returns the seq up to which a client with this page needs no further message. It goes into the page's position, so
- * a later `channels:sync` sends only the messages above it. In the query, a bound of 0 means none. */
+/* Returns how far up in the channel the client has read, once it has this page. This seq goes into the page's position,
+ * and a later `channels:sync` sends only the messages above it. In the query, a bound of 0 means none. */
 static uint64_t covered_seq(const struct page_state *state, const struct msg_page *page)
 {
     const struct msg_page_query *query = &state->query;
@@ -411,25 +417,26 @@ static uint64_t covered_seq(const struct page_state *state, const struct msg_pag
     if (is_range && moves_up && has_next_page(page))
         return page->next_seq - 1;
 
-    /* Otherwise the client has seen the upper end of its range: this is the last page upwards, or the pages began at
-     * the top. Return that end, even if its message is deleted. page->last_seq is the end of the channel. */
+    /* In any other case, the client has seen the top of its range: either this is the last page upwards, or the pages
+     * go downwards from the top. Unless a time limits the range, the top is to_seq or the channel's last seq. */
     if (is_range && query->until_ms == 0)
         return query->to_seq == 0 ? page->last_seq : MIN(query->to_seq, page->last_seq);
 
-    /* The range ends at a time, or there is no range, so only the messages tell how far the client got. If the page is
-     * empty, return the seq before the range: the client has not asked for older messages. */
+    /* What remains is a range that ends at a time, a list of seqs, or a search. None has a known top seq, so use the
+     * highest seq on the page. For an empty page, use the seq just below the range, or 0. */
     uint64_t highest_seq = query->from_seq == 0 ? 0 : MIN(query->from_seq - 1, page->last_seq);
     for (uint32_t i = 0; i < page->messages_count; i++)
         highest_seq = MAX(highest_seq, page->messages[i].seq);
     return highest_seq;
 }
 
-/* Sets state->position to the position of a client that has this page, and the earlier pages of its cursor. */
+/* Computes state->position, which the reply gives to the client. The client can later pass it to `channels:sync`, to
+ * learn what has changed since. So it must describe all pages that the client has got so far, not only this one. */
 static void set_position(struct request *req, struct page_state *state, const struct msg_page *page)
 {
     struct msg_position *position = &state->position;
     uint64_t history = node_history(http_node(req->http));
-    bool is_first_page = state->previous_position.history == 0;
+    bool is_first_page = state->previous_position.history == 0; /* no cursor has set it */
     if (is_first_page)
         *position = (struct msg_position){history, .index = page->applied_index};
     else
@@ -445,22 +452,24 @@ static void set_position(struct request *req, struct page_state *state, const st
      * shown. Usually that is the first page, but a later one may come from a replica that lags. */
     position->index = MIN(position->index, page->applied_index);
 
-    /* If the page has an edited message, a replica that is behind this page could send its older version. seen_index
-     * keeps the client from continuing on such a replica. */
+    /* A client that gets an edited message must not get its older version later, from a replica that lags. So record in
+     * seen_index how much of the log a replica must have applied before it may serve this position. */
     for (uint32_t i = 0; i < page->messages_count; i++)
         if (page->messages[i].body.edits != 0)
             position->seen_index = MAX(position->seen_index, page->applied_index);
 }
 
 /* Gets the page from the READ that has ended, and sets state->position. */
-static enum err get_page(struct request *req, struct page_state *state, struct msg_page *page, struct why *why)
+static enum err fetch_page_and_position(struct request *req, struct page_state *state, struct msg_page *page,
+                                        struct why *why)
 {
     struct msg_answer answer;
     enum err err = request_answer(req, &req->call, /* query */ 0, &answer, why);
     if (err != OK)
         return err;
     *page = answer.page;
-    /* For an empty range, a dummy range was read, only to learn the channel's first and last seq. Drop the rest. */
+    /* If the client's range is empty, add_page_query has asked for a dummy range, only to learn the channel's first and
+     * last seq. Make sure that the page reports nothing else. */
     if (state->is_empty_range) {
         page->messages_count = page->deleted_count = 0;
         page->more = false;
@@ -473,29 +482,31 @@ static enum err get_page(struct request *req, struct page_state *state, struct m
 
 static void take_page(struct request *req);
 
-/* A search by client_msg_no reads a limited number of messages at a time. If it has found nothing yet and may go on,
- * schedules its next read and returns true. Otherwise the client gets this page, and can continue with its cursor. */
+/* A search by client_msg_no scans a limited number of messages in each step, so a step can end with an empty page. To
+ * spare the client a request, this function then schedules another step, up to HTTP_SEARCH_PIECES in all. Returns true
+ * if it did. If it returns false, the caller replies with this page. */
 static bool continue_search(struct request *req, struct page_state *state, const struct msg_page *page)
 {
     if (!state->has_client_msg_no || !page->more || page->messages_count > 0)
         return false;
-    if (req->call.answer != NULL) /* another node has answered, so this node's store cannot continue the search */
+    /* Further steps read this node's store. That is not possible if another node had to answer the first one. */
+    if (req->call.answer != NULL)
         return false;
     state->search_reads++;
     if (state->search_reads == HTTP_SEARCH_PIECES)
         return false;
 
-    /* The READ in req->call has ended, and this node's store is up to date, so no second READ is needed. take_page runs
-     * whatever query that call points to. Replace it by one that continues after this page. */
+    /* The first step has already waited until the store was up to date, so no new READ is needed. Only replace the
+     * query in req->call by one that starts after this page. take_page then runs it. */
     state->next_seq = page->next_seq;
     req->queries_count = 0; /* drops the previous query */
-    ask_page(req, state);
+    add_page_query(req, state);
     req->call.read.queries = req->queries;
     request_yield(req, take_page);
     return true;
 }
 
-/* Runs when the page can be read. Replies with it, or with 304 if the client has it, unless a search goes on. */
+/* Runs when the READ has ended. Fetches the page and replies with it, or with 304 if the client already has it. */
 static void take_page(struct request *req)
 {
     struct page_state *state = req->state;
@@ -504,11 +515,13 @@ static void take_page(struct request *req)
     if (reply_calls_error(req))
         return;
 
-    enum err err = get_page(req, state, &page, &why);
+    enum err err = fetch_page_and_position(req, state, &page, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
+
+    /* A search that has found nothing so far may look further. This function then runs again. */
     if (continue_search(req, state, &page))
         return;
 
@@ -535,7 +548,7 @@ void messages_run(struct request *req)
     /* A large page or a search may take long, so it must not run on the event loop. */
     req->is_long =
         state->query.limit > HTTP_PIECE_ITEMS || state->seqs_count > HTTP_PIECE_ITEMS || state->has_client_msg_no;
-    ask_page(req, state);
+    add_page_query(req, state);
     read_options_start(req, &state->options, take_page);
 }
 

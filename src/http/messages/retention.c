@@ -173,6 +173,7 @@ enum err retention_limits_read(const struct jvalue *body, struct retention *ret,
     return err == OK ? read_duration(body, "max_idle", &ret->max_idle_ms, why) : err;
 }
 
+/* Handles a PUT: stores the channel's new limits or, in a dry run, counts what they would delete. */
 void retention_put_run(struct request *req)
 {
     const struct jvalue *body = NULL;

@@ -101,8 +101,8 @@ void rules_run(struct request *req)
 }
 
 /* ---- the dry run ------------------------------------------------------------------------------ */
-/* Replies to the dry run of a PUT, with the rule and with what it would delete now. held_message_count is what only
- * legal holds would keep from being deleted. */
+/* Replies to the dry run of a PUT, with the rule and the number of messages that it would delete now.
+ * held_message_count counts further messages that exceed its limits, but are protected by a legal hold. */
 static void reply_dry_run(struct request *req)
 {
     const struct rules *state = req->state;
@@ -128,11 +128,12 @@ static void reply_after_change(struct request *req)
     reply_rule(req, exists ? &state->rule : NULL);
 }
 
-/* Checks that the caller may add another rule. The cluster has at most RULES_MAX, and a limited token at most
- * LIMITED_RULES_MAX. A rule does not record which token has set it, only whether that was a limited one. So all such
- * rules within the caller's channels count as the caller's. */
+/* Checks that the caller may add another rule. The cluster can have RULES_MAX rules, and one limited token can have
+ * LIMITED_RULES_MAX of them. */
 static enum err check_rule_limit(struct request *req, const struct retention_rules *all, struct why *why)
 {
+    /* Count the caller's rules. A rule does not record which token set it. So count every rule that some limited token
+     * has set and that the caller can see. */
     uint32_t limited_count = 0;
     for (uint32_t i = 0; i < all->count; i++)
         if (all->items[i].is_of_limited_token && check_rule_access(req, &all->items[i], /* why */ NULL) == OK)
@@ -204,8 +205,8 @@ static void finish_without_rule(struct request *req)
     rules_update_copy(req);
 }
 
-/* Carries out a PUT or DELETE of the rule req->name, when the list was read from slot 0. If another request changes the
- * list first, this runs again with the new list. */
+/* Carries out a PUT or DELETE of the rule named req->name, after the list was read from slot 0. state->removes is true
+ * for a DELETE. If another request changes the list first, this function runs again with the new list. */
 static void put_or_delete_rule(struct request *req)
 {
     struct rules *state = req->state;
@@ -220,7 +221,7 @@ static void put_or_delete_rule(struct request *req)
         reply_problem(req, err, &why);
     } else if (state->removes && is_visible) {
         remove_rule(req, at);
-    } else if (state->removes) { /* a rule that the caller may not see counts as absent */
+    } else if (state->removes) { /* 404: the rule does not exist, or the caller may not see it */
         finish_without_rule(req);
     } else if (state->is_dry_run) {
         rules_update_count(req, &(struct msg_rules_query){.counts = true, .rule = state->rule}, reply_dry_run);
@@ -230,7 +231,7 @@ static void put_or_delete_rule(struct request *req)
     }
 }
 
-/* Reads the rule of a PUT. A rule for all channels must have "all":true, so that an omitted filter cannot widen it. */
+/* Parses the body of a PUT into state->rule, and checks that the caller's token covers the rule's channels. */
 static enum err read_body(struct request *req, struct rules *state, struct why *why)
 {
     struct retention_rule *rule = &state->rule;
@@ -253,6 +254,7 @@ static enum err read_body(struct request *req, struct rules *state, struct why *
     if (err == OK)
         err = retention_check_rule(rule, why);
 
+    /* A rule for all channels needs "all":true, so that a forgotten filter does not delete messages everywhere. */
     bool has_filter = type_filter_is_set(rule->channel_type) || rule->channel_prefix.len > 0;
     bool has_both_or_neither = is_all == has_filter;
     if (err == OK && has_both_or_neither)

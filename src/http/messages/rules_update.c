@@ -79,7 +79,8 @@ void rules_update_propose(struct request *req)
     update->all.revision++;
     const struct command command = {.kind = COMMAND_RULES, .rules.rules = update->all};
 
-    /* Reserve the memory for the copies first, so that a busy server refuses the request before slot 0 has changed. */
+    /* Every other slot will need a copy of this command. Reserve the memory for those now, so that a busy server
+     * refuses the request before slot 0 has changed. */
     struct why why = {.err = OK};
     enum err err = slot_commands_reserve(req, &command, &why);
     if (err != OK) {
@@ -109,7 +110,8 @@ static void ask_count(struct slot_scan *scan, uint32_t slot, uint32_t limit, str
     }
 }
 
-/* Callback of the dry run's scan. Adds the answer of scan->slot to the sums, and notes where that slot continues. */
+/* In a dry run, each slot counts what the change would delete, in one or more answers. This callback of the slot scan
+ * adds one answer to the sums in update->counted. */
 static enum err add_count(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct rules_update *update = (struct rules_update *)scan;
@@ -122,8 +124,9 @@ static enum err add_count(struct request *req, struct slot_scan *scan, struct wh
         update->counted.held_messages += answer.rules.held_messages;
         update->counted.channels += answer.rules.channels;
 
-        /* `next` is the channel at which the count continues; its id is empty if the slot is complete. That id is
-         * freed with the answer, so keep a copy in the buffer update->next_id. */
+        /* Save where the slot's next query must continue: at the channel `next`, and within it at `ttls`, a place among
+         * its messages with a time to live. An empty channel id means that the slot is done. The id is freed with the
+         * answer, so it is copied to update->next_id. */
         struct channel next = answer.rules.next;
         update->counted.next = (struct channel){next.type, bytes_of(update->next_id, next.id.len)};
         update->counted.ttls = answer.rules.ttls;

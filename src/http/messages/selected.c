@@ -57,8 +57,8 @@ static void ask_counts(struct slot_scan *scan, uint32_t slot, uint32_t limit, st
     }
 }
 
-/* Adds one channel of an answer to the counts, and keeps the first channels as examples. A channel can span two
- * answers, but is counted once. */
+/* Adds the matching messages of one channel to the counts. The first EXAMPLES_MAX channels are also kept, to be shown
+ * as examples in the reply. */
 static void count_channel(struct request *req, struct count_state *state, const struct msg_selected_channel *found)
 {
     if (found->is_held) {
@@ -67,6 +67,7 @@ static void count_channel(struct request *req, struct count_state *state, const 
             return;
     }
 
+    /* selection_walk_enter increments walk.channels, unless the previous answer ended with this same channel. */
     struct channel channel = found->channel;
     bool is_new = selection_walk_enter(&state->walk, channel);
     if (is_new && state->walk.channels <= EXAMPLES_MAX)
@@ -75,7 +76,8 @@ static void count_channel(struct request *req, struct count_state *state, const 
     state->bytes += found->bytes;
 }
 
-/* Callback of the slot scan. Adds the next answer of scan->slot to the counts, and notes where the count continues. */
+/* Each slot reports the messages that match the selector, by channel, in one or more answers. This callback of the slot
+ * scan adds one answer to the counts. */
 static enum err take_counts(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct count_state *state = (struct count_state *)scan;
@@ -90,6 +92,7 @@ static enum err take_counts(struct request *req, struct slot_scan *scan, struct 
         state->held_empty_channels += found->held_empty_channels;
         state->is_blocked |= found->is_blocked;
 
+        /* If the slot has more, the scan asks it again. Move the query past the channels of this answer. */
         scan->more = found->more;
         selection_walk_pass(&state->walk, found);
     }
@@ -97,6 +100,7 @@ static enum err take_counts(struct request *req, struct slot_scan *scan, struct 
     return err;
 }
 
+/* Writes the member "example_channels": the first few channels that have matching messages. */
 static void write_examples(const struct count_state *state, struct buf *out)
 {
     jwrite_key(out, "example_channels");
@@ -186,9 +190,11 @@ struct deletion {
     bool has_client_salt, dry_run;
 };
 
-/* Validates and stores a salt that the client has chosen. The job's id is a hash of the salt and the parsed request, so
- * a retry with the same salt finds the same job. `before` is the text of the selector's time limit, if any. A relative
- * time would be parsed to a later one in the retry, and so begin a second job. It is therefore refused. */
+/* Validates and stores a salt that the client has chosen. A client does that to make retries safe: the job's id is a
+ * hash of the salt and the parsed request, so a retry finds the same job.
+ *
+ * `before` is the selector's time limit as text, or empty. It must not be relative. "-30d" would mean a later time in
+ * the retry, which would then get another id and begin a second job. */
 static enum err take_salt(struct request *req, struct bytes salt, struct bytes before, struct why *why)
 {
     struct deletion *deletion = req->state;
@@ -246,7 +252,7 @@ static void reply_job_begun(struct request *req, bool is_repeated)
     jwrite_member_bool(&req->out, "repeated", is_repeated);
     delete_reply_write_purged(&req->out, /* is_new */ !is_repeated);
 
-    /* Only an erasure counts its messages first. The count is null if it gave up. */
+    /* Only the reply to an erasure has this member. It is null if the count took too long or a slot failed. */
     if (deletion->is_counted)
         jwrite_member_u64(&req->out, "matching_message_count", deletion->count.walk.messages);
     else if (deletion->command.delete_job.erases)
@@ -260,7 +266,11 @@ static void reply_job_begun(struct request *req, bool is_repeated)
 static void set_job_id(struct request *req, const char *salt, struct command *command)
 {
     struct command_delete_job *job = &command->delete_job;
+
+    /* The job keeps this hash of the selector's user and channel names after it has dropped the names themselves. */
     job->selection.names_hash = certificate_hash_names(salt, &job->selection, &req->arena);
+
+    /* The id is a fixed prefix and the first hex digits of the command's salted hash. */
     struct blob *encoded = command_encode(command);
     struct bytes hash = certificate_hash_salted(salt, blob_bytes(encoded), &req->arena);
     blob_unref(encoded);
@@ -302,10 +312,12 @@ static void begin_job(struct request *req)
     }
     set_job_id(req, deletion->salt, &deletion->command);
 
-    /* A job's status shows whether the consumers (registered readers of the change feed) of its channels have seen its
-     * deletes. But some jobs drop their channel id or prefix when they end, because that can be personal data. It is
-     * then too late to tell which consumers follow other channels. So such a job first reads the consumers, and stores
-     * that list in its command. The list is not part of the id, so a retry finds the job even if they have changed. */
+    /* Consumers are registered clients that keep copies of messages. A job's status shows whether the consumers of its
+     * channels have confirmed the deletes. Normally the job's selector tells which consumers those are.
+     *
+     * But some jobs remove the channel id or prefix from their selector when they end, because it can be personal data.
+     * For them, read the consumers now. note_excluded_consumers records which ones need not confirm, and then begins
+     * the job. */
     if (selection_loses_channels(&deletion->command.delete_job.selection))
         confirmations_ask(req, note_excluded_consumers);
     else
@@ -340,7 +352,8 @@ static void count_and_begin(struct request *req, struct deletion *deletion)
     slot_scan_start(req);
 }
 
-/* Handles POST /v1/messages:delete. */
+/* Handles POST /v1/messages:delete. Builds the command that begins the delete job, and sends it to all slots. A dry run
+ * only counts the matching messages. An erasure counts them before it begins, because its reply has that number. */
 void selector_delete_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -348,7 +361,8 @@ void selector_delete_run(struct request *req)
     struct command_delete_job *job = &deletion->command.delete_job;
     deletion->command.kind = COMMAND_DELETE_JOB;
     job->step = DELETE_JOB_BEGIN;
-    job->job = bytes_of_string(DELETE_JOBS_PREFIX); /* placeholder for command_check; set_job_id sets the id */
+    /* job->job is the job's id, which set_job_id computes later. Until then, command_check needs a placeholder. */
+    job->job = bytes_of_string(DELETE_JOBS_PREFIX);
 
     enum err err = read_body(req, job, &deletion->dry_run, &why);
     access_set_operator(req, &job->origin);

@@ -112,15 +112,18 @@ static enum err export_next_messages(struct request *req, struct selected_export
     const struct msg_selected *found = &reader->answers[0].selected;
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
-        selection_walk_enter(&export->walk, channel->channel);
+        selection_walk_enter(&export->walk, channel->channel); /* counts the channel for the totals */
         for (uint64_t k = 0; k < channel->count; k++)
             write_message(export, channel->channel, &channel->messages[k], &req->out);
     }
 
+    /* The next query continues after these messages, or at the start of the next slot. */
     selection_walk_pass(&export->walk, found);
     if (!found->more) {
         export->slot++;
-        reader->by_call = false; /* try this node's store again: the next slot may have a replica here */
+        /* by_call was set if this node could not read the finished slot from its own store. It may be able to read the
+         * next one, so try that first. */
+        reader->by_call = false;
     }
     return OK;
 }
@@ -189,7 +192,8 @@ static void begin_stream(struct request *req)
         request_stream(req, MEDIA_NDJSON, write_next_part, export);
 }
 
-/* Sets export->scope, and continues the export at the parameter `cursor`, if there is one. */
+/* Lets a client resume an interrupted export. If the request has a `cursor`, restores the channel, the seq and the
+ * totals from it. Always sets export->scope, which makes cursors valid only for exports with this selector. */
 static enum err read_cursor(struct request *req, struct selected_export *export, struct why *why)
 {
     struct bytes text;
@@ -220,7 +224,7 @@ static void start_export(struct request *req, const struct selection *selection)
     export->slots_count = node_slot_count(http_node(req->http));
     export->calls = arena_alloc(&req->arena, HTTP_LIST_SLOTS_AT_ONCE * sizeof(*export->calls));
     export->reader.may_forward = true; /* another node reads a slot that this one cannot read */
-    export->reader.confirms = true;    /* such reads are linearizable too */
+    export->reader.confirms = true;    /* that node must confirm the slot too */
 
     export->walk.query.selection = *selection;
     export->walk.query.wants = MSG_SELECTED_MESSAGES;
@@ -234,6 +238,7 @@ static void start_export(struct request *req, const struct selection *selection)
         start_confirming(req, export, begin_stream);
 }
 
+/* Handles POST /v1/messages:export: parses the selector in the body, and starts the export. */
 void selector_export_run(struct request *req)
 {
     struct why why = {.err = OK};

@@ -129,9 +129,11 @@ static enum err read_idempotency_key(const struct request *req, struct bytes *cl
     return OK;
 }
 
-/* Sends the command that appends the message. Its conditions (expected_last_seq and If-Match) are checked when the
- * command is applied, so that no other write can come in between, and so that a retry with a known client_msg_no
- * gets its first result. */
+/* Sends the command that appends the message.
+ *
+ * The client's conditions (expected_last_seq and If-Match) are not checked here, but when the command is applied. So no
+ * other write can come between the check and the append. A retry is also recognized only then; a check here would
+ * refuse it, because its first try has changed the channel. */
 static enum err start_append(struct request *req, struct send *send, struct why *why)
 {
     struct message_input *item = &send->item;
@@ -151,6 +153,7 @@ static enum err start_append(struct request *req, struct send *send, struct why 
     return OK;
 }
 
+/* Handles a send: parses the message and its headers, and submits the command. send_done replies. */
 void send_run(struct request *req)
 {
     struct why why = {.err = OK};

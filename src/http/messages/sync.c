@@ -235,10 +235,11 @@ static void reader_fields(struct codec *codec, struct msg_reader *reader)
 }
 
 /* Saves memory during a wait: encodes the channels and positions in sync->packed, and frees the scratch arena, which
- * has the entries and groups. Does nothing if an entry has an error: the error must be kept, and soon ends the wait
- * anyway. */
+ * has the entries and groups. */
 static void pack_for_wait(struct request *req, struct sync *sync)
 {
+    /* Packing would lose the errors of the entries. A request with an error waits only briefly, so leave it as it
+     * is. */
     if (has_any_error(sync))
         return;
 
@@ -271,9 +272,8 @@ static void unpack_after_wait(struct request *req, struct sync *sync)
 
     make_groups(req, sync, readers);
 
-    /* Each group must know up to which log index it was read, to notice later changes. sync->packed lacks that index,
-     * but the interest of each channel has it. The interests are in the order of the groups: with groups of 3 and 2
-     * channels, interests 0 to 2 have the index of the first group, and 3 and 4 that of the second. */
+    /* Restore each group's applied_index, the log index up to which it was read. wait_for_changes has copied it into
+     * the interest of each of the group's channels, group after group. So take it from the group's first interest. */
     uint32_t first_interest = 0;
     for (uint32_t i = 0; i < sync->groups_count; i++) {
         struct synced_slot *group = &sync->groups[i];
@@ -283,8 +283,8 @@ static void unpack_after_wait(struct request *req, struct sync *sync)
 }
 
 /* ---- the reply ------------------------------------------------------------------------------- */
-/* Writes the members for a channel that has changed: its new position, its deletes, edits and new messages, and the
- * `gap` of older messages that `newest` has left out. */
+/* Writes the JSON members for a channel that has changed: its new position, its deletes, edits and new messages. If the
+ * client asked for only the `newest` N messages, "gap" is the range of the older ones that were left out. */
 static void write_change(struct buf *out, struct channel channel, const struct msg_change *change)
 {
     jwrite_member_u64(out, "status", 200);
@@ -365,6 +365,8 @@ static void take_changes(struct request *req, struct sync *sync, struct synced_s
     /* An answer that has reached its size limit leaves out the later channels. */
     sync->more |= changes->count < group->query.changes.readers_count;
 
+    /* Item i is the answer for entry i. The slot may have refused the client's position, for example because it is from
+     * before a restore. */
     for (uint32_t i = 0; i < changes->count; i++) {
         const struct msg_change *change = &changes->items[i];
         if (position_check(change, &why) != OK)
@@ -385,11 +387,12 @@ static bool may_have_changed(struct node *node, const struct synced_slot *group)
     return false;
 }
 
-/* Looks for changes in the channels of one group, and stores them, or an error, in its entries. The changes are
- * allocated in arena. There are two cases:
- * - group->call is a READ that has just ended. The changes come from its answer.
- * - There is no such call, as after a wait. If a channel may have changed, this node's store is read directly. If that
- *   store cannot answer, sets group->needs_call, which asks the caller to start a READ for the next pass. */
+/* Does one group's share of a pass: finds the changes in its channels, and stores them, or an error, in its entries.
+ * The changes are allocated in arena.
+ *
+ * In the first pass, group->call is a READ that has just ended, and the changes come from its answer. After a wait,
+ * group->call is NULL, and this node's store is read directly. If the store cannot answer, this function sets
+ * group->needs_call. The caller then starts a READ, and makes another pass. */
 static void read_group(struct request *req, struct sync *sync, struct synced_slot *group, struct arena *arena)
 {
     struct node *node = http_node(req->http);
@@ -403,6 +406,8 @@ static void read_group(struct request *req, struct sync *sync, struct synced_slo
         fail_group(req, group, call->err, call->why);
         return;
     }
+
+    /* A change in any group ends a wait. Skip this group if it is unchanged, or has failed in an earlier pass. */
     if (call == NULL && (group->has_failed || !may_have_changed(node, group)))
         return;
 
@@ -420,8 +425,8 @@ static void read_group(struct request *req, struct sync *sync, struct synced_slo
 
     group->query.changes.max_bytes = MSG_PAGE_MAX_BYTES - sync->bytes;
 
-    /* An answer of another node stays in memory until the reply. Count it, so that the wait ends before too many pile
-     * up. */
+    /* call->answer is set if another node has answered. Such answers are freed only with the request, so add up their
+     * sizes: is_wait_over ends a wait that has collected too much. */
     if (call != NULL && call->answer != NULL)
         sync->remote_bytes += call->answer->len;
     enum err err = call != NULL ? node_answer(node, call, /* query */ 0, arena, &answer, &why)
@@ -453,9 +458,11 @@ static bool has_any_change(const struct sync *sync)
 
 static void run_pass(struct request *req);
 
-/* Starts a READ for each group if is_first, otherwise for each group that needs a call. The next pass runs when they
- * have ended. Returns false if none was started. Only the first READs must be linearizable, to show everything that
- * was acknowledged before the request. */
+/* Starts the READs for the next pass, which runs when they have ended. Returns false if no group needs one.
+ *
+ * For the request's first pass (is_first), every group gets a linearizable READ, to see every write that was
+ * acknowledged before the request. Later, only the groups with needs_call get one, and the cheaper NODE_LEADER will
+ * do. */
 static bool start_reads(struct request *req, struct sync *sync, bool is_first)
 {
     uint32_t count = 0;
@@ -503,6 +510,7 @@ static void wait_for_changes(struct request *req, struct sync *sync)
         return;
     }
 
+    /* Ask to be woken when a channel changes after the log index up to which its group was read. */
     if (sync->interests == NULL)
         sync->interests = arena_alloc(&req->arena, sync->entries_count * sizeof(*sync->interests));
     for (uint32_t i = 0; i < sync->groups_count; i++) {
@@ -526,7 +534,9 @@ static bool is_wait_over(struct request *req, const struct sync *sync)
     return sync->remote_bytes >= MSG_PAGE_MAX_BYTES;
 }
 
-/* Makes one pass over all groups. Then it replies, starts the READ calls that groups need, or waits. */
+/* Looks for changes in all groups. Replies if there are any, or if the request may not wait longer. Otherwise it starts
+ * READs for the groups that this node's store could not answer or, if there are none, waits for a change. It runs again
+ * after those READs or that wait. */
 static void run_pass(struct request *req)
 {
     struct sync *sync = req->state;
@@ -535,10 +545,13 @@ static void run_pass(struct request *req)
     for (uint32_t i = 0; i < sync->groups_count; i++)
         read_group(req, sync, &sync->groups[i], &arena);
 
-    bool has_waited = req->is_reader; /* set by the first wait */
+    /* The client's access may have been revoked during a wait. wait_for_changes sets req->is_reader. */
+    bool has_waited = req->is_reader;
     if (has_waited)
         check_access_again(req, sync);
-    /* Report an error soon, but not at once, so that a client that asks again does not spin. */
+
+    /* If a channel has an error, shorten the wait to ERROR_WAIT_MS from the start of the request. Replying at once
+     * would put a client that polls again immediately into a busy loop. */
     if (has_any_error(sync))
         sync->wait_end_ms = MIN(sync->wait_end_ms, req->started_us / 1000 + ERROR_WAIT_MS);
 
@@ -550,12 +563,13 @@ static void run_pass(struct request *req)
     arena_done(&arena);
 }
 
+/* Handles POST /v1/channels:sync: parses the channels, and starts a READ for each of their slots. run_pass follows. */
 void sync_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct sync *sync = req->state = arena_zero(&req->arena, sizeof(*sync));
 
-    /* A request that waits keeps neither its body nor the parsed JSON. */
+    /* The request may wait for a long time. To save memory, free the body and its JSON tree right after parsing. */
     struct arena parsed;
     arena_init(&parsed);
     enum err err = read_wait(req, sync, &why);
@@ -568,10 +582,9 @@ void sync_run(struct request *req)
         return;
     }
 
-    req->is_long = true; /* a pass may wait for the disk */
+    req->is_long = true; /* a pass may wait for the disk, so keep it off the event loop */
 
-    /* Normally the first pass runs when the READs have ended. If no channel is valid, there are none, and it runs
-     * now. */
+    /* If the request has no valid channel, no READ is started, and nothing else would call run_pass. */
     if (!start_reads(req, sync, /* is_first */ true))
         run_pass(req);
 }

@@ -78,30 +78,31 @@ static void write_record_event(struct request *req, const struct msg_delete_reco
     event_end(req);
 }
 
-/* Writes the events of one answer, and moves the stream's position past them. Their order is: edits, deleted ranges
- * (deletes without a record), delete records, new messages.
+/* Writes the changes that one read has found as events, and moves the stream's position past them.
  *
- * A client that reconnects continues at the id of its last event. So an id must never claim something that only a later
- * event brings. */
+ * Each event has a position as its id, and a client that reconnects continues from the id of its last event. So an id
+ * must cover only what has been sent so far. */
 static void write_change_events(struct request *req, struct tail_stream *tail, const struct msg_change *change)
 {
-    /* A position cannot say that a client has only some of the edits and deleted ranges. So all but the last of these
-     * events have the id `during`, from which a client that reconnects gets them all again. */
-    struct msg_position during = msg_change_during(change, tail->reader.position);
+    /* The order is: edits, deleted ranges, delete records, new messages. A position cannot point into the middle of the
+     * first two kinds. Their events get the id repeat_all, from which a client receives them all again. */
+    struct msg_position repeat_all = msg_change_during(change, tail->reader.position);
     struct msg_position before_records = change->start;
     struct msg_position before_messages = msg_change_after(change, change->start.seq);
     bool has_deletes = change->deleted_count + change->records_count > 0;
 
+    /* Edits. If no deletes follow, the last edit leaves only the new messages to be sent. */
     for (uint32_t i = 0; i < change->edited_count; i++) {
         bool is_last = i + 1 == change->edited_count;
-        struct msg_position after = is_last && !has_deletes ? before_messages : during;
+        struct msg_position after = is_last && !has_deletes ? before_messages : repeat_all;
         payload_write_message(begin_event(req, "edit", after), &change->edited[i]);
         event_end(req);
     }
 
+    /* Deletes: first the ranges that come without a record, and then the records. */
     for (uint32_t i = 0; i < change->deleted_count; i++) {
         bool is_last = i + 1 == change->deleted_count;
-        write_range_event(req, change->deleted[i], is_last ? before_records : during);
+        write_range_event(req, change->deleted[i], is_last ? before_records : repeat_all);
     }
     for (uint32_t i = 0; i < change->records_count; i++)
         write_record_event(req, &change->records[i], before_records);
@@ -115,6 +116,7 @@ static void write_change_events(struct request *req, struct tail_stream *tail, c
     tail->reader.position = change->next;
 }
 
+/* Writes a `head` event, which keeps the stream alive and tells the client the channel's state. */
 static void write_head_event(struct request *req, const struct tail_stream *tail, const struct msg_channel *channel)
 {
     struct buf *out = begin_event(req, "head", tail->reader.position);
@@ -124,8 +126,8 @@ static void write_head_event(struct request *req, const struct tail_stream *tail
     jwrite_member_u64(out, "applied_index", channel->applied_index);
     jwrite_member_u64(out, "served_by", tail->source.served_by);
 
-    /* Tell the client whether the channel's Raft log has a leader. This node's view of that counts only if the stream
-     * reads this node's store. While another node answers the reads, report true. */
+    /* has_leader tells the client whether the channel's Raft log has a leader; without one, no new messages can come.
+     * If the stream reads through another node, this node may not know the leader, and so reports true. */
     bool is_served_remotely = tail->source.by_call;
     jwrite_member_bool(out, "has_leader", is_served_remotely || !node_lacks_leader(http_node(req->http), req->slot));
     buf_put_u8(out, '}');
@@ -156,9 +158,8 @@ static enum stream_next write_next_part(struct request *req)
     if (http_is_stopping(req->http))
         return STREAM_ENDS;
 
-    /* Ask for the changes, and also for the channel's state if a `head` event is due. If that needs a READ, this
-     * function runs twice: it starts the call, and later takes its answers (is_calling is then set). The second run
-     * must keep the number of queries, or it would expect an answer that was never asked for. */
+    /* Read the changes, and also the channel's state if a `head` event is due. If the read has to wait, this function
+     * returns and is called again for the answers, with is_calling set. The queries must not change in between. */
     if (!source->is_calling)
         source->queries_count = now_ms >= tail->head_due_ms ? QUERIES_WITH_HEAD : QUERIES_WITHOUT_HEAD;
     enum err err = stream_query_read(req, source, &waits, &why);
@@ -169,9 +170,11 @@ static enum stream_next write_next_part(struct request *req)
 
     const struct msg_changes *changes = &source->answers[CHANGES_QUERY].changes; /* has one item, for this channel */
     if (changes->items[0].err != OK)
-        return STREAM_ENDS; /* the position is of another history; the client is told so when it reconnects */
+        /* The cluster was restored, so the position is no longer valid. The client is told when it reconnects. */
+        return STREAM_ENDS;
 
-    if (tail->head_due_ms == 0) /* the stream begins: tell the client how soon to reconnect if it breaks */
+    /* head_due_ms is 0 only in the stream's first part, which tells the client how soon to reconnect after a break. */
+    if (tail->head_due_ms == 0)
         events_write_retry(req);
     write_change_events(req, tail, &changes->items[0]);
     if (source->queries_count == QUERIES_WITH_HEAD) {
@@ -179,12 +182,14 @@ static enum stream_next write_next_part(struct request *req)
         write_head_event(req, tail, &source->answers[HEAD_QUERY].channel);
     }
 
-    /* A stream that is behind continues on a thread that may wait for the disk. */
+    /* If more changes are waiting, reading them may need the disk. is_long moves the next call off the event loop. */
     req->is_long = changes->items[0].more;
     if (req->out.len > 0)
         return STREAM_WROTE;
     if (changes->items[0].more)
         return STREAM_AGAIN;
+
+    /* The client has everything. Sleep until the channel changes or the next `head` event is due. */
     request_wait_applied(req, changes->applied_index, tail->head_due_ms, /* next */ NULL);
     return STREAM_WAITS;
 }
@@ -226,6 +231,8 @@ static void begin_stream(struct request *req)
     }
 
     reply_set_applied(req, answer.applied_index);
+
+    /* Set up the two queries that write_next_part repeats: one for changes, and one for `head` events. */
     tail->source.queries[CHANGES_QUERY] =
         (struct msg_query){.kind = MSG_QUERY_CHANGES, .changes = changes_query_of(req, tail, PART_MAX_MESSAGES)};
     tail->source.queries[HEAD_QUERY] = (struct msg_query){.kind = MSG_QUERY_CHANNEL, .channel = req->channel};
@@ -257,11 +264,14 @@ static enum err read_position(struct request *req, struct tail_stream *tail, str
     return err;
 }
 
+/* Handles GET .../messages:tail: parses where the client wants to start, and makes a first read. begin_stream
+ * follows. */
 void tail_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct tail_stream *tail = req->state = arena_zero(&req->arena, sizeof(*tail));
-    tail->reader = (struct msg_reader){.channel = req->channel, .read_seq = UINT64_MAX}; /* no unread count is needed */
+    /* The query for changes also counts the unread messages, those above read_seq. A tail needs no such count. */
+    tail->reader = (struct msg_reader){.channel = req->channel, .read_seq = UINT64_MAX};
     tail->has_after = query_has(&req->query, "after_seq");
 
     enum err err = read_options_parse(req, &tail->options, &why);
@@ -275,7 +285,9 @@ void tail_run(struct request *req)
         return;
     }
 
-    /* The first read sends nothing. It checks the client's position, or finds the end of the channel. */
+    /* The first read only prepares the stream. If the client gave a position, a small query for changes validates it.
+     * Otherwise the channel's state is read, to build a position from it. request_ask only sets the query, and
+     * read_options_start starts the read. */
     bool has_position = tail->reader.position.history != 0;
     if (has_position)
         request_ask(req, MSG_QUERY_CHANGES)->changes = changes_query_of(req, tail, /* limit */ 1);

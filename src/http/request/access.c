@@ -149,7 +149,8 @@ static bool is_on_wrong_listener(const struct request *req, unsigned access)
     return has_admin_listener && is_only_for_admins && exchange_of(req)->listener != LISTENER_ADMIN;
 }
 
-/* Identifies the caller, and checks it against `access`: roles, of which one is enough, and ACCESS_ flags. */
+/* Decides whether the request may use its route, and sets req->caller from its token. `access` is a bit mask of what
+ * the route requires: ROLE_ bits, of which the token needs any one, and ACCESS_ flags. */
 static enum err check_caller(struct request *req, unsigned access, struct why *why)
 {
     if (is_on_wrong_listener(req, access))
@@ -302,8 +303,11 @@ static bool is_audited(const struct request *req)
     return is_denied || strcmp(req->route->method, "GET") != 0 || HTTP_TUNED(req->http, audit_reads);
 }
 
-/* Returns the path to log: the target without its query, which may hold private data. Logs must not keep the name of
- * a deleted user, so a path with {from_uid} is logged as its pattern, and an unknown path as "-". */
+/* Returns the request's path for a log line, without the query, which may hold private data. The result may be in
+ * ret_text.
+ *
+ * A user's name must not stay in the logs after the user is deleted. So if the path has one, this returns the route's
+ * pattern, with "{from_uid}" in its place. A path that matches no route could contain anything, and becomes "-". */
 static const char *loggable_path(const struct request *req, char ret_text[LOG_QUOTE_SIZE])
 {
     if (req->route == NULL)
