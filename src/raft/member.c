@@ -218,7 +218,8 @@ void member_install(struct raft *raft, const struct raft_install *install)
            raft->configs[raft->configs_count - 1 - later_count].pos.index > install->target.index)
         later_count++;
 
-    /* If the log ends at the target, the install has removed all later entries, and so their configurations go too. */
+    /* A configuration is kept only as long as its entry is. If raft_log_install has left no entries above the target,
+     * keep none of the later configurations. */
     if (raft->log.last == install->target.index)
         later_count = 0;
 
@@ -258,6 +259,8 @@ static void add_peer_record(struct raft *raft, struct progress *records, uint32_
         *to = *p;
         p->inflights = NULL; /* the copy owns the array now */
     } else {
+        /* The record's id (session) is the log index of the current configuration. So a peer that was removed and is
+         * added again gets a different id. */
         progress_init(to, id, /* session */ member_config_pos(raft).index, raft->log.last, raft->tick);
     }
     to->learner = !member_is_voter(member_config(raft), id);
@@ -270,7 +273,7 @@ void member_rebuild_peers(struct raft *raft)
 {
     const struct raft_config *config = member_config(raft);
     uint32_t count = 0;
-    struct progress *records = alloc_array(4 * RAFT_MEMBERS_MAX, sizeof(*records)); /* enough for all; shrunk below */
+    struct progress *records = alloc_array(4 * RAFT_MEMBERS_MAX, sizeof(*records)); /* a configuration has 4 lists */
     for (uint8_t i = 0; i < config->voters_count; i++)
         add_peer_record(raft, records, &count, config->voters[i]);
     for (uint8_t i = 0; i < config->voters_old_count; i++)
@@ -278,6 +281,7 @@ void member_rebuild_peers(struct raft *raft)
     for (uint8_t i = 0; i < config->learners_count; i++)
         add_peer_record(raft, records, &count, config->learners[i]);
 
+    /* Replace the old array with the new one, shrunk to fit. */
     for (uint32_t i = 0; i < raft->peers_count; i++)
         progress_done(&raft->peers[i]);
     free(raft->peers);
@@ -363,7 +367,8 @@ void member_after_commit(struct raft *raft)
         propose_config(raft, &next);
         return;
     }
-    /* A leader that is no longer a voter transfers the leadership, unless all voters are quarantined and so cannot
+    /* The change may have taken this leader's vote away. It then hands the leadership to a voter, unless it has begun
+     * to do so (`leaving`). If all voters are quarantined, none of them can take over, so this node continues to
      * lead. */
     if (!member_is_voter(config, raft->self) && !raft->leaving && has_undamaged_voter(raft))
         transfer_leave(raft);

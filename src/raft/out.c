@@ -97,7 +97,8 @@ struct raft_packet *out_reply(struct raft *raft, uint8_t kind, const struct raft
     ret->number = request->number;
     ret->flags |= out_unfit_flags(raft);
 
-    /* Name the unfinished install by its id (session), so that a leader that did not offer it learns of it. */
+    /* A node accepts no entries until its install is finished, so the leader must know of that install. It may not, if
+     * an earlier leader began it. So each reply carries the install's id (session). */
     if (raft->installing) {
         ret->flags |= RAFT_INSTALLING;
         ret->install.session = raft->install.session;
@@ -216,6 +217,8 @@ static void hand_out_entries(struct raft *raft, struct raft_update *update)
     if (limit == raft->handed)
         return;
 
+    /* The entries that the driver is still applying use up a part of the limit. Hand out as many entries as fit into
+     * the rest, but at least one. */
     uint64_t applying_bytes = raft_log_bytes(&raft->log, raft->applied, raft->handed);
     uint64_t max_bytes = raft->options.apply_max_bytes;
     uint64_t room_bytes = applying_bytes < max_bytes ? max_bytes - applying_bytes : 0;
@@ -255,7 +258,8 @@ static void assign_ticket(struct raft *raft, const struct outbox *out, struct ra
     if (has_entries)
         update->flags |= RAFT_UPDATE_ENTRIES;
 
-    /* When this write is durable, so is the whole log as it is now. */
+    /* New entries and the end of an install both change the log. Tell the log which ticket stores the change, so that
+     * its entries count as durable when the driver reports this write as finished. */
     if (has_entries || out->installed)
         raft_log_ticket(&raft->log, raft->seq, raft->log.last);
 }

@@ -36,9 +36,12 @@ void progress_init(struct progress *p, node_id peer, uint64_t session, raft_inde
     p->state = RAFT_PROBE;
     p->next = last + 1;
     p->heard_tick = p->confirmed_tick = tick;
-    p->active = true; /* the leader's first check for a majority counts a new peer as heard */
 
-    /* Begin to measure how long the peer takes to get the current entries (progress_round). */
+    /* A leader steps down if too few peers are active. A new peer has had no time to reply, so it starts as active. */
+    p->active = true;
+
+    /* Start the first catch-up round, which measures how long the peer takes to get the entries up to `last`.
+     * UINT32_MAX means that no round has ended yet. */
     p->round_end = last;
     p->round_tick = tick;
     p->round_ticks = UINT32_MAX;
@@ -128,8 +131,9 @@ bool progress_refuse(struct progress *p, raft_index refused_index, raft_index hi
     if (p->state != RAFT_PROBE || refused_index != p->next - 1)
         return false; /* not a reply to the last probe */
 
-    /* The last probe was refused. Let the next one follow the hint. It must begin at least one entry earlier than the
-     * refused one, but after the entries that the peer has acknowledged. */
+    /* In PROBE, the peer has refused the last probe, so try an earlier place. The next probe begins after the hint,
+     * with two limits: it begins at least one entry earlier than the refused probe, but never repeats entries that the
+     * peer has acknowledged. */
     raft_index old_next = p->next;
     raft_index before_refused = refused_index > 0 ? refused_index - 1 : 0;
     raft_index next = MIN(hint, before_refused) + 1;
@@ -178,7 +182,9 @@ static void drop_window_from(struct progress *p, uint32_t i)
     p->inflight_count = i;
 }
 
-/* Records that an APPEND was really sent with `count` entries, which end at `last` and have `bytes` of payload. */
+/* Corrects the window after the driver has filled an APPEND. progress_sent has recorded the planned entries. The driver
+ * has really sent `count` entries, which end at `last` and have `bytes` of payload. count is 0 if it could not read the
+ * entries after `last`. */
 void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32_t bytes)
 {
     p->unfilled = false;
@@ -191,8 +197,11 @@ void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32
         struct inflight *append = inflight_at(p, i);
         if (append->first != first)
             continue;
+
+        /* The driver never sends more entries than planned. If it reports more, the report is about an older APPEND
+         * that began at the same entry, and that the leader has given up since. */
         if (last > append->last)
-            return; /* the driver never adds more than planned, so it reports an earlier APPEND */
+            return;
 
         bool is_short = last < append->last;
         p->inflight_bytes += bytes;
@@ -200,7 +209,8 @@ void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32
         append->bytes = bytes;
         append->last = last;
 
-        /* The driver has sent fewer entries than planned, so the rest must be sent again. */
+        /* If the driver has sent fewer entries than planned, the peer's log would have a gap before the later APPENDs.
+         * Remove those from the window, and continue sending at the first entry that was left out. */
         if (is_short) {
             uint32_t kept_count = count == 0 ? i : i + 1; /* an APPEND without entries is not in flight either */
             drop_window_from(p, kept_count);
@@ -242,6 +252,7 @@ void progress_check(const struct progress *p, const struct raft_options *options
     }
     assert(bytes == p->inflight_bytes);
 
+    /* A peer that was offered an install is in one of the two states for installs. */
     if (p->offered)
         assert(p->state == RAFT_PROGRESS_DELTA || p->state == RAFT_PROGRESS_FULL);
 }

@@ -60,9 +60,11 @@ static void load_configs(struct raft *raft, const struct raft_boot *boot)
     raft->config_changed = false; /* member_push has set it, but the driver knows these configurations already */
 }
 
-/* At the start, compares term, vote and log with the promise file, in which the driver records what this node has
- * acknowledged. If the disk has lost any of that, or the log is damaged (suspect_log), the node starts in amnesia
- * (R19). A lost term or vote is restored from the file. */
+/* Checks at the start whether the disk has lost something that this node had acknowledged to others.
+ *
+ * The driver records the acknowledged term, vote and last entry in a separate file, the promise file, and passes them
+ * in boot->promised_*. If the state loaded from the log is behind them, or the log is damaged, the node starts in
+ * amnesia (R19). */
 static void detect_amnesia(struct raft *raft, const struct raft_boot *boot)
 {
     struct raft_pos last = raft_log_last(&raft->log), promised = boot->promised_last;
@@ -74,8 +76,11 @@ static void detect_amnesia(struct raft *raft, const struct raft_boot *boot)
 
     raft->amnesia = true;
     raft->suspect = boot->suspect_log;
+
+    /* If entries were lost, amnesia lasts at least until the log reaches the promised entry again. */
     raft->promised = log_behind ? promised : (struct raft_pos){0};
 
+    /* Restore a lost term or vote from the promise file. */
     if (term_behind) {
         raft->term = boot->promised_term;
         state_set_vote(raft, boot->promised_vote);
@@ -102,8 +107,8 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
     raft->vote = boot->vote;
     raft_log_init(&raft->log, boot);
 
-    /* During an install, or after damage, the stored applied index can be beyond the end of the log. Use the end of
-     * the log then: raft_log_init has put log.floor there. */
+    /* Normally the node continues at its stored applied index. But an unfinished install or damage can leave that index
+     * beyond the end of the log. The node then continues at log.floor, which in this case is the last entry. */
     bool is_applied_beyond_log = boot->applied > boot->last;
     raft->applied = is_applied_beyond_log ? raft->log.floor : boot->applied;
     raft->handed = raft->applied;
@@ -124,8 +129,10 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
         raft->install = boot->install;
     }
     detect_amnesia(raft, boot);
+
+    /* If no install explains why the log lacks applied entries, the rows or the log are damaged. */
     if (is_applied_beyond_log && !raft->installing)
-        raft->amnesia = raft->suspect = true; /* the rows or the log are damaged */
+        raft->amnesia = raft->suspect = true;
 
     state_reset_timer(raft);
     return raft;
@@ -219,6 +226,8 @@ void raft_persisted(struct raft *raft, uint64_t seq)
     election_own_vote(raft);
     if (raft->role == RAFT_LEADER)
         replicate_advance_commit(raft);
+
+    /* Amnesia ends when the lost entries are durable again, which this write may have achieved. */
     state_check_amnesia(raft);
 }
 
@@ -301,21 +310,23 @@ static enum err answer_old_term(struct raft *raft, const struct raft_packet *pac
     return OK;
 }
 
-/* Makes this node a follower in the packet's term, if that term is higher. The caller has excluded lower terms.
- * Returns false, and changes nothing, for a vote or pre-vote request that must be ignored. */
+/* Handles the term of an incoming packet, which is not lower than this node's. A higher term normally makes this node a
+ * follower in that term. Returns whether the caller should go on to handle the packet. That is false only for some vote
+ * and pre-vote requests, which must not even change the term. */
 static bool adopt_term(struct raft *raft, const struct raft_packet *packet)
 {
     bool is_vote = packet->kind == RAFT_PREVOTE || packet->kind == RAFT_VOTE;
     if (is_vote && raft->amnesia)
         return false;
 
-    /* A node that has lost contact with the leader must not depose it while the others still hear from it (thesis
-     * 4.2.3). RAFT_TRANSFER means that the leader itself has asked for the election. */
+    /* Ignore a candidate while this node still hears from a leader. Otherwise one node with a bad connection could
+     * depose a working leader (thesis 4.2.3). The exception is an election that the leader itself has asked for
+     * (RAFT_TRANSFER). */
     if (is_vote && state_leader_is_fresh(raft) && !(packet->flags & RAFT_TRANSFER))
         return false;
 
-    /* An equal term changes nothing. Nor does the higher term of a pre-vote request or of its grant: it belongs to an
-     * election that has not begun yet (R7). */
+    /* An equal term changes nothing. A pre-vote only asks whether its sender could win the next term. The request and a
+     * positive reply carry that term, but it has not begun, so it is not adopted (R7). */
     if (packet->term == raft->term || packet->kind == RAFT_PREVOTE)
         return true;
     if (packet->kind == RAFT_PREVOTE_REPLY && !(packet->flags & RAFT_REFUSED))

@@ -65,7 +65,8 @@ static bool is_round_confirmed(const struct raft *raft)
     return quorum_index(member_config(raft), answered_round_of, raft) >= raft->reads.round_number;
 }
 
-/* Starts a round of heartbeats for the reads that have gathered, and notes the commit index for them. */
+/* On the leader, starts a round for the reads in `gathering`. Their result will be the current commit index.
+ * read_advance answers them once a majority has confirmed the round. */
 static void start_round(struct raft *raft)
 {
     struct raft_reads *reads = &raft->reads;
@@ -83,12 +84,16 @@ static void start_round(struct raft *raft)
     reads->round_number = ++reads->number;
     reads->round_index = raft->commit;
 
-    /* No peer has answered the new round yet. If it is confirmed all the same, this node alone is a majority. */
+    /* Normally the round needs replies, so send the heartbeats now, without waiting for their timer.
+     *
+     * The leader counts itself towards the majority. So if it is the only voter, the round is confirmed already, and
+     * needs no heartbeats. But a read may come from a learner (a member without a vote), which must apply the log up to
+     * the commit index to serve it. Heartbeats would have carried that index, so send it separately. */
     bool is_only_voter = is_round_confirmed(raft);
     if (is_only_voter)
-        raft_send_commit(raft); /* a non-voting peer needs the commit index to apply entries and serve its read */
+        raft_send_commit(raft);
     else
-        replicate_heartbeats(raft); /* now, so that the reads do not wait for the heartbeat timer */
+        replicate_heartbeats(raft);
 }
 
 void read_advance(struct raft *raft)
@@ -192,9 +197,11 @@ enum err recv_read(struct raft *raft, const struct raft_packet *packet)
         return OK;
     }
 
+    /* No round is needed if the commit index is up to date (R16), and the sender and this leader are a majority. */
     if (replicate_has_own_term_commit(raft) && is_confirmed_by(raft, packet)) {
         answer_read(raft, &wait, raft->commit, OK);
-        /* Send the commit index now: the follower serves the read only after it has applied this index. */
+        /* The follower serves the read only after it has applied the log up to this index. For that, its own commit
+         * index must advance, so have the next update send it the leader's. */
         raft->sends_commit = raft->replicate_wanted = true;
         return OK;
     }

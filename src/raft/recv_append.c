@@ -215,7 +215,8 @@ enum err recv_append(struct raft *raft, const struct raft_packet *packet)
         raft->verified = matched_index;
     follow_commit(raft, packet->commit);
     state_check_amnesia(raft);
-    /* Send no reply if entries were left out because of overload. The leader tries again after a heartbeat. */
+    /* merge_entries leaves out new entries if this node is too far behind with applying. Such an APPEND gets no reply,
+     * and the leader sends the entries again after a heartbeat. */
     if (matched_index == before + packet->entries_count)
         acknowledge(raft, packet, raft->verified);
     return OK;
@@ -226,14 +227,17 @@ enum err recv_heartbeat(struct raft *raft, const struct raft_packet *packet)
 {
     state_hear_leader(raft, packet);
     enter_amnesia_if_told(raft, packet);
+
+    /* Adopt the commit index, and note how recent it is. A node skips this while it cannot apply entries. */
     if (!raft->installing && !raft->suspect) {
         follow_commit(raft, packet->commit);
         state_hear_commit(raft, packet);
     }
 
-    /* The reply repeats the time at which the leader sent the heartbeat (`echo`), which proves to the leader that it
-     * still led then. It also has this node's time (`tick`). The next heartbeat repeats that, and so shows this node
-     * how old its commit index can be. */
+    /* Each node has its own clock, so the two exchange their times:
+     * - `echo` returns the leader's time. It tells the leader which heartbeat this node has answered.
+     * - `tick` is this node's time. The next heartbeat returns it, which tells this node that heartbeat's age.
+     * In a reply, `commit` is not the commit index: it tells the leader how far this node is about to apply. */
     struct raft_packet *reply = out_reply(raft, RAFT_HEARTBEAT_REPLY, packet);
     reply->commit = last_to_apply(raft);
     reply->tick = raft->tick;
@@ -242,8 +246,8 @@ enum err recv_heartbeat(struct raft *raft, const struct raft_packet *packet)
 }
 
 /* ---- replies, on the leader ------------------------------------------------------------------------ */
-/* Handles the first reply that the leader gets from a process of the peer; does nothing for later ones. If the peer
- * has restarted, the packets in flight are lost, so it is probed again. */
+/* On the leader, detects from the start counter in a reply that the peer has restarted, and resets what the leader knew
+ * of the old process. The peer's very first reply initializes the same fields. */
 static void note_peer_start(struct raft *raft, struct progress *p, const struct raft_packet *packet)
 {
     if (p->boot == packet->from_boot)
@@ -257,10 +261,11 @@ static void note_peer_start(struct raft *raft, struct progress *p, const struct 
     /* The new process may not know of an install that the old one accepted, so the leader must repeat its offer. */
     p->accepted = false;
 
-    /* `settled` names the last successful install, so that late replies which report it as running are ignored. A
-     * report from the new process cannot be such a late reply. */
+    /* The leader ignores replies that report a finished install as running, because they are late. `settled` is that
+     * install's id. Clear it: if the new process reports an install as running, it really is. */
     p->settled = 0;
 
+    /* The APPENDs in flight were lost in the restart, so probe the peer again. */
     if (restarted && (p->state == RAFT_REPLICATE || p->state == RAFT_PROBE)) {
         /* Normally resume after match. If the entries there are compacted, that would take an install. Then leave
          * `next` as it is: the peer may have stored more entries than it has acknowledged. */
@@ -339,9 +344,12 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
     if (packet->applied > p->applied)
         p->applied = packet->applied;
 
-    /* In a heartbeat reply or a refusal of an APPEND, `commit` is the last entry that the peer is about to apply. */
+    /* Note whether the peer still has entries to apply. Heartbeat replies and refusals of APPENDs report the last such
+     * entry in their field `commit`. */
     p->is_applying = packet->commit > packet->applied;
 
+    /* The reply's flags say, among other things, whether the peer is in amnesia. Find out whether that has just
+     * ended. */
     bool had_lost_entries = p->amnesia || p->forgot;
     note_reply_flags(raft, p, packet);
     bool has_recovered = had_lost_entries && !p->amnesia && !p->forgot;
@@ -354,12 +362,13 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
     return member_peer(raft, packet->from);
 }
 
-/* On the leader, handles a refused APPEND: moves `next` back to where the two logs can match. packet->hint is the
- * peer's guess of that entry. */
+/* On the leader, handles a refused APPEND. The peer lacks the entry packet->pos, which the APPEND was to follow. So
+ * this moves `next` back. packet->hint is the last entry of the peer's log that may still match the leader's. */
 static void handle_refusal(struct raft *raft, struct progress *p, const struct raft_packet *packet)
 {
-    /* If the peer refuses an entry that it had acknowledged before a restart, it has lost entries, and maybe votes.
-     * It then no longer counts towards a majority (R19). */
+    /* The peer may have acknowledged the entry that it now lacks, and restarted since. Then its disk has lost data, and
+     * it no longer counts towards a majority (R19). Keep the last acknowledged index in forgot_to, to tell the peer
+     * what it has lost. None of its entries counts as acknowledged any more. */
     bool answers_probe = p->state == RAFT_PROBE && packet->pos.index == p->next - 1;
     bool was_acknowledged = packet->pos.index <= p->match && p->match > 0;
     bool has_restarted = p->boot > p->match_boot;
@@ -369,8 +378,8 @@ static void handle_refusal(struct raft *raft, struct progress *p, const struct r
         p->match = 0;
     }
 
-    /* Find the last entry of this log that can match the peer's hint. If the hint is below the base, use it as it
-     * is: `next` then falls below the base too, and replicate_peer starts an install. */
+    /* Go back from the peer's hint to the last entry of the leader's log that can match it. That is impossible if the
+     * hint is among the compacted entries. Then `next` moves back among those, which leads to an install. */
     struct raft_pos hint = raft_log_find_hint(&raft->log, packet->hint.index, packet->hint.term);
     raft_index may_match_index = packet->hint.index < raft->log.base.index ? packet->hint.index : hint.index;
     if (progress_refuse(p, packet->pos.index, may_match_index, raft->log.base.index))
@@ -383,14 +392,17 @@ static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
 {
     bool match_grew = progress_ack(p, index);
 
-    /* Note which process of the peer has confirmed `match`. If a later process refuses that entry, the peer has lost
-     * entries in the restart. */
+    /* Remember the peer's start counter at this acknowledgement. handle_refusal needs it to recognize a peer that has
+     * lost acknowledged entries in a restart. */
     if (index >= p->match)
         p->match_boot = p->boot;
 
-    /* A probe has succeeded if the peer acknowledges at least `match`. An install is unnecessary if the peer turns
-     * out to have all entries up to the base, unless a full one is required (`ordered`). */
+    /* A probe has succeeded if the peer acknowledges at least `match`. A lower index is from an outdated reply. */
     bool probe_succeeded = p->state == RAFT_PROBE && (match_grew || index == p->match);
+
+    /* A peer normally waits for an install because the entries that it lacks are compacted. A late acknowledgement can
+     * show that it has them after all. Cancel the install then, unless the peer must get a full one in any case
+     * (`ordered`). */
     bool awaits_install = p->state == RAFT_PROGRESS_DELTA || p->state == RAFT_PROGRESS_FULL;
     bool caught_up = awaits_install && match_grew && !p->ordered && p->match >= raft->log.base.index;
     if (caught_up) {
@@ -400,6 +412,8 @@ static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
     if (probe_succeeded || caught_up)
         progress_replicate(p);
     raft->replicate_wanted = true;
+
+    /* Measure how long the peer takes to catch up. */
     progress_round(p, raft->log.last, raft->tick);
 
     if (match_grew) {
@@ -446,8 +460,9 @@ static void ask_for_acknowledgement(struct raft *raft, const struct progress *p)
 static void resume_replication(struct raft *raft, struct progress *p)
 {
     if (p->state == RAFT_REPLICATE && p->unfilled) {
-        /* Sending waits for the driver to report the size of the last APPEND. The driver may still be reading its
-         * entries from disk, so give up only after some heartbeats. */
+        /* The driver reads the entries of an APPEND from disk, and then reports their size. Until then (`unfilled`),
+         * the leader sends this peer no more entries. Wait for some heartbeats, because the disk may be slow. If there
+         * is still no report, start again with a probe after the last acknowledged entry. */
         if (++p->unfilled_beats < UNFILLED_BEATS_MAX)
             return;
         p->next = p->match + 1;
@@ -461,7 +476,7 @@ static void resume_replication(struct raft *raft, struct progress *p)
         p->probe_sent = false; /* allows another probe */
         raft->replicate_wanted = true;
     } else if (p->state == RAFT_REPLICATE && p->next - 1 < raft->log.base.index) {
-        /* The next entry to send is compacted: replicate_peer starts an install. */
+        /* The next entry to send is compacted. The next attempt to replicate notices that, and asks for an install. */
         raft->replicate_wanted = true;
     } else if (p->state == RAFT_REPLICATE && p->match + 1 < p->next) {
         /* Some entries were sent, and are not acknowledged. */
@@ -478,17 +493,19 @@ enum err recv_heartbeat_reply(struct raft *raft, const struct raft_packet *packe
     if (p == NULL)
         return ERR_IGNORED;
 
-    p->peer_tick = packet->tick; /* the next heartbeat echoes it */
+    /* Keep the time on the peer's clock. The next heartbeat returns it, so that the peer can tell that heartbeat's
+     * age. */
+    p->peer_tick = packet->tick;
 
-    /* The echo is the tick at which this leader sent the heartbeat. The reply proves the leadership only for that
-     * time, however late it arrives. */
+    /* `echo` is the time on this leader's clock at which it sent the heartbeat. Record that the peer still followed
+     * this leader then. The current time would be wrong, because the reply may have been delayed. */
     if (packet->echo > p->confirmed_tick && packet->echo <= raft->tick)
         p->confirmed_tick = packet->echo;
 
     resume_replication(raft, p);
 
-    /* Reads wait until a majority has answered a numbered round of heartbeats (read.c). Count this reply for its
-     * round, unless the peer has lost entries (R19). */
+    /* Before the leader answers reads, it sends a round of heartbeats with a new number, and waits for a majority to
+     * reply (read.c). The reply repeats the number. Count it for that round, unless the peer has lost entries (R19). */
     bool is_new_round = packet->number > p->read_number && packet->number <= raft->reads.number;
     if (is_new_round && !(p->amnesia || p->forgot)) {
         p->read_number = packet->number;

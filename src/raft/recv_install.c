@@ -122,21 +122,23 @@ static bool is_valid_offer(const struct raft_packet *packet)
     return offer->config_pos.index <= offer->target.index && member_is_valid(&offer->config);
 }
 
-/* Handles an offer of an install. Repeats the reply if that install is running, and acknowledges the target if the
- * log has it. Otherwise ignores a late offer, and accepts or refuses a new one. */
+/* On a follower, handles the leader's offer of an install. Normally the node accepts it, and the install begins. But
+ * the offer may also be repeated, unnecessary, late or unusable; the cases are checked in that order. */
 enum err recv_install(struct raft *raft, const struct raft_packet *packet)
 {
     const struct raft_install *offer = &packet->install;
     struct outbox *out = &raft->out[raft->filling];
 
-    /* An update can describe only one start or end of an install. The leader repeats an offer that is ignored. */
+    /* An update has room for only one install. So ignore the offer if the next update already reports the start
+     * (install_in) or the end (installed) of one. The leader will repeat the offer. */
     if (!is_valid_offer(packet) || out->installed || out->install_in)
         return ERR_IGNORED;
 
     state_hear_leader(raft, packet);
 
-    /* The leader has repeated the offer of the running install. Normally only the reply is repeated. But after a
-     * restart of this node, the driver must also be told to continue after the last stored row. */
+    /* The leader has repeated the offer of the running install, so repeat the reply. If this node has restarted during
+     * the install, the driver has not been told of it since (install_is_reported). Then accept the offer again, which
+     * makes the driver continue after the last stored row. */
     if (raft->installing && raft->install.session == offer->session) {
         if (!raft->install_is_reported) {
             accept_offer(raft, packet);
@@ -176,7 +178,8 @@ static void finish_install(struct raft *raft)
     struct outbox *out = &raft->out[raft->filling];
     struct raft_pos target = raft->install.target;
 
-    /* If the install empties the log, its unwritten changes are dropped too. */
+    /* The log keeps its entries above the target only if they continue the installed state. Otherwise it is emptied,
+     * and the driver must not write the entries or the truncation that wait in the next update. */
     if (!raft_log_survives(&raft->log, target)) {
         out->entries_count = 0;
         out->truncate_from = 0;
@@ -188,8 +191,8 @@ static void finish_install(struct raft *raft)
 
     raft->applied = raft->handed = target.index; /* `handed`: the last entry given to the driver to apply */
 
-    /* The target is committed, and so equals the leader's entry. Neither index may point beyond the log, which the
-     * install may have emptied. So restore the order target <= commit <= verified <= log.last. */
+    /* Restore the order target <= commit <= verified <= log.last. `commit` and `verified` can be too low, because the
+     * target is a committed entry of the leader. They can be too high if the log was emptied. */
     if (raft->commit < target.index)
         raft->commit = target.index;
     if (raft->commit > raft->log.last) /* only with a damaged log */
@@ -213,7 +216,7 @@ void raft_install_received(struct raft *raft, uint64_t session, bool ok)
     if (raft->role != RAFT_FOLLOWER || raft->leader == 0)
         return; /* the next leader will offer an install again */
 
-    /* Tell the leader the result. No request is at hand to reply to, so the fields of a reply are set here. */
+    /* Tell the leader the result. out_reply cannot build this reply, because the packet with the offer is gone. */
     struct raft_packet *reply = out_packet(raft, RAFT_INSTALL_REPLY, raft->leader);
     reply->install.session = session;
     reply->to_boot = raft->leader_boot;
@@ -238,16 +241,19 @@ enum err recv_install_reply(struct raft *raft, const struct raft_packet *packet)
         return ERR_IGNORED;
 
     if (packet->flags & RAFT_REFUSED) {
-        /* After a failed delta, require a full install (`ordered`). The exception is a peer whose applied index has
-         * fallen below the delta's base in a restart: a delta from that lower index can still succeed. */
+        /* The peer has refused the install, or could not finish it. If that was a delta, the next attempt must be a
+         * full install (`ordered`).
+         *
+         * One cause is harmless, though. A restart can set the peer's applied index back below the index at which the
+         * delta begins (install.base). Another delta, from the lower index, can then succeed. */
         bool had_reached_base = p->install.base <= p->applied;
         if (p->install.kind == RAFT_DELTA && had_reached_base)
             p->ordered = true;
         install_fail(raft, p);
 
-        /* A new leader may not know yet how far the log is committed, and so offer a target that is too old for the
-         * peer. The refusal carries the peer's commit index. Adopt it, so that the next offer can have a later
-         * target. */
+        /* A peer also refuses a target that is below its applied index. A new leader can make such an offer, because a
+         * target must be committed, and its commit index may lag behind the peer's. So adopt the peer's commit index,
+         * which allows a later target next time. */
         state_set_commit(raft, MIN(packet->commit, raft->log.last));
         return OK;
     }

@@ -77,8 +77,9 @@ enum err recv_vote(struct raft *raft, const struct raft_packet *packet)
     if (packet->kind == RAFT_PREVOTE)
         return recv_prevote(raft, packet);
 
-    /* Vote for at most one candidate in a term (thesis 3.4), and only if its log is at least as up-to-date as this
-     * one (thesis 3.6.1). */
+    /* Vote for at most one candidate in a term (thesis 3.4), and for no rival of a known leader of this term. The
+     * chosen candidate gets the vote again if it repeats its request. In any case, the candidate's log must be at least
+     * as up-to-date as this one (thesis 3.6.1). */
     bool is_free_to_vote = raft->vote == 0 && (raft->leader == 0 || raft->leader == packet->from);
     bool may_vote = is_free_to_vote || raft->vote == packet->from;
     bool yes = may_vote && raft->role != RAFT_LEADER && is_log_up_to_date(raft, packet->pos);

@@ -174,8 +174,8 @@ static void send_probe(struct raft *raft, struct progress *p)
     send_append(raft, p, p->next, last, budget);
 }
 
-/* Sends APPENDs until the peer has been sent all entries, or the limit of data in flight (the window) is reached.
- * Pauses after an APPEND of unknown size (p->unfilled). Then makes sure that the peer learns the commit index. */
+/* Sends new entries to a peer in the state RAFT_REPLICATE, until all are sent or the limit of data in flight (the
+ * window) is reached. If an APPEND's size is unknown, sending pauses (p->unfilled) until the driver reports it. */
 static void stream_entries(struct raft *raft, struct progress *p)
 {
     while (p->next <= raft->log.last && !p->unfilled && !progress_window_full(p, &raft->options)) {
@@ -188,12 +188,13 @@ static void stream_entries(struct raft *raft, struct progress *p)
         p->unfilled = !is_size_known;
     }
 
+    /* Each APPEND also carries the commit index. Stop if the peer was sent the latest one, or if sending must wait. */
     if (p->sent_commit >= raft->commit || p->unfilled || progress_window_full(p, &raft->options))
         return;
 
-    /* The peer lacks only the new commit index, which an APPEND without entries can carry. The option lazy_commit saves
-     * that packet, because the next entries carry the index too. The leader then only notes that it owes the index,
-     * until the driver asks for it to be sent (sends_commit). */
+    /* The peer lacks only the new commit index, so send it in an APPEND without entries. With the option lazy_commit,
+     * the leader instead sets owes_commit and waits, because new entries may soon carry the index anyway.
+     * raft_send_commit ends that wait by setting sends_commit. */
     if (!raft->options.lazy_commit || raft->sends_commit)
         send_append(raft, p, p->next, p->next - 1, /* bytes_max */ 0);
     else
@@ -244,6 +245,8 @@ void raft_send_commit(struct raft *raft)
 void replicate_need_install(struct raft *raft, struct progress *p, bool ordered)
 {
     p->ordered |= ordered;
+
+    /* If the peer has been offered an install already, wait for its result. */
     if (p->offered)
         return;
 
@@ -254,26 +257,28 @@ void replicate_need_install(struct raft *raft, struct progress *p, bool ordered)
 }
 
 /* ---- heartbeats ----------------------------------------------------------------------------------- */
-/* Sends a heartbeat to each peer. It carries the leader's full commit index, which is safe because a follower
- * commits only entries that it has compared with the leader's log (R17F). */
+/* Sends each peer a heartbeat, which shows that this node still leads, and carries its commit index. That index may be
+ * beyond the peer's log. This is safe, because a follower commits only entries that it has compared with the leader's
+ * log (R17F). */
 void replicate_heartbeats(struct raft *raft)
 {
     raft->heartbeat_elapsed = 0;
 
-    /* Followers use the commit index to measure how stale they are. RAFT_UNCONFIRMED warns them that a higher one may
-     * exist:
-     * - from an earlier leader, until this one has committed an entry of its own term;
-     * - from a later leader, if no majority has replied lately, or another node was told to take over. */
+    /* A follower considers itself up to date once it has applied a heartbeat's commit index. That is right only if no
+     * other leader has committed more. So set RAFT_UNCONFIRMED unless all of this holds:
+     * - This leader has committed an entry of its own term, and with it those of all earlier leaders.
+     * - A majority has replied lately; replicate_confirmed_tick then returns the current tick.
+     * - This leader has told no other node to take over. */
     bool is_confirmed =
         replicate_has_own_term_commit(raft) && replicate_confirmed_tick(raft) == raft->tick && !raft->take_over_sent;
 
     for (uint32_t i = 0; i < raft->peers_count; i++) {
         struct progress *p = &raft->peers[i];
         struct raft_packet *packet = out_packet(raft, RAFT_HEARTBEAT, p->peer);
-        packet->number = raft->reads.round_number; /* the reply confirms the reads of this round (read.c) */
+        packet->number = raft->reads.round_number; /* reads wait for a majority to repeat this (read.c) */
         packet->to_boot = p->boot;
         packet->tick = raft->tick;
-        packet->echo = p->peer_tick; /* shows the peer, on its own clock, how old this packet can be */
+        packet->echo = p->peer_tick; /* the peer's time in its last reply; tells it this packet's age */
         packet->commit = raft->commit;
         if (!is_confirmed)
             packet->flags |= RAFT_UNCONFIRMED;
@@ -322,8 +327,8 @@ enum err raft_propose(struct raft *raft, struct raft_entry *entries, uint32_t co
             return ERR_TOO_LARGE;
         bytes += entries[i].size_bytes;
     }
-    /* The limit does not apply while nothing is uncommitted. Otherwise a proposal larger than the limit could never
-     * succeed. */
+    /* Refuse the proposal if too many bytes would be waiting for their commit. But accept it if none are waiting now.
+     * Otherwise a proposal larger than the limit could never succeed. */
     uint64_t uncommitted_bytes = raft_log_bytes(&raft->log, raft->commit, raft->log.last);
     if (bytes > 0 && uncommitted_bytes > 0 && uncommitted_bytes + bytes > raft->options.uncommitted_max_bytes)
         return ERR_BUSY;

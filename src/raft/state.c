@@ -95,7 +95,8 @@ void state_become_follower(struct raft *raft, raft_term term, node_id leader)
 {
     bool was_leader = raft->role == RAFT_LEADER;
 
-    /* Save this value first: state_current_tick can compute it only while this node still leads. */
+    /* A leader computes current_tick on demand from its peers' replies, but a follower keeps it in this field. So store
+     * it before the role changes. */
     raft->current_tick = state_current_tick(raft);
 
     if (term > raft->term)
@@ -150,8 +151,9 @@ void state_become_leader(struct raft *raft)
     struct raft_entry empty = {.kind = RAFT_ENTRY_EMPTY};
     replicate_append(raft, &empty, 1);
 
-    /* A quarantined node leads only to bring a healthy replica up to date, and then hands over to it. That replica
-     * is the last candidate whose pre-vote it has refused (must_campaign_quarantined in election.c). */
+    /* A quarantined node normally does not campaign. It does so only after it has repeatedly refused healthy
+     * candidates, because their logs were older than its own. raft->refused is the last of them. Send that node the
+     * missing entries, and then hand it the leadership. */
     if (raft->quarantined)
         transfer_leave_to(raft, raft->refused);
 }
@@ -182,10 +184,13 @@ uint64_t state_current_tick(const struct raft *raft)
     return replicate_confirmed_tick(raft);
 }
 
+/* A follower needs to know how stale its data can be. For that, it sends its tick in each heartbeat reply, and the
+ * leader returns that tick in the next heartbeat, as `echo`.
+ *
+ * For example, a heartbeat with echo 100 and commit index 7 was sent after this node's tick 100. So once entry 7 is
+ * applied, this node has everything that was committed at tick 100, and current_tick becomes 100. */
 void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat)
 {
-    /* The heartbeat echoes a tick of this node, so the leader sent it after that tick. Once the heartbeat's commit
-     * index is applied, this replica has everything that was committed at that tick. */
     uint64_t tick = heartbeat->echo;
     if (heartbeat->to_boot != raft->options.boot)
         return; /* the tick is from before a restart of this node */
@@ -194,8 +199,9 @@ void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat)
     if (tick <= raft->current_tick || tick > raft->tick)
         return; /* the tick is no news, or lies in the future */
 
-    /* If the commit index is not applied yet, note it with its tick for state_applied. Keep an earlier note
-     * (awaited_tick is not 0): if each heartbeat replaced it, a replica that lags a little would never reach it. */
+    /* If the commit index is not applied yet, save it and the tick in awaited_*. state_applied sets current_tick when
+     * it reaches that index. Do not replace an index that is already awaited: if each heartbeat raised it, a replica
+     * that always lags a little would never reach it. */
     if (raft->applied >= heartbeat->commit) {
         raft->current_tick = tick;
         raft->awaited_tick = 0;

@@ -52,10 +52,12 @@ void record_put_seal(struct raftlog_batch *batch);
 void record_put_end(struct raftlog_batch *batch);
 /* Returns the checksum of a write so far (write_crc), extended by the checksum of its next record (crc). */
 uint32_t record_sum(uint32_t write_crc, uint32_t crc);
-/* Fills in the checksums and tags of a batch that will be written at `place`. A tag is the low half of the segment's
- * secret, a random number that keeps clients from forging records (see checksum in record.c). Call record_put_end
- * first. secret is the segment's secret, durable is the place up to which the log is synced, and chain is the
- * checksum of the preceding record. Returns the checksum of the batch's last record. */
+/* Makes a batch ready to be written at `place`: fills in its START record, and each record's checksum and tag. Call
+ * record_put_end first.
+ * secret: the segment's random number. The checksums depend on it, and the tag is its low half.
+ * durable: the place up to which the log is synced.
+ * chain: the checksum of the record before the batch.
+ * Returns the checksum of the batch's last record, which is the chain for the next batch. */
 uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t secret, uint64_t durable, uint32_t chain);
 /* Appends the header of a segment to buf. */
 void record_put_segment(struct buf *buf, uint32_t generation, uint64_t secret, uint32_t owner);

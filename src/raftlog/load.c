@@ -106,8 +106,9 @@ static bool apply_next_write(struct load *load, bool *ret_is_seal)
     return true;
 }
 
-/* Scans the rest of the segment for START records, and returns the highest offset that any of them reports as
- * synced; at least load->at. An unreadable write below that offset is damage, not a torn last write. */
+/* Finds out how far the segment had been synced, so that the caller can tell damage from a torn last write. The START
+ * record of each write says how far the log was synced at that time. Returns the highest such offset in the rest of the
+ * segment, and at least load->at. */
 static size_t find_synced_offset(const struct load *load)
 {
     size_t ret = load->at;
@@ -126,17 +127,20 @@ static size_t find_synced_offset(const struct load *load)
     return ret;
 }
 
-/* Reads through a damaged part of the segment: applies every valid record before the offset `to`, even if its write
- * is incomplete. Moves log->damaged_to behind the last unreadable bytes. Returns whether a record has sealed the
- * segment. */
+/* Rescues what is readable in a damaged part of the segment, from load->at up to the offset `to`. Applies each valid
+ * record, even if other records of its write are destroyed. Sets log->damaged_to to the end of the last unreadable
+ * bytes. Returns whether it has found the segment's SEAL record. */
 static bool salvage(struct load *load, size_t to)
 {
     struct record record = {0};
     load->log->damaged_to = place_of(load->generation, load->at);
+
+    /* The record before the next write may be destroyed, so that write's chain cannot be checked. */
     load->is_chain_unknown = true;
 
     while (load->at < to) {
         if (!parse_at(load, load->at, &record)) {
+            /* Try the next offset at which a record can begin. */
             load->at += ALIGN;
             load->log->damaged_to = place_of(load->generation, load->at);
             continue;
@@ -160,12 +164,14 @@ static bool load_records(struct load *load, bool is_last)
         if (apply_next_write(load, &is_sealed))
             continue;
 
-        /* A write is unreadable. Every segment but the last was synced completely, so there this is damage. In the
-         * last segment it is the end of the log, unless a later write shows that it had been synced. */
+        /* There is no valid write at load->at. Normally the log simply ends here. But if the segment had been synced
+         * beyond this offset, it is damaged. An older segment was synced completely. For the newest, later writes tell
+         * how far it was synced. */
         size_t synced_offset = is_last ? find_synced_offset(load) : load->bytes.len;
         if (synced_offset <= load->at)
             return false;
 
+        /* Rescue the valid records of the synced part. Only in the newest segment can more writes follow that part. */
         is_sealed = salvage(load, synced_offset);
         if (!is_last)
             return is_sealed;
@@ -195,8 +201,8 @@ static enum err load_segment(struct raftlog *log, uint32_t position, struct buf 
     log->end = (uint32_t)load.at;
     log->chain = load.chain;
 
-    /* After a kill of the process, what was just read may be only in the page cache. So the log counts as synced only
-     * up to the start of this segment. */
+    /* If the previous process was killed, its last writes can be readable from the page cache without being on the
+     * disk. Only the earlier segments are sure to be synced, because that happens before a new one begins. */
     log->durable = place_of(segment->generation, 0);
     return OK;
 }
@@ -245,7 +251,8 @@ static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_dam
         return OK;
     }
 
-    /* Compare the owner only if the file is in use (its generation is not 0), and its owner is known (not 0). */
+    /* Detect a file from another data directory. The generation is 0 in a file that is not in use, and the owner is 0
+     * if its field is damaged. Neither case proves anything. */
     uint32_t owner = record_get_owner(head);
     log->has_other_owner |= segment.generation != 0 && owner != 0 && owner != log->owner;
     raftlog_add_segment(log, &segment);
@@ -331,12 +338,12 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
 
     keep_consecutive_segments(log);
 
-    /* A file with a damaged header has no known position in the log. Assume that it was older than the remaining
-     * segments, so that the damage ends where they begin. That is checked once they are loaded. */
+    /* The caller needs to know where the damage ends. But a damaged header hides the file's generation. Assume for now
+     * that the file was older than all readable segments, so that the damage ends where they begin. */
     if (has_damaged_header && log->segments_count > 0)
         log->damaged_to = place_of(log->segments[0].generation, 0);
 
-    struct buf buf = BUF_INIT; /* shared by all segments, because page faults cost more than the reads */
+    struct buf buf = BUF_INIT; /* reused for all segments, because fresh memory is slow to fill */
     for (uint32_t i = 0; err == OK && i < log->segments_count; i++)
         err = load_segment(log, i, &buf, why);
     buf_done(&buf);
@@ -344,8 +351,8 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
     if (err == OK)
         discard_unused_last_segment(log);
 
-    /* A segment is sealed just before the next one begins. So if the last readable one is sealed, the file with the
-     * damaged header may have been the newest, and the end of the damage is unknown. */
+    /* Check the assumption about the damaged file. A segment is sealed just before the next one begins. So if the last
+     * readable segment is sealed, the damaged file may have followed it, and the end of the damage is unknown. */
     if (has_damaged_header && log->is_sealed)
         log->damaged_to = UINT64_MAX;
 

@@ -159,6 +159,8 @@ static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t inde
 
     if (index >= last_index_of(slot))
         drop_all(log, slot, index, term);
+
+    /* Drop the entries one by one, so that set_place lowers the entry count of each one's segment. */
     while (slot->base < index) {
         set_place(log, &slot->places[slot->first], 0);
         slot->base++;
@@ -196,11 +198,12 @@ static struct slot_log *slot_of(const struct raftlog *log, const uint8_t *head)
     return slot_number < log->slot_count ? &log->slots[slot_number] : NULL;
 }
 
-/* Updates the slot's index from the record that begins at `head`, and is stored at `place`. */
+/* Updates the slot's state in memory from one record, which has just been written or is being loaded at the start.
+ * `head` points to the record, and `place` is its address in the files. */
 static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8_t *head, uint64_t place)
 {
-    /* The header's last field counts the slot's cuts so far, which reveals a cut whose record was destroyed. After
-     * that field, the reader is at the body. */
+    /* The last field of the record's header says how many cuts the slot has had. Check that none of them was missed
+     * because of disk damage. The body follows that field. */
     struct reader reader = reader_of(bytes_of(head + RECORD_CUTS_AT, record_size(head) - (uint32_t)RECORD_CUTS_AT));
     detect_missing_cut(log, slot, reader_le32(&reader));
 
@@ -214,7 +217,8 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
         append_place(log, slot, place);
         break;
     case RECORD_MOVED: /* gives an entry a new place, and keeps the later entries */
-        /* During a load, the entry can be unknown so far, because the segment with its original was deleted. */
+        /* At the start, this copy can be the first record of the entry, because the segment with the original was
+         * deleted. Then extend the slot's index to include it. */
         if (index > last_index_of(slot))
             set_last_index(log, slot, index, GAP_MAX);
         if (index > slot->base)
@@ -236,7 +240,7 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
     case RECORD_RESET:
         drop_all(log, slot, index, term);
         break;
-    case RECORD_BOUNDS: /* states the base and the last index, whatever earlier records have shown */
+    case RECORD_BOUNDS: /* begins a segment; sets the slot's base (index, term) and its last index */
         if (index < slot->base)
             drop_all(log, slot, index, term);
         apply_base(log, slot, index, term);
@@ -260,13 +264,15 @@ void raftlog_apply(struct raftlog *log, struct bytes records, uint64_t place)
     }
 }
 
-/* Before a batch is written, fills in the `cuts` field of each record: the number of the slot's earlier cuts, and in
- * the lowest bit whether the record is itself a cut. If damage destroys the record of a cut, the next load can tell
- * from the count in a later record. */
+/* Fills in the `cuts` field in the header of each record, before a batch is written.
+ *
+ * If disk damage destroyed the record of a cut, the removed entries would come back at the next start. To detect that,
+ * each record says how many cuts its slot has had before it. The field has that count in its upper 31 bits. Its lowest
+ * bit says whether the record is itself a cut. */
 static void fill_cut_counts(struct raftlog *log, struct buf *records)
 {
-    /* The batch is not applied yet. So batch_cuts and batch_last track what a slot's number of cuts and last index will
-     * be when each record is reached. They begin at the current values. */
+    /* A slot's real count and last index change only after the write. So first make working copies of them, batch_cuts
+     * and batch_last, for each slot in the batch. Records such as START and END have no slot. */
     for (size_t at = 0; at < records->len; at += record_size(records->data + at)) {
         struct slot_log *slot = slot_of(log, records->data + at);
         if (slot != NULL) {
@@ -275,7 +281,10 @@ static void fill_cut_counts(struct raftlog *log, struct buf *records)
         }
     }
 
-    /* Follow the records as they will be applied. An entry that replaces another one is a cut too. */
+    /* Then fill in each field, and update the copies. Three kinds of record are cuts. Each body begins with an index:
+     * - CUT removes the entries from that index on.
+     * - RESET removes all entries, and the log continues after that index.
+     * - ENTRY is a cut if the log already has an entry with that index. */
     for (size_t at = 0; at < records->len; at += record_size(records->data + at)) {
         const uint8_t *head = records->data + at;
         struct slot_log *slot = slot_of(log, head);
@@ -399,7 +408,8 @@ static enum err prepare_segment(struct raftlog *log, size_t write_bytes, struct 
 
     enum err err = has_space(log, bytes) ? extend_spare(log, bytes, why) : ERR_DISK_FULL;
 
-    /* has_space leaves a reserve free. As a last resort, ignore it, and try the fewest whole pages that fit. */
+    /* has_space keeps some disk space free for the node's other files. If no segment fits otherwise, use that space,
+     * but take only as many pages as this write needs. */
     if (err == ERR_DISK_FULL)
         err = extend_spare(log, (needed_bytes + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES, why);
     return err;
@@ -418,7 +428,9 @@ static enum err begin_segment(struct raftlog *log, size_t write_bytes, struct wh
         err = seal_last_segment(log, why);
     FAILPOINT("raftlog.sealed");
 
-    /* Write the header and the first records. The sync of a later write makes them durable. */
+    /* Write the header, followed by log->first_write, which prepare_segment has filled with the state of all slots.
+     * record_finish adds the checksums. They depend on a new random number in the header, the secret. There is no sync
+     * here: the next synced write makes these bytes durable too. */
     if (err == OK) {
         uint64_t secret = log->files->ops->new_secret(log->files);
         log->spare.secret = secret;
@@ -464,14 +476,14 @@ static bool take_unneeded(struct raftlog *log, struct segment *ret)
     if (is_unneeded) {
         *ret = log->segments[0];
 
-        /* If the file is reused, removed entries stay in it until they are overwritten. The log reports the age of its
-         * oldest bytes (raftlog_get_files), so that callers know when such entries are gone. So keep in `origin` the
-         * generation in which the file was first used. It is set already if the file was reused before. */
+        /* The file may be kept as the spare and reused. Its old entries then stay on the disk until they are
+         * overwritten. raftlog_get_files must report the oldest generation that is still on the disk, so save the
+         * file's first generation in `origin`. A file that was reused before has its origin already. */
         if (ret->origin == 0)
             ret->origin = ret->generation;
 
-        /* If the file becomes the spare, its age must count from the moment it leaves the list. Otherwise another
-         * thread could conclude in between that its bytes are gone. */
+        /* The caller makes a reusable file the spare, but only after the lock is released. Set spare_origin now, so
+         * that raftlog_get_files on another thread does not miss the file in between. */
         if (is_reusable(log, ret))
             log->spare_origin = ret->origin;
 
@@ -493,7 +505,8 @@ static enum err drop_spare(struct raftlog *log, struct why *why)
     log->files->ops->close(spare.file);
     enum err err = log->files->ops->remove(log->files, spare.number, why);
 
-    /* The file's old bytes no longer count for the age of the log (raftlog_get_files). */
+    /* raftlog_get_files reports the oldest generation whose data may still be on disk. spare_origin was that generation
+     * for the deleted file, so clear it. */
     mutex_lock(&log->lock);
     log->spare_origin = 0;
     mutex_unlock(&log->lock);
@@ -583,7 +596,8 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
 
     fill_cut_counts(log, &batch->records);
 
-    /* The batch's START record repeats the checksum of the record before it, which log->chain keeps. */
+    /* Fill in the checksums. Each batch also repeats the checksum of the record before it (log->chain), which ties the
+     * writes together. `chain` is that value for the next batch. */
     uint32_t chain = log->chain;
     if (bytes > 0)
         chain = record_finish(batch, place, last->secret, log->durable, log->chain);
@@ -638,8 +652,8 @@ static bool is_in_oldest(const struct raftlog *log, const struct slot_log *slot,
 /* Returns the index of the slot's last entry in the oldest segment, or 0 if it has none there. */
 static uint64_t last_in_oldest(const struct raftlog *log, const struct slot_log *slot)
 {
-    /* Above unordered_to no entry is moved or lost. So the places ascend there, and a binary search finds the last
-     * one in the oldest segment. */
+    /* Entries are written in order, so those in the oldest segment normally come first. Only moved or lost entries
+     * break that order, and there are none above slot->unordered_to. So use a binary search above it. */
     uint64_t low = MAX(slot->unordered_to, slot->base);
     for (uint64_t high = last_index_of(slot); low < high;) {
         uint64_t middle = high - (high - low) / 2;
@@ -649,7 +663,7 @@ static uint64_t last_in_oldest(const struct raftlog *log, const struct slot_log 
             high = middle - 1;
     }
 
-    /* If there is none, search the unordered entries below, one by one. */
+    /* If the search has found an entry, `low` is that entry. Otherwise test the entries from unordered_to down. */
     while (low > slot->base && !is_in_oldest(log, slot, low))
         low--;
     return low > slot->base ? low : 0;
@@ -711,9 +725,11 @@ static size_t count_in_chunks(const struct raftlog *log, const struct slot_log *
     return new_chunks_count;
 }
 
-/* Reads the adjacent chunks in [from, to) of the oldest segment into `data`, and points each chunk at its part.
- * Returns the number of bytes read, or 0 if the read fails. That is no error, because the fault may be in a part that
- * no entry uses: the move then reads these entries one by one. */
+/* For a move, which reads the oldest segment in pieces of CHUNK_BYTES (chunks): loads the chunks in [from, to) into
+ * `data` with a single read, and points each chunk at its bytes. Returns the number of bytes read.
+ *
+ * Returns 0 if the read fails. The move then reads these entries one by one. That can still succeed, because the bad
+ * part of the disk may hold none of them. */
 static size_t read_run(struct raftlog *log, struct segment_chunk *chunks, size_t from, size_t to, uint8_t *data)
 {
     const struct segment *oldest = &log->segments[0];
@@ -722,7 +738,7 @@ static size_t read_run(struct raftlog *log, struct segment_chunk *chunks, size_t
     if (log->files->ops->read(oldest->file, data, len, offset, NULL) != OK)
         return 0;
 
-    /* Each chunk's data extends to the end of the run, because an entry can continue in the next chunk. */
+    /* An entry can continue in the next chunk. So each chunk's data extends to the end of what was read. */
     for (size_t at = 0; at < len; at += CHUNK_BYTES)
         chunks[from + at / CHUNK_BYTES].data = bytes_of(data + at, len - at);
     return len;
@@ -790,10 +806,12 @@ static enum err reserve_segment(struct raftlog *log, struct move *move, size_t b
     return move->is_full ? OK : err;
 }
 
-/* Writes the copies in move->batch, without a sync. If the disk has no space, drops them and sets move->is_full. */
+/* For a move: writes the copies of entries that have been collected in move->batch, without a sync, and empties the
+ * batch. If they need a new segment and the disk has no space, move->is_full is set, and the entries stay in their old
+ * segment. */
 static enum err write_moved(struct raftlog *log, struct move *move, struct why *why)
 {
-    size_t bytes = move->batch.records.len + SEAL_BYTES; /* a generous allowance for the END record to come */
+    size_t bytes = move->batch.records.len + SEAL_BYTES; /* SEAL_BYTES covers the END record that is added later */
     enum err err = OK;
     if (move->batch.count > 0 && !fits_in_last_segment(log, bytes))
         err = reserve_segment(log, move, bytes, why);
@@ -852,15 +870,15 @@ static enum err move_oldest(struct raftlog *log, uint32_t first_slot, uint32_t e
     if (err != OK)
         return err;
 
-    /* The old segment may be deleted only after the copies are synced, which takes a write of an empty batch. If the
-     * last segment is full, even that write would begin a new segment, for which the disk may lack space. Then leave
-     * the sync and the deletion to a later write. */
+    /* The old segment may be deleted only after the copies are synced. To sync, write an empty batch. But if the last
+     * segment is full, even an empty write begins a new segment, and the disk may have no space for it. In that case
+     * leave the sync and the deletion to a later write. */
     bool is_last_segment_full = !fits_in_last_segment(log, /* bytes */ 0);
     if (is_last_segment_full)
         return OK;
     err = write_locked(log, &move->batch, /* sync */ true, why); /* write_moved has emptied the batch */
 
-    /* write_locked deletes empty segments only if it had something to sync. */
+    /* write_locked has normally deleted the emptied segment. But it returns early if the log was synced already. */
     return err == OK ? remove_unneeded(log, why) : err;
 }
 
@@ -889,12 +907,14 @@ enum err raftlog_move(struct raftlog *log, uint32_t slot_number, struct why *why
     return err;
 }
 
-/* Continues a renewal: empties and deletes the segments up to the generation log->renew_through.
+/* Does one step of a renewal: moves the entries out of the oldest segments, and deletes their files. The renewal is
+ * complete when all segments up to the generation log->renew_through are gone.
  *
- * Writes are blocked meanwhile, and each file costs a sync and a removal, however few entries it has. So one call
- * handles at most RENEWED_FILES_MAX files, and then sets is_renewing to ask for another call.
+ * A step blocks all writes, so it handles at most RENEWED_FILES_MAX files. If more remain, it sets log->is_renewing,
+ * which asks for a call of raftlog_continue_renewal.
  *
- * The renewal is given up if the disk is full, or if its calls together have copied max_bytes. */
+ * The renewal ends early if the disk is full, or if all its steps together have copied as many bytes as
+ * RENEWED_FILES_MAX full files hold. */
 static enum err renew_step(struct raftlog *log, struct why *why)
 {
     struct move move = {.bytes = log->renewed_bytes};
@@ -908,7 +928,7 @@ static enum err renew_step(struct raftlog *log, struct why *why)
         if (oldest_generation > log->renew_through)
             break; /* all old segments are gone */
         if (oldest_generation == emptied_generation)
-            break; /* a reader has kept the segment that was just emptied; a later write deletes it */
+            break; /* the segment just emptied is still being read; a later write deletes it */
         if (files_count == RENEWED_FILES_MAX) {
             log->is_renewing = true;
             break;
@@ -924,8 +944,9 @@ static enum err renew_step(struct raftlog *log, struct why *why)
     return err;
 }
 
-/* Starts a renewal: deletes the spare file, begins a new segment, and empties the first old ones. The caller holds
- * write_lock. */
+/* Starts a renewal, which replaces all current files so that no removed entry remains on the disk. Begins a new
+ * segment, and lets renew_step move the remaining entries there. Gives up without an error if the disk is full. The
+ * caller holds write_lock. */
 static enum err renew_locked(struct raftlog *log, struct why *why)
 {
     struct move move = {0}; /* only to learn from reserve_segment whether the disk is full */

@@ -109,9 +109,11 @@ MUST_USE enum err raftlog_read(struct raftlog *log, uint32_t slot, uint64_t inde
 /* ---- size ----------------------------------------------------------------------------------- */
 uint64_t raftlog_bytes(struct raftlog *log);       /* total size of all files */
 uint64_t raftlog_index_bytes(struct raftlog *log); /* memory that the index of the entries uses */
-/* Returns the generations of the oldest and the newest data on disk; 0 if there are no files. A file gets the next
- * generation when it becomes a part of the log. A reused file gets a new generation but may still hold old bytes, so
- * its first generation counts for *ret_oldest, also while the file waits for reuse. */
+/* Returns the range of generations whose data may still be on disk, so that the caller can tell when removed entries
+ * are really gone. Both results are 0 if there are no files.
+ *
+ * Each file gets the next generation (1, 2, 3 and so on) when the log begins to write to it. A file that is reused, or
+ * kept for reuse, may still hold bytes from its first use. So *ret_oldest counts it with its first generation. */
 void raftlog_get_files(struct raftlog *log, uint32_t *ret_oldest, uint32_t *ret_newest);
 /* Returns the index of the slot's last entry in the oldest file, so that the caller can free that file by compacting
  * or moving the slot's entries. Returns 0 if the slot has no entry there. Also returns 0 if there is little to gain:

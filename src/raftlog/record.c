@@ -152,9 +152,10 @@ void raftlog_batch_clear(struct raftlog_batch *batch)
 }
 
 /* ---- checksums ------------------------------------------------------------------------------ */
-/* Computes the checksum of a record that is stored at `place`. Recovery scans damaged files for records, and so also
- * reads payloads, in which a client could have forged a record. To prevent that, the high half of the segment's
- * secret goes into the checksum. */
+/* Computes the checksum of a record. It includes the place, so that the record is valid only where it was written.
+ *
+ * It also includes the high half of the segment's secret. A client could send a message whose bytes look like a record,
+ * and the scan of a damaged file would find them. Without the secret, the client cannot give them a valid checksum. */
 static uint32_t checksum(struct bytes record, uint64_t place, uint64_t secret)
 {
     /* The checksum begins with the place (8 bytes) and the high half of the secret (4 bytes), little-endian. */
@@ -207,12 +208,13 @@ uint32_t record_finish(struct raftlog_batch *batch, uint64_t place, uint64_t sec
 {
     struct buf *records = &batch->records;
 
-    /* The body of the START record, which is the first one, has `durable` and `chain`. */
+    /* The batch begins with its START record. Store `durable` (in two halves) and `chain` in that record's body. */
     buf_set_le32(records, RECORD_HEAD_BYTES, (uint32_t)durable);
     buf_set_le32(records, RECORD_HEAD_BYTES + 4, (uint32_t)(durable >> 32));
     buf_set_le32(records, CHAIN_AT, chain);
 
-    /* `write_crc` is the checksum of the whole write. It goes into the END record before that gets its own checksum. */
+    /* Give each record its tag and its checksum (crc). write_crc combines these checksums. The END record stores it in
+     * its body, so that a reader can check that all records belong to the same write. */
     uint32_t crc = 0, write_crc = 0;
     for (size_t at = 0; at < records->len;) {
         const uint8_t *head = records->data + at;

@@ -159,8 +159,8 @@ static void warn_left_out(const struct restore_sources *sources, const char *pat
     buf_done(&text);
 }
 
-/* Checks that a file is a regular one, and that at least one slot (shard) in it has an intact header, its BEGIN
- * frame. Rewinds the file afterwards. */
+/* Checks that a backup file is worth reading, and rewinds it. A backup has one section for each slot (shard), and each
+ * section begins with a header. The file must be a regular one, with at least one intact header. */
 static enum err check_usable(int fd, struct why *why)
 {
     struct stat status;
@@ -171,7 +171,8 @@ static enum err check_usable(int fd, struct why *why)
     struct backup_frame frame;
     enum err err = backup_read(reader, fd, &frame, why);
     if (is_damage(err)) {
-        /* The first header is damaged, so look for a later one. slot_count stays 0 unless the reader finds one. */
+        /* The first header is damaged, so skip ahead to the next intact one. Each header has the cluster's number of
+         * slots. So if the reader knows that number afterwards, it has found a header. */
         enum err skip_err = backup_skip_damage(reader, fd, NULL);
         bool has_later_slot = backup_reader_state(reader)->head.slot_count > 0;
         if (skip_err == OK && has_later_slot)
@@ -200,11 +201,10 @@ static bool is_already_source(const struct restore_sources *sources, int fd)
     return false;
 }
 
-/* Adds a backup that was found in a folder.
+/* Adds a backup file that was found in a folder to the sources.
  *
- * An unusable file is an error if it may be the newest backup, and is otherwise left out with a warning. Only its
- * name can tell its age, so the caller passes the files with the last name first. *has_later says whether one of the
- * same kind (full or differential) has been usable so far; this function sets it if this file is. */
+ * The caller passes the files newest first, judged by their names. *has_later says whether a newer backup of the same
+ * kind (full or differential) was usable. This function sets it if this file is usable. */
 static enum err add_backup(struct restore_sources *sources, const char *path, bool *has_later, struct why *why)
 {
     struct why fault = {0};
@@ -220,6 +220,9 @@ static enum err add_backup(struct restore_sources *sources, const char *path, bo
 
     if (fd >= 0)
         (void)close(fd);
+
+    /* Without the newest backup, the restore would bring back outdated data, so the user must decide. An older unusable
+     * backup needs only a warning. */
     if (err != OK && !*has_later)
         return why_set(why, err, "'%s': %s. It may be the newest backup. To restore without it, move it elsewhere",
                        path, fault.text);
@@ -228,11 +231,13 @@ static enum err add_backup(struct restore_sources *sources, const char *path, bo
     return OK;
 }
 
-/* Adds the backups among the sorted `names` of a folder, the last name first, and warns of unexpected files.
- * is_data_dir: the folder is also a node's data directory, so other files are expected. */
+/* Adds the backups in the folder `dir` to the sources. `names` are the folder's files, sorted. Other files get a
+ * warning, except hidden files and manifests, or if the folder is also a node's data directory (is_data_dir). */
 static enum err add_backups(struct restore_sources *sources, const char *dir, const struct file_names *names,
                             bool is_data_dir, struct why *why)
 {
+    /* add_backup may skip an unusable file only if a newer backup of the same kind is usable. A later name counts as
+     * newer. So go through the names backwards, and let add_backup set these flags when it finds a usable file. */
     bool has_later_full = false, has_later_differential = false;
     enum err err = OK;
     for (size_t i = names->count; err == OK && i-- > 0;) {
@@ -252,7 +257,8 @@ static enum err add_backups(struct restore_sources *sources, const char *dir, co
 
 /* ---- any source ------------------------------------------------------------------------------------ */
 
-/* Adds a data directory, a folder of backups, or a directory that is both. */
+/* Adds the content of a directory to the sources. It can be a node's data directory (it then contains "db"), a folder
+ * of backups, or both. */
 static enum err add_directory(struct restore_sources *sources, const char *dir, struct why *why)
 {
     struct file_names names = {0};
@@ -453,8 +459,9 @@ static enum err build_data_dir(struct restore *restore, struct site *site, struc
         err = restore_fill(restore, &stores, site->target, ret, why);
     store_close(stores.result);
 
-    /* A restore that runs as root must leave files that the node's own user can open. That user is taken to be the
-     * owner of the directory that existed before. Directories that the restore has created change owner too. */
+    /* If the restore runs as root, the node's user could not open the new files. So give them to site->owner: the owner
+     * of the data directory, or of its nearest existing parent if it was missing. In the second case, begin at
+     * site->created, the topmost directory that the restore has created. */
     if (err == OK && geteuid() == 0 && site->owner.st_uid != 0)
         err = change_owner(site, site->created != NULL ? site->created : site->unfinished, why);
     if (err == OK)
@@ -504,8 +511,8 @@ enum err restore_into(struct restore *restore, const char *dir, const struct res
     if (err == OK)
         err = file_make_dirs(dir, 0700, why);
 
-    /* Lock the directory before it is checked. The check allows STORE_UNFINISHED, which a running restore may still
-     * be using. */
+    /* Lock the directory before checking that it is empty. The check takes a subdirectory STORE_UNFINISHED for the
+     * remains of a killed restore. Only the lock proves that no running restore is using it. */
     if (err == OK)
         err = lock_dir(dir, &lock_fd, why);
     if (err == OK)
@@ -513,7 +520,7 @@ enum err restore_into(struct restore *restore, const char *dir, const struct res
     if (err == OK)
         err = build_data_dir(restore, &site, ret, why);
 
-    /* After ERR_LOCKED, the directories are in use by the other restore. */
+    /* After an error, remove the directories that this call has created, unless another restore has locked them. */
     if (err != OK && err != ERR_LOCKED && site.created != NULL)
         remove_created(&site);
 
