@@ -31,9 +31,8 @@ struct issuing {
     uint64_t retry_until_ms; /* monotonic time after which the nodes are not asked again */
 };
 
-/* Decodes the signed statement in a node's answer into *ret. Returns false if the node has signed nothing, or has
- * signed other facts than this node knows. That happens if one of the two lags, and has not yet learned that a node has
- * left the cluster or that the channel was removed. */
+/* Decodes one node's answer into *ret, and returns whether it is a signed statement that can go into the
+ * certificate. */
 static bool decode_valid_statement(struct request *req, const struct node_call *call, struct arena *arena,
                                    struct certificate_part *ret)
 {
@@ -41,14 +40,16 @@ static bool decode_valid_statement(struct request *req, const struct node_call *
     if (call->err != OK || !node_attested_decode(blob_bytes(call->answer), arena, ret))
         return false;
 
-    /* The signature also covers the delete record and the list of removed nodes. Take both from this node, so that the
-     * signature matches only if the signer agrees on them. */
+    /* The other node has also signed the delete record and the list of nodes that were removed from the cluster. Fill
+     * in this node's version of both. If the two nodes disagree on them, for example because one lags behind, the check
+     * of the signature below fails. */
     struct certificate_statement *statement = &ret->statement;
     statement->record = issuing->record;
     statement->removed = issuing->cluster.removed;
     statement->removed_count = issuing->cluster.removed_count;
 
-    /* A statement is about either a delete job, which spans many channels, or a single delete. */
+    /* A well-formed statement covers at least one slot, and has exactly one subject: a delete job, which spans many
+     * channels, or a single delete. */
     bool is_about_job = statement->job != NULL;
     bool is_about_delete = issuing->record != NULL;
     bool has_one_subject = is_about_job != is_about_delete;
@@ -81,7 +82,8 @@ static enum err write_certificate(struct request *req, struct arena *arena, stru
         return why_set(why, ERR_BAD_FORMAT, "no node has signed");
     qsort(parts, certificate.parts_count, sizeof(*parts), compare_parts);
 
-    /* Count the consumers that have confirmed the deletes, including those that the caller's token may not see. */
+    /* The certificate also says how many consumers have confirmed that they processed the deletes, and how many have
+     * not. */
     for (uint32_t i = 0; i < issuing->confirmations->count; i++)
         certificate.consumers_confirmed += issuing->confirmations->items[i].is_confirmed;
     certificate.consumers_pending = issuing->confirmations->count - certificate.consumers_confirmed;
@@ -128,7 +130,8 @@ static void ask_nodes(struct request *req)
 
     for (uint32_t i = 0; i < issuing->cluster.peers_count; i++) {
         struct node_call *call = &issuing->calls[i];
-        /* A JOB call goes to a given node, and not to a slot. req->name is the id of the delete or job to sign for. */
+        /* NODE_CALL_JOB sends a question to the node job.node, and ignores the slot. The question ATTEST asks that node
+         * to sign for the delete or delete job whose id is req->name. */
         request_prepare_call(req, call, NODE_CALL_JOB, /* slot */ 0);
         call->job.node = issuing->cluster.peers[i].id;
         call->command = node_job_ask_encode(NODE_JOB_ASK_ATTEST, req->name);

@@ -26,13 +26,13 @@ void confirmations_ask(struct request *req, request_handler *next)
     req->call.read.queries = &query;
     req->call.read.queries_count = 1;
 
-    /* A client that waits for confirmations may ask to wait longer than the request timeout. So the timeout of this
-     * call counts from now. */
+    /* While a client waits for confirmations, its request repeats this read, possibly for longer than the request
+     * timeout. So each read gets a full timeout of its own. */
     req->call.deadline_ms = clock_mono_ms() + HTTP_TUNED(req->http, request_timeout_ms);
 
-    /* The answer is large, and a request that waits asks many times. Normally the event loop reads an answer into the
-     * request's arena before it runs `next`, so all of them would stay until the request ends. is_long turns that off:
-     * `next` runs on a worker thread, reads the answer itself, and frees it. */
+    /* The list of consumers is large, so repeated reads must not pile up in the request's arena. is_long keeps the
+     * event loop from loading the list into that arena. Instead, `next` runs on a worker thread, where
+     * confirmations_take loads the list and frees it again. */
     req->is_long = true;
     request_wait_calls(req, &req->call, 1, next);
 }
@@ -47,11 +47,13 @@ static bool has_confirmed(const struct consumer *consumer, uint64_t history, con
     return !deletes->is_incomplete;
 }
 
-/* Fills ret with the consumers that the deletes concern, and with whether each has confirmed them. */
+/* Lists in ret the consumers that follow a channel of the deletes, and notes for each whether it has confirmed them.
+ * ret->is_confirmed says whether all have. */
 static void fill_confirmations(struct request *req, const struct consumers *consumers,
                                const struct confirmable *deletes, struct confirmations *ret)
 {
     ret->is_known = true;
+    /* A job that may still delete more is never confirmed, even if it concerns no consumer. */
     ret->is_confirmed = !deletes->is_incomplete;
 
     for (uint32_t i = 0; i < consumers->count; i++) {
@@ -63,6 +65,7 @@ static void fill_confirmations(struct request *req, const struct consumers *cons
         struct confirmation *item = &ret->items[ret->count++];
         memcpy(item->name, consumer->name.data, consumer->name.len);
         item->is_confirmed = has_confirmed(consumer, node_history(http_node(req->http)), deletes);
+        /* The caller may see a consumer only if its token has access to the channels that the consumer follows. */
         item->is_visible = access_check_selection(req, &filter, NULL) == OK;
         ret->is_confirmed &= item->is_confirmed;
     }

@@ -50,9 +50,12 @@ void confirmations_set_foreign(struct request *req, struct selection *selection)
 struct json_t *confirmations_json(const struct confirmations *confirmations);
 /* Appends the members of confirmations_json to an open JSON object that already has a member. */
 void confirmations_write(struct buf *out, const struct confirmations *confirmations);
-/* Parses the parameter `wait` of a request for a delete, a job or a certificate, and sets *ret_until_ms to the
- * monotonic time at which the wait ends. With needs_wait_for, `wait` is only allowed together with `wait_for`, which
- * names the state to wait for. Errors: ERR_BAD_PARAMETER */
+/* Parses the query parameter `wait`, which says how long the client wants to wait for the progress of a delete. Sets
+ * *ret_until_ms to the monotonic time at which the wait ends.
+ *
+ * A request for a status must also say what to wait for, as in "wait_for=purged&wait=30s", so its handler passes
+ * needs_wait_for. A request for a certificate need not, because it always waits for the purge.
+ * Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err confirmations_read_wait(const struct request *req, bool needs_wait_for, uint64_t *ret_until_ms,
                                           struct why *why);
 

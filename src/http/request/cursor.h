@@ -26,7 +26,9 @@ uint64_t cursor_scope(const char *list, struct channel channel, struct bytes mor
 uint64_t cursor_scope_of_selection(const char *list, const struct selection *selection);
 /* Appends the encoded cursor. It needs no escapes in JSON or in a query. */
 void cursor_append(struct buf *buf, const struct cursor *cursor);
-/* Errors: ERR_BAD_PARAMETER  damaged, from another version, or made for another list */
+/* Decodes the cursor that a client has sent to get the next page. scope is that of the list that the client asks for.
+ * ret->name is in arena.
+ * Errors: ERR_BAD_PARAMETER  damaged, from another version, or made for another list */
 MUST_USE enum err cursor_parse(struct bytes text, uint64_t scope, struct arena *arena, struct cursor *ret,
                                struct why *why);
 

@@ -43,28 +43,32 @@ static void add_log_index(struct request *req, struct delete_parts *parts, uint6
     parts->log_indexes = indexes;
 }
 
-/* Runs when a command has ended. Sends the next one after a pause, or passes the result to parts->next. */
+/* Runs when the command for one part has ended. If ranges are left to delete, sends the next part after a pause. After
+ * the last part or a failure, runs the caller's handler, parts->on_done. */
 static void part_done(struct request *req)
 {
     struct delete_parts *parts = req->delete_parts;
     struct msg_result *result = req->call.result;
 
-    /* If the part has written a record to the delete log, the record of the next part refers to it. */
+    /* In the delete log, the records of one delete form a chain: each has the log index of the previous one. If this
+     * part has written a record, remember its index for the next part. */
     if (req->call.err == OK && result->deleted.logged) {
         add_log_index(req, parts, result->log_index);
         parts->origin.previous_index = result->log_index;
     }
 
-    /* The delete ends here if the command has failed, or has covered no range: the slot has refused it, for example
-     * because of a legal hold, or the channel has none of these seqs. parts->next finds the reason in req->call. */
+    /* Stop if the command has failed, or if its result has no range. No range means that the slot has refused the
+     * delete, or that the channel has none of these seqs. on_done finds the reason in req->call. */
     if (req->call.err != OK || result->deleted.ranges_count == 0) {
-        parts->next(req);
+        parts->on_done(req);
         return;
     }
 
-    /* The slot may have stopped before the end of the ranges, so end_seq says how far this part got. */
+    /* The slot limits the work of one command, so it may have deleted only some of the ranges: those up to end_seq. The
+     * rest is left for the next part. */
     struct msg_delete_result *deleted = &result->deleted;
-    parts->is_unchecked = false; /* the slot has accepted the ranges, so none ends above the last seq */
+    /* The slot has now checked the ranges against the channel's last seq, so later parts need not. */
+    parts->is_unchecked = false;
     drop_ranges_through(parts, deleted->end_seq);
     parts->deleted_count += deleted->deleted_count;
     parts->already_deleted += deleted->already_deleted;
@@ -83,18 +87,20 @@ static void part_done(struct request *req)
     deleted->start_seq = parts->ranges[0].start;
     deleted->deleted_count = parts->deleted_count;
     deleted->already_deleted = parts->already_deleted;
-    parts->next(req);
+    parts->on_done(req);
 }
 
-/* Sends one command with the first ranges that are left. */
+/* Sends the next part: a command that deletes the first HTTP_DELETED_AT_ONCE of the remaining ranges. */
 static void send_part(struct request *req)
 {
     struct delete_parts *parts = req->delete_parts;
     uint32_t count = MIN(parts->left_count, HTTP_DELETED_AT_ONCE);
 
-    /* The slot refuses ranges that end above the channel's last seq. That is wanted if they were not checked
-     * yet. Checked ranges can end there only if the channel has been removed since, which is not the client's mistake.
-     * For them, COMMAND_CLAMP makes the slot cut the ranges off at the last seq instead. */
+    /* A client must get an error if it names a seq above the channel's last one. If nobody has checked that yet
+     * (is_unchecked), the slot does: by default, it refuses such a range.
+     *
+     * Once the ranges have passed the check, they must not be refused later, even if the channel is removed meanwhile.
+     * COMMAND_CLAMP tells the slot to shorten a range that is too long, instead of refusing it. */
     uint16_t clamp_flag = parts->is_unchecked ? 0 : COMMAND_CLAMP;
     struct command command = {
         .kind = COMMAND_DELETE,
@@ -129,7 +135,7 @@ bool delete_parts_is_long(const struct msg_delete_request *request)
 void delete_parts_send(struct request *req, struct delete_parts *parts, request_handler *next)
 {
     size_t size = parts->ranges_count * sizeof(*parts->ranges);
-    parts->next = next;
+    parts->on_done = next;
 
     /* Work on a copy of the ranges: drop_ranges_through changes them, and the final result needs the originals. */
     parts->left = arena_alloc(&req->arena, size);

@@ -26,8 +26,8 @@ struct delete_parts {
     uint64_t *log_indexes; /* the log index of each part; `count` of them */
     uint32_t count;
     uint64_t deleted_count, already_deleted;
-    uint64_t sent_ms; /* when the last command was sent */
-    request_handler *next;
+    uint64_t sent_ms;         /* when the last command was sent */
+    request_handler *on_done; /* the caller's next handler */
 };
 
 /* Returns whether preparing the delete may need many reads from the store. That is so if it names more than

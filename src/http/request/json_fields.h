@@ -11,9 +11,9 @@
  * for the members of objects in a list; deeper values stay unparsed. *ret_object is NULL if there is no body.
  * Errors: ERR_BAD_JSON, ERR_TOO_LARGE, and those of json_fields_check */
 MUST_USE enum err json_fields_parse(struct request *req, const struct jvalue **ret_object, struct why *why);
-/* Refuses members that are not in `allowed`, and null members other than 'payload' (unless the route has
- * takes_null). So a misspelt name or an unset variable in a client cannot widen a request. allowed: names separated
- * by spaces; NULL: none. Errors: ERR_BAD_PARAMETER */
+/* Checks that an object has no unknown and no null members. Ignoring them would be dangerous: with a misspelt name or
+ * an unset variable, a client could drop a condition, and delete more than it meant to.
+ * allowed has the known names, separated by spaces, or is NULL for none. Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err json_fields_check(const struct request *req, const struct jvalue *object, const char *allowed,
                                     struct why *why);
 /* Reads a number, and sets *ret_has (may be NULL) if the member is present.

@@ -81,6 +81,7 @@ static enum match match_range(struct slice range, enum media media)
     if (equals_ignoring_case(range, name) || equals_ignoring_case(range, names[media][1]))
         return MATCH_EXACT;
 
+    /* The range may name only the main type, such as "text", with a star as its subtype. */
     size_t type_len = (size_t)(strchr(name, '/') - name) + 1; /* with the slash */
     bool has_wildcard = range.len == type_len + 1 && range.at[type_len] == '*';
     if (has_wildcard && strncasecmp(range.at, name, type_len) == 0)

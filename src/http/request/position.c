@@ -65,6 +65,7 @@ static enum err decode(struct bytes raw, struct channel channel, struct msg_posi
     uint32_t hash = reader_le32(&reader);
     position.index = reader_varint(&reader);
     position.seq = reader_varint(&reader);
+    /* The last three fields are optional: they are left out if all are 0. */
     bool has_more_bytes = reader_left(&reader) > 0;
     if (has_more_bytes) {
         position.scan_seq = reader_varint(&reader);
@@ -72,7 +73,8 @@ static enum err decode(struct bytes raw, struct channel channel, struct msg_posi
         position.seen_index = reader_varint(&reader);
     }
 
-    /* Accept only what position_append can have written. */
+    /* Accept only what the encoder, position_append, can have written. It never writes a history of 0, nor optional
+     * fields that are all 0. */
     if (!reader_is_done(&reader) || position.history == 0 || has_more_bytes != has_optional_fields(&position) ||
         !msg_position_is_valid(&position))
         return why_set(why, ERR_BAD_POSITION, "the position is damaged");

@@ -14,7 +14,8 @@
 
 enum { POSITION_MAX_BYTES = 96 }; /* of the string */
 
-/* Appends the string, without quotes. position->history must not be 0. */
+/* Encodes a position in this channel as base64url text for a client, and appends it to buf. position->history must not
+ * be 0. */
 void position_append(struct buf *buf, struct channel channel, const struct msg_position *position);
 /* Decodes a position of this channel. Errors: ERR_BAD_POSITION not a position, or one of another channel */
 MUST_USE enum err position_parse(struct bytes text, struct channel channel, struct msg_position *ret, struct why *why);

@@ -39,9 +39,9 @@ enum err read_options_parse(struct request *req, struct read_options *ret, struc
 
 static void slice_done(struct request *req);
 
-/* Starts the next READ call. A call cannot be cancelled, and waiting for the slot to reach `min_index` can take the
- * whole timeout. So such a read is a series of short calls ("slices") of SLICE_MS each, and slice_done checks for a
- * shutdown between them. */
+/* Starts a READ call. Waiting for the slot to reach `min_index` can take the whole request timeout, and a call cannot
+ * be cancelled, so one long call would delay a shutdown. The wait is therefore split into short calls ("slices") that
+ * time out after SLICE_MS. Only the last call keeps the deadline of the request. */
 static void start_slice(struct request *req, struct read_options *options)
 {
     struct node_call *call = &req->call;
@@ -58,15 +58,16 @@ static void start_slice(struct request *req, struct read_options *options)
     request_wait_calls(req, call, 1, slice_done);
 }
 
-/* Runs when a READ call has ended. Passes its result to options->next, unless the call was a slice (a short call
- * that start_slice has made) that has timed out: then starts another call. */
+/* Runs when a READ call has ended. A read that waits for `min_index` is split into short calls ("slices"), so that it
+ * notices a shutdown between them. If only the slice has timed out, this function starts the next one. Any other
+ * result, good or bad, ends the read and goes to the caller's handler, options->on_done. */
 static void slice_done(struct request *req)
 {
     struct read_options *options = req->state;
     const struct node_call *call = &req->call;
     bool timed_out = call->err != OK && clock_mono_ms() >= call->deadline_ms;
     if (!timed_out || options->is_last_call) {
-        options->next(req);
+        options->on_done(req);
         return;
     }
 
@@ -77,10 +78,11 @@ static void slice_done(struct request *req)
         return;
     }
 
-    /* The slice has timed out. If the slot has not reached min_index, start another slice. If it has, the call was
-     * waiting for something else: a linearizable read also needs all writes that were committed before the call began.
-     * Each new slice would need newer writes, so a node that lags by more than SLICE_MS would never finish. Give it one
-     * last call with all the time that is left. */
+    /* Usually the slot has not reached min_index yet, and another slice follows.
+     *
+     * If the slot has reached it, the slice has timed out because a linearizable read also waits for all writes that
+     * were committed before its call began. More slices would not help a node that lags by more than SLICE_MS, because
+     * each would wait for newer writes. So make one last call, with all the time that is left. */
     options->is_last_call = call->applied_index >= options->min_index;
     start_slice(req, options);
 }
@@ -88,7 +90,7 @@ static void slice_done(struct request *req)
 void read_options_start(struct request *req, struct read_options *options, request_handler *next)
 {
     assert(req->state == options);
-    options->next = next;
+    options->on_done = next;
 
     /* Without min_index there is nothing to wait for, so one call is enough. */
     options->is_last_call = options->min_index == 0;

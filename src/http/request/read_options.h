@@ -9,7 +9,7 @@
 struct read_options {
     enum node_consistency consistency;
     uint64_t min_index, max_staleness_ms;
-    request_handler *next;
+    request_handler *on_done; /* the caller's next handler */
     /* A wait for min_index is a series of short calls (read_options.c). true: the current call is the last one, and may
      * last until the request's deadline. */
     bool is_last_call;
@@ -20,8 +20,9 @@ MUST_USE enum err read_options_parse(struct request *req, struct read_options *r
 /* Starts a READ of the request's slot and runs next when it is done. req->state must be options, or
  * a struct that begins with it. */
 void read_options_start(struct request *req, struct read_options *options, request_handler *next);
-/* Gets the channel's state from a finished READ whose first query is MSG_QUERY_CHANNEL, and sets the reply's applied
- * index. Returns false if the read failed; it has then replied with the error. */
+/* For the handler that runs after the READ in req->call, whose first query must be MSG_QUERY_CHANNEL. Stores the
+ * answer, the channel's state, in *ret. Also sets the reply header Lethe-Applied-Index, which tells the client how
+ * fresh the data is. If the read has failed, replies with the error and returns false. */
 bool read_options_channel(struct request *req, struct msg_channel *ret);
 /* Writes the member "read" of a JSON reply, which tells the client who served the READ in req->call, and how fresh
  * its data is. */

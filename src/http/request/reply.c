@@ -234,8 +234,8 @@ void reply_problem_begin(struct request *req, enum err err, const struct why *wh
     if (status == 503 && req->retry_after == NULL)
         req->retry_after = "1"; /* second */
 
-    /* Some routes have an error format of their own, with no place for the members that the caller may add next. Note
-     * the length of the body, so that reply_problem_end can cut them off. */
+    /* The routes that imitate another server's API use that server's error format. It does not allow the members that
+     * the caller may append. So remember where the body ends now; reply_problem_end cuts off what follows. */
     if (has_own_error_format(req)) {
         status = req->route->write_problem(&req->out, err, why);
         req->own_format_len = req->out.len;

@@ -16,6 +16,7 @@ int reply_status_of(enum err err);
 /* Returns the error that clients see: err itself, or ERR_INTERNAL if err is a fault of the server's hardware or
  * software. */
 enum err reply_public_error(enum err err);
+/* Returns the value of the header Content-Type for a reply in this format, or NULL for MEDIA_NONE. */
 const char *reply_media_type(enum media media);
 /* Returns the `detail` of an error. Internal errors get a general text; their cause is only logged. */
 const char *reply_detail(enum err err, const struct why *why);
@@ -30,14 +31,15 @@ void reply_json_take(struct request *req, int status, struct json_t *body);
 void reply_problem(struct request *req, enum err err, const struct why *why);
 /* Replaces a finished reply, with its headers, by a problem. */
 void reply_instead(struct request *req, enum err err, const struct why *why);
-/* reply_problem in two parts, so that the caller can add members in between. */
+/* Makes an error the reply, but leaves its JSON object in req->out open. The caller can append members with details,
+ * and must then call reply_problem_end, which closes the object. */
 void reply_problem_begin(struct request *req, enum err err, const struct why *why);
 void reply_problem_end(struct request *req);
 /* Writes all members of a problem except request_id into the object that is open in buf. */
 void reply_problem_members(struct buf *buf, enum err err, const struct why *why);
 /* Adds the members of reply_problem_members to a JSON object, and returns that object. */
 struct json_t *reply_add_problem(struct json_t *object, enum err err, const struct why *why);
-/* Finishes a handler with the error of a failed call as a problem. */
+/* Replies with the error of a failed call. The problem also names the call's slot, and its leader if that is known. */
 void reply_call_error(struct request *req, const struct node_call *call);
 /* Finishes the handler with the first error among its calls. Returns false if all succeeded. */
 bool reply_calls_error(struct request *req);

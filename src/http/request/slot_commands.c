@@ -24,28 +24,32 @@ struct slot_commands {
     uint32_t pending[HTTP_COMMAND_SLOTS_AT_ONCE], pending_count;
     uint64_t retry_until_ms; /* monotonic time after which the group is not tried again */
     struct node_call *calls;
-    request_handler *next;
+    request_handler *on_done; /* the caller's next handler */
 };
 
 static void send_to_pending(struct request *req);
 static void send_group(struct request *req);
 
-/* Replies when a slot has failed; applied_count other slots have applied the command. If that is none, or the error is
- * a fault of the server, the reply has the error of the failed call. Otherwise it has ERR_OUTCOME_UNKNOWN, and asks the
- * client to repeat the request. */
+/* Replies with an error, because the call `failed` has not succeeded in its slot. applied_count is the number of other
+ * slots that have applied the command. */
 static void reply_failure(struct request *req, const struct node_call *failed, uint32_t applied_count)
 {
     const struct slot_commands *state = req->state;
+    /* Report the call's own error if no other slot has changed, or if it is a fault of the server's hardware or
+     * software. */
     if (applied_count == 0 || err_kind(failed->err) == ERR_KIND_BROKEN) {
         reply_call_error(req, failed);
         return;
     }
 
     struct why why;
+    /* The request is done in part, so the client must not believe that nothing has happened. It can complete the work
+     * by repeating the request. */
     why_set(&why, ERR_OUTCOME_UNKNOWN, "this was done in %u of %u slots, but not in slot %u: repeat the request (%s)",
             applied_count, state->slots_count, failed->slot, failed->why.text);
     reply_problem_begin(req, ERR_OUTCOME_UNKNOWN, &why);
     jwrite_member_u64(&req->out, "slot", failed->slot);
+    /* If the request has begun a delete job, tell the client its id. */
     if (req->job[0] != '\0')
         jwrite_member_text(&req->out, "job_id", req->job);
     reply_problem_end(req);
@@ -73,20 +77,23 @@ static void group_done(struct request *req)
     state->pending_count = 0;
     for (uint32_t i = 0; i < req->calls_count; i++) {
         struct node_call *call = &req->calls[i];
-        bool is_applied = slot_commands_check_busy(call) == OK; /* turns "too many jobs" into the error ERR_BUSY */
+        /* A call can succeed although its slot was too busy to carry out the command. This check then sets call->err to
+         * ERR_BUSY. It returns call->err. */
+        bool is_applied = slot_commands_check_busy(call) == OK;
         if (is_applied) {
             node_call_free_result(call);
             continue;
         }
         state->pending[state->pending_count++] = call->slot;
         are_all_busy &= call->err == ERR_BUSY || call->err == ERR_QUEUE_FULL;
-        /* Prefer an error with unknown outcome, so that the reply does not claim that nothing was applied. */
+        /* Report the first error, but prefer one after which the slot may have applied the command all the same
+         * (ERR_KIND_UNKNOWN). The client must not be told that nothing has happened. */
         if (failed == NULL || (err_kind(call->err) == ERR_KIND_UNKNOWN && err_kind(failed->err) != ERR_KIND_UNKNOWN))
             failed = call;
     }
 
-    /* A command that is applied in only some slots leaves its client with an unknown outcome. So once any slot has
-     * applied it, the request waits for busy slots instead of failing. */
+    /* If no slot has applied the command yet, the request can simply fail. Once one has, a failure would leave the work
+     * half done. So if the pending slots were only busy, try them again. */
     uint32_t sent_count = state->next_slot; /* the slots get the command in order, from 0 on */
     uint32_t applied_count = sent_count - state->pending_count;
     uint64_t now_ms = clock_mono_ms();
@@ -109,13 +116,14 @@ static void send_to_pending(struct request *req)
     request_wait_calls(req, state->calls, state->pending_count, group_done);
 }
 
-/* Starts the next group of slots. After the last group, runs the caller's next handler. */
+/* Sends the command to the next group of slots. If no slot is left, gives req->state back to the caller of
+ * slot_commands_send, and runs its handler. */
 static void send_group(struct request *req)
 {
     struct slot_commands *state = req->state;
     if (state->next_slot == state->slots_count) {
         req->state = state->caller_state;
-        state->next(req);
+        state->on_done(req);
         return;
     }
 
@@ -148,8 +156,8 @@ void slot_commands_send(struct request *req, const struct command *command, uint
 {
     struct why why = {.err = OK};
     struct slot_commands *state = arena_alloc(&req->arena, sizeof(*state));
-    *state =
-        (struct slot_commands){.command = command, .caller_state = req->state, .next_slot = first_slot, .next = next};
+    *state = (struct slot_commands){
+        .command = command, .caller_state = req->state, .next_slot = first_slot, .on_done = next};
     state->slots_count = node_slot_count(http_node(req->http));
 
     enum err err = reserve_group(req, command, &state->group_size, &why);

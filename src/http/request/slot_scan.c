@@ -57,14 +57,19 @@ static bool is_page_full(const struct request *req, const struct slot_scan *scan
     return scan->items_left == 0 || req->out.len >= HTTP_REPLY_MAX_BYTES;
 }
 
-/* Visits the slots of the current group until the page is full, then finishes or starts the next group. */
+/* Runs when the READ calls of a group have ended. Adds the items of its slots to the page, one slot after the other. If
+ * the page still has room then, starts the next group.
+ *
+ * After a visit, scan->more says that the visited slot has more items. For scan->finish, it says that the list has
+ * another page. */
 static void visit_group(struct request *req)
 {
     struct slot_scan *scan = req->state;
     struct why why = {.err = OK};
     while (scan->slot < scan->group_end) {
         if (is_page_full(req, scan)) {
-            scan->more = true; /* even if a slot has just ended, because later slots may have items */
+            /* This slot or a later one may have items for another page. */
+            scan->more = true;
             break;
         }
         if (request_should_yield(req)) {
@@ -72,7 +77,8 @@ static void visit_group(struct request *req)
             return;
         }
 
-        /* Only a call that another node has answered has an `answer`. Look now, because visit_slot frees it. */
+        /* is_remote: another node has read this slot for us. Find that out first, because visit_slot frees that node's
+         * answer. */
         bool is_remote = slot_scan_call(scan)->answer != NULL;
         enum err err = visit_slot(req, scan, &why);
         if (err != OK) {
@@ -80,18 +86,18 @@ static void visit_group(struct request *req)
             return;
         }
 
-        /* The visit has set scan->more if the slot has further items. If they are in this node's store, the next
-         * iteration reads them directly. Another node sends only one answer for each call, so it needs a new one. */
+        /* If the slot has no more items, go to the next slot. Otherwise visit it again. A local slot can be read again
+         * at once, but a remote one first needs a new call. */
         if (!scan->more) {
             scan->slot++;
-        } else if (is_remote && !is_page_full(req, scan)) { /* ask the other node for the slot's next items */
+        } else if (is_remote && !is_page_full(req, scan)) {
             prepare_slot_read(req, scan, scan->slot);
             request_wait_calls(req, &scan->calls[scan->slot - scan->group_start], 1, reads_done);
             return;
         }
     }
 
-    /* The loop has either completed the group's last slot, which leaves `more` false, or stopped at a full page. */
+    /* Here, `more` is true only if the loop has stopped at a full page. */
     bool has_filled_page = scan->more;
     bool has_visited_all = scan->slot >= scan->end_slot;
     if (has_visited_all || has_filled_page)
@@ -126,13 +132,14 @@ void slot_scan_start(struct request *req)
     }
 
     struct why why = {.err = OK};
+    /* The page grows with each group, so check that the server still has memory for it. */
     if (request_check_memory(req, &why) != OK) {
         reply_problem(req, why.err, &why);
         return;
     }
 
     memset(scan->queries, 0, count * sizeof(*scan->queries));
-    /* the handlers read the store, so they must run on a disk-read thread, even after request_yield */
+    /* Visiting a slot may wait for the disk. is_long moves the request's next handlers off the event loop. */
     req->is_long = true;
     scan->group_start = scan->slot;
     scan->group_end = scan->slot + count;

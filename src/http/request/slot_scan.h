@@ -39,14 +39,18 @@ MUST_USE enum err slot_scan_answer(struct request *req, struct slot_scan *scan, 
                                    struct msg_answer *ret, struct why *why);
 const struct node_call *slot_scan_call(const struct slot_scan *scan); /* the call for scan->slot */
 
-/* Starts the scan, or its next group of slots. req->state must begin with the struct slot_scan. */
+/* Starts the READ calls for one group of slots, from scan->slot on. When they have ended, the scan visits these slots,
+ * and goes on with further groups by itself. At the end it runs scan->finish. req->state must point to the struct
+ * slot_scan, or to a struct that begins with it. */
 void slot_scan_start(struct request *req);
 /* Replaces *scan, which has ended or is zeroed, by `next`, and starts it. The arrays of calls and queries are used
  * again, so a request that scans many times does not grow. */
 void slot_scan_restart(struct request *req, struct slot_scan *scan, struct slot_scan next);
 /* Reads the URL parameters `limit` and `consistency` into scan. */
 MUST_USE enum err slot_scan_parse(struct request *req, struct slot_scan *scan, struct why *why);
-/* Ends the page and sends it. In JSON, the caller has closed the list. next is used only if the list has more items. */
+/* Sends the page that the caller has written to req->out. If the list has another page (scan->more), adds the cursor
+ * `next`, with which the client can ask for it. For JSON, the caller must have closed the array of items, but not the
+ * object around it. */
 void slot_scan_reply(struct request *req, const struct slot_scan *scan, const struct cursor *next);
 
 #endif

@@ -89,8 +89,8 @@ static bool may_have_payloads(const struct stream_query *reader)
     return change->messages_count > 0 || change->edited_count > 0;
 }
 
-/* Runs the queries on this node's store, without a READ call. Sets reader->by_call if the result cannot be used, and a
- * call must read the part again. */
+/* The fast way to read a part: runs the queries on this node's store, without a READ call. If the replica turns out to
+ * be missing or out of date, sets reader->by_call. The caller must then ignore the result, and make a READ call. */
 static enum err read_without_call(struct request *req, struct stream_query *reader, struct why *why)
 {
     struct node *node = http_node(req->http);
@@ -101,8 +101,10 @@ static enum err read_without_call(struct request *req, struct stream_query *read
     bool is_current = was_current && node_is_current(node, req->slot);
     reader->served_by = node_self(node);
 
-    /* A replica that is not current may have missed a delete, so its messages must not be sent. ERR_UNREADY means
-     * that this node has no usable replica; a call lets another node answer. */
+    /* A call is needed in two cases:
+     * - The answers may contain messages, and the replica is not current. It may have missed a delete, and deleted
+     *   messages must not be sent.
+     * - This node has no usable replica (ERR_UNREADY), and the stream allows another node to answer (may_forward). */
     bool may_be_deleted = err == OK && !is_current && may_have_payloads(reader);
     reader->by_call = may_be_deleted || (err == ERR_UNREADY && reader->may_forward);
     return err;
@@ -113,18 +115,20 @@ enum err stream_query_read(struct request *req, struct stream_query *reader, boo
     enum err err = OK;
     *ret_waits = false;
 
-    /* If the previous run has started a READ call, that has ended now. Otherwise try this node's store directly, unless
-     * by_call says that it cannot answer. */
     if (reader->is_calling) {
+        /* The stream has waited for a READ call, which has now ended. */
         err = finish_call(req, reader, why);
     } else {
+        /* Normally, read this node's store directly. If the replica is missing or out of date, read_without_call sets
+         * by_call, and a READ call is needed. by_call stays set as long as other nodes answer the calls. */
         if (!reader->by_call)
             err = read_without_call(req, reader, why);
-        if (reader->by_call) /* also if the attempt above has just found that out */
+        if (reader->by_call)
             start_call(req, reader);
     }
 
-    /* If the rows are not in memory, the stream tries again on a disk-read thread. */
+    /* ERR_WOULD_WAIT means that the data must come from the disk, for which an event loop must not wait. needs_disk
+     * makes the server run `more` again on a thread that may. */
     exchange_of(req)->needs_disk = err == ERR_WOULD_WAIT;
     *ret_waits = reader->is_calling || err == ERR_WOULD_WAIT;
     return *ret_waits ? OK : err;

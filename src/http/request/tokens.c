@@ -120,6 +120,7 @@ static struct bytes take_word(struct token_line *line)
     return word;
 }
 
+/* Returns whether text is allowed as the name of a token. */
 static bool is_valid_name(struct bytes text)
 {
     if (text.len == 0 || text.len > TOKEN_NAME_MAX_BYTES)
@@ -438,7 +439,8 @@ enum err token_make_line(const char *name, const char *roles, struct bytes token
         buf_printf(line, "%02x", hash[i]);
     buf_append_string(line, "\n");
 
-    /* Parse the line, so that it follows the same rules as the file. */
+    /* The names of the roles are not checked yet. Let the parser of the tokens file do that, and take the line back if
+     * it is refused. */
     struct tokens *tokens = NULL;
     enum err err = tokens_parse("the line", bytes_of(line->data + start, line->len - start), &tokens, why);
     tokens_free(tokens);

@@ -84,12 +84,14 @@ const struct token *tokens_find(const struct tokens *tokens, const uint8_t hash[
  * Errors: ERR_BAD_PARAMETER  the name or the roles are invalid */
 MUST_USE enum err token_make(const char *name, const char *roles, char ret_token[TOKEN_TEXT_SIZE], struct buf *line,
                              struct why *why);
-/* Appends the line of the file for an existing token.
+/* Formats a line for the tokens file, "NAME ROLES sha256:HASH", and appends it to `line`. token is the secret that
+ * clients will send; only its hash is written.
  * Errors: ERR_BAD_PARAMETER the name or the roles are invalid, or the token is too short or has invalid characters */
 MUST_USE enum err token_make_line(const char *name, const char *roles, struct bytes token, struct buf *line,
                                   struct why *why);
-/* Completes the rotation of a token: appends the text of a tokens file to `kept`, but of the lines with this name
- * only the last one. path is only used in errors.
+/* Revokes the old secrets of the token `name`, after a line with a new secret was added to the tokens file. text is the
+ * contents of that file. Copies it to `kept`, but leaves out all lines with this name except the last. path is only
+ * used in errors.
  * Errors: ERR_BAD_CONFIG as tokens_parse; ERR_BAD_PARAMETER if no token has this name */
 MUST_USE enum err tokens_drop_old_secrets(const char *path, struct bytes text, const char *name, struct buf *kept,
                                           struct why *why);

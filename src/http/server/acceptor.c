@@ -49,16 +49,17 @@ static void watch_listeners(struct loop *loop, bool watch)
         watch_listener(loop, i, watch);
 }
 
-/* Returns whether the listener's lobby has room for another connection. If not, sets is_full, so that places_leave
- * wakes the first loop when there is room again. */
+/* Returns whether the listener may accept another connection. Any new connection may end up in the lobby, so the lobby
+ * must have room. If it has none, sets listener->is_full. That asks the thread that next frees a place (places_leave)
+ * to wake the accepting loop. */
 static bool can_accept(struct http *http, int listener_index)
 {
     struct listen_socket *listener = &http->listeners[listener_index];
     if (!places_lobby_is_full(http, listener_index))
         return true;
 
-    /* Set is_full and then check the count again; places_leave lowers the count and then checks is_full. So if a
-     * connection closes at the same time, either this check sees the lower count, or places_leave sees the flag. */
+    /* Another thread may have freed a place just before the flag was set, and would then wake nobody. So check the
+     * lobby once more after setting it. */
     atomic_store(&listener->is_full, true);
     if (places_lobby_is_full(http, listener_index))
         return false;

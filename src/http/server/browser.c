@@ -99,16 +99,19 @@ enum err browser_check(const struct http *http, const struct request *req, struc
 {
     const struct request_headers *headers = &req->headers;
 
-    /* The rules do not apply to a node with a tokens file, to OPTIONS (which has no route), or to exempt routes. */
+    /* A node with a tokens file (access.path) needs no check, because a foreign page has no token. OPTIONS requests
+     * (which have no route), health checks and static files (ACCESS_ANY_HOST) are harmless. */
     if (http->access.path != NULL || req->route == NULL || (req->route->access & ACCESS_ANY_HOST) != 0)
         return OK;
 
+    /* An unknown name in the header Host may be an attacker's name for this node (DNS rebinding). */
     if (!is_known_host(http, headers->host))
         return why_set(why, ERR_FORBIDDEN,
                        "the host name '%.100s' is unknown; use an IP address, or add the name to "
                        "'http.cors_origins', as in http://%.100s",
                        headers->host, headers->host);
 
+    /* A GET changes nothing. Any other request from a page must have this node's origin, or a configured one. */
     if (strcmp(req->route->method, "GET") == 0 || is_same_origin(headers) || cors_allows(&http->cors, req))
         return OK;
     return why_set(why, ERR_FORBIDDEN,

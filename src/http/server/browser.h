@@ -12,7 +12,8 @@
 
 #include "http/request/request.h"
 
-/* Applies these rules to a request whose headers were read. Errors: ERR_FORBIDDEN */
+/* Refuses a request that a web page of another site may have made a browser send. Call it when the headers were read.
+ * Errors: ERR_FORBIDDEN */
 MUST_USE enum err browser_check(const struct http *http, const struct request *req, struct why *why);
 
 #endif

@@ -133,7 +133,8 @@ enum err connection_leave_lobby(struct connection *connection, struct why *why)
     struct http *http = connection->loop->http;
     const struct exchange *ex = &connection->exchange;
 
-    /* Try a free place of a client, then one of an operator, then the place of an idle connection. */
+    /* Try a regular place first. If there is none, an operator can use one of the places reserved for operators. The
+     * last resort is to close an idle connection, and take its place. */
     bool has_place = places_move(http, &connection->place, PLACE_CLIENT);
     if (!has_place && request_is_health_check(&ex->req)) /* it is answered from the lobby */
         return OK;
@@ -158,8 +159,8 @@ static struct connection *choose_to_close(struct list *lobby)
     unsigned highest_count = 0;
     LIST_EACH (item, lobby) {
         struct connection *connection = CONTAINER_OF(item, struct connection, lobby_link);
-        /* The list has the oldest first, so a later connection of the chosen address must not win. Without this check
-         * it could: another thread may raise the address's count during this loop, above highest_count. */
+        /* The list has the oldest first, so `chosen` is already the oldest connection of its address. Skip the younger
+         * ones. One of them could otherwise win, if another thread raises the address's count meanwhile. */
         if (chosen != NULL && connection->place.address == chosen->place.address)
             continue;
         unsigned count = atomic_load(&connection->place.address->in_lobby);
@@ -181,8 +182,9 @@ void connection_trim_lobbies(struct loop *loop)
         while (loop->lobbies[i].count > places_lobby_share(loop->http, i)) {
             struct connection *connection = choose_to_close(&loop->lobbies[i].connections);
 
-            /* A new connection gets some time to send its headers. If that is not over, leave this lobby for now, and
-             * set the loop's timer next_trim_ms (0: not set), unless the other lobby needs it earlier. */
+            /* A new connection gets HTTP_LOBBY_GRACE_MS to send its headers. If the chosen one is younger, come back
+             * when its time is over. Both lobbies share the timer next_trim_ms (0: not set), so keep the earlier
+             * time. */
             uint64_t opened_ms = connection->idle_since_ms;
             uint64_t due_ms = opened_ms + HTTP_LOBBY_GRACE_MS;
             if (loop->now_ms < due_ms) {
@@ -281,7 +283,8 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
     connection->loop = loop;
     connection->fd = MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
 
-    /* Take over what the acceptor has assigned to this socket. */
+    /* The socket got its place and its daemon before it was passed to the library. connection_add has left them in the
+     * list loop->opening. */
     struct accepted *accepted = take_opening(loop, connection->fd);
     assert(accepted != NULL); /* the library has no listener of its own */
     connection->exchange.address = accepted->place.address;
@@ -298,6 +301,9 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
     connection->exchange.turn_ms = &loop->now_ms;
     connection_set_deadline(&connection->exchange, loop->http->shared.options.header_timeout_ms);
 
+    /* Enter the connection in the loop's lists. With a regular place, it is idle until its first request. In the lobby,
+     * connection_become_idle does nothing: the connection joins the lobby's list instead, and idle_since_ms records
+     * when it was opened. */
     list_append(&loop->connections, &connection->link);
     list_init(&connection->idle_link);
     list_init(&connection->lobby_link);
@@ -329,12 +335,14 @@ void connection_on_change(void *cls, struct MHD_Connection *handle, void **socke
     remove_from_lobby(connection);
     list_remove(&connection->link);
     connection->daemon->connections_count--;
-    if (connection->is_watched) /* can fail only for a closed socket, which epoll has removed already */
+    /* If the loop watches this socket for a disconnect, stop that. It fails only if the socket is already closed, and
+     * epoll has then removed it by itself. */
+    if (connection->is_watched)
         (void)epoll_ctl(loop->hangups_fd, EPOLL_CTL_DEL, connection->fd, NULL);
 
     exchange_done(&connection->exchange);
 
-    /* If is_closing is set, disconnect has already released the place. */
+    /* If the server itself has ended the connection (is_closing), disconnect() has already released its place. */
     if (!connection->is_closing)
         acceptor_release(loop, &connection->place);
     address_limits_release(&loop->http->address_limits, connection->exchange.address);
@@ -343,9 +351,6 @@ void connection_on_change(void *cls, struct MHD_Connection *handle, void **socke
     free(connection);
 }
 
-/* The library reports the start of a connection with a callback, which knows only the socket. So `accepted` is kept in
- * the list loop->opening, where that callback (open_connection) finds it by its descriptor, and frees it. The callback
- * can come during MHD_add_connection, or later, or never if the library fails and closes the socket. */
 void connection_add(struct loop *loop, struct accepted *accepted)
 {
     accepted->daemon = daemon_choose(loop);
@@ -354,7 +359,11 @@ void connection_add(struct loop *loop, struct accepted *accepted)
 
     struct accepted copy = *accepted; /* open_connection frees accepted */
 
-    /* An older item with the same descriptor number is from a socket that the library has closed without notice. */
+    /* The library will call open_connection for this socket, during MHD_add_connection or later. Leave `accepted` in
+     * the list loop->opening, where open_connection looks it up by its descriptor.
+     *
+     * The list may still have a stale item with the same descriptor, if the library has failed and closed an earlier
+     * socket without any callback. Free that item first. */
     connection_free_unserved(loop, take_opening(loop, copy.fd));
     list_append(&loop->opening, &accepted->link);
 

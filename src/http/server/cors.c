@@ -71,10 +71,13 @@ uint32_t cors_headers(const struct cors *cors, const struct request *req, struct
         return count;
     ret[count++] = (struct cors_header){"Access-Control-Allow-Origin", origin};
 
-    /* Before some cross-origin requests, a browser asks with OPTIONS what it may send (a "preflight"). */
+    /* Before some cross-origin requests, a browser asks what it may send. This "preflight" is an OPTIONS request with
+     * the header Access-Control-Request-Method. The server answers OPTIONS without a route, with status 204 and the
+     * path's methods in `allow`. */
     bool is_options_reply = req->status == 204 && req->route == NULL && exchange_of(req)->allow != NULL;
     bool is_preflight = is_options_reply && req->headers.has_preflight_method;
     if (!is_preflight) {
+        /* An ordinary reply only says which of its headers the page may read. */
         ret[count++] = (struct cors_header){"Access-Control-Expose-Headers", exposed_headers};
         return count;
     }

@@ -139,7 +139,9 @@ static enum MHD_Result run_handler(struct exchange *ex, request_handler *handler
     }
 
     handler(&ex->req);
-    ex->answers = NULL; /* what exchange_read_ahead has read was only for this handler */
+    /* Query results that were fetched in advance for this handler must not reach the next one. */
+    ex->answers = NULL;
+    /* The handler has either written the reply, or asked for a wait, which sets ex->waits. */
     if (!ex->waits)
         return response_queue(ex);
 
@@ -165,17 +167,19 @@ static void refuse_run(struct request *req)
     reply_problem(req, req->refusal, &req->refusal_why);
 }
 
-/* Returns who has sent the request, by the roles of its token. That decides which limits apply: operators have a small
- * reserve of connections and memory, so that they can reach an overloaded node. */
+/* Returns whether the request comes from an operator, an ordinary client, or an anonymous caller. That decides which
+ * limits apply: operators have a small reserve of connections and memory, so that they can reach an overloaded node. */
 static enum caller_kind classify_caller(struct request *req)
 {
     const unsigned operator_roles = ROLE_ADMIN | ROLE_METRICS;
     unsigned roles = 0;
     if (req->http->access->path != NULL) {
+        /* The node has a tokens file. A caller without a valid token gets no roles. */
         roles = access_token_roles(req);
     } else if (req->route != NULL) {
-        /* A node without a tokens file cannot tell its callers apart, so assume the roles of the route. But a
-         * request that asks to wait would occupy the reserve for long, and so counts as a client's. */
+        /* Without a tokens file, the node cannot tell its callers apart. Assume that the caller has the roles that the
+         * route requires. But a request that asks to wait counts as a client's, because it would occupy the operators'
+         * reserve for long. */
         roles = req->route->access & ROLES_ALL;
         if (query_has(&req->query, "wait") || query_has(&req->query, "wait_for"))
             return CALLER_CLIENT;
@@ -207,11 +211,13 @@ static enum err check_head(struct exchange *ex, const char *method, const char *
     enum err err = head_read(ex, method, version, &req->refusal_why);
     request_set_id(req); /* the reply to a malformed head needs an id too */
     if (err != OK) {
-        ex->must_close = true;                 /* it is unknown where the next request begins */
-        request_find_route(req, method, NULL); /* only for the format of the error */
+        ex->must_close = true; /* it is unknown where the next request begins */
+        /* Some routes have their own format for errors, so try to find the route all the same. */
+        request_find_route(req, method, NULL);
         return err;
     }
 
+    /* The head is valid HTTP. Now find the route, and check the request against it. */
     err = request_read_head(req, method, &req->refusal_why);
     if (err != OK)
         return err;
@@ -234,7 +240,7 @@ static enum err admit(struct exchange *ex)
     if (req->route != NULL && req->route->needs_queue_space && node_refuses_command(req->http->node))
         return why_set(&req->refusal_why, ERR_QUEUE_FULL, "too many writes in progress on this node, retry later");
 
-    /* Taking 0 bytes only checks that some memory is left. */
+    /* Most requests are refused if the memory for requests is used up. Asking for 0 bytes checks just that. */
     if (is_refused_without_memory(ex))
         return inflight_take(ex, 0, &req->refusal_why);
     return OK;
@@ -264,12 +270,14 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
         return MHD_NO; /* the client could not receive the reply */
     connection_end_idle(connection);
 
-    /* A refused request needs its kind of caller too, because the memory of its reply is counted. */
+    /* Classify the caller even if the head is refused: the memory of the error reply counts against the limit for that
+     * kind of caller. */
     enum err err = check_head(ex, method, version);
     ex->caller_kind = classify_caller(&ex->req);
     if (err == OK)
         err = admit(ex);
-    ex->must_close |= connection->place.kind != PLACE_CLIENT; /* any other place is for one request only */
+    /* A place in the lobby or in the operators' reserve is lent for one request, so close after the reply. */
+    ex->must_close |= connection->place.kind != PLACE_CLIENT;
 
     ex->req.refusal = err;
     ex->stage = err == OK ? REQUEST_BODY : REQUEST_DISCARD;
@@ -277,6 +285,8 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
     /* The body of a refused request is read only up to a limit, which is small for a caller without a valid token. */
     ex->max_discarded_bytes = err == ERR_UNAUTHORIZED ? HTTP_MAX_ANONYMOUS_BYTES : HTTP_MAX_DISCARDED_BYTES;
 
+    /* An error is normally sent after the body was discarded. If it must be sent now, the body stays unread, so the
+     * connection cannot be used again. refuse_run is the handler that replies with req.refusal. */
     if (err != OK && must_refuse_at_once(ex)) {
         ex->must_close = true;
         return run_handler(ex, refuse_run);
@@ -334,6 +344,8 @@ static enum err collect_body(struct exchange *ex, const char *data, size_t len)
     if (ex->received_bytes > max)
         return why_set(&ex->req.refusal_why, ERR_TOO_LARGE, "the body is too large: 'http.max_body_bytes' is %" PRIu64,
                        max);
+    /* Ask the limit on the memory of all requests for room. Once the bytes are stored, inflight_set records what the
+     * body really uses. */
     enum err err = inflight_take(ex, ex->received_bytes, &ex->req.refusal_why);
     if (err != OK)
         return err;
@@ -358,7 +370,8 @@ static enum MHD_Result on_body(struct exchange *ex, const char *data, size_t len
             discard_body(ex, err);
     }
 
-    /* Only a refused body can get this large: the limit for a body that is collected is lower. */
+    /* Give up on a refused request whose body goes on for too long. An accepted body never gets this large, because
+     * collect_body refuses it earlier. */
     if (ex->received_bytes > ex->max_discarded_bytes)
         return MHD_NO;
     pause_body_if_due(ex, len);
@@ -423,11 +436,12 @@ enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, co
         }
         return on_body_end(ex);
     case REQUEST_WAITING:
-        /* The wait is over. Take over the results of the calls and run the next handler, unless the client is gone. */
+        /* The wait that a handler has asked for is over. A reader's client may have disconnected meanwhile. */
         if (ex->req.is_reader && connection_of(ex)->is_closing)
             return MHD_NO;
         exchange_keep_remote_answers(ex);
         note_leader(&ex->req);
+        /* During the wait, the token may have been revoked, or memory may have run out. */
         if (!can_continue(ex))
             return run_handler(ex, refuse_run);
         exchange_read_ahead(ex);

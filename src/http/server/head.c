@@ -117,6 +117,8 @@ static void keep_header(struct request_headers *headers, const char *name, const
         break;
     case 't':
         if (strcasecmp(name, "Transfer-Encoding") == 0) {
+            /* Only a single "chunked" is supported. A second header or another value sets has_other_coding, for which
+             * the request is refused later. */
             headers->has_other_coding = headers->is_chunked || strcasecmp(value, "chunked") != 0;
             headers->is_chunked = true;
         } else if (strcasecmp(name, "traceparent") == 0) {
@@ -194,7 +196,8 @@ static enum MHD_Result on_header(void *cls, enum MHD_ValueKind kind, const char 
         return MHD_NO; /* ends the iteration */
     }
 
-    /* Keep track of the addresses and the size for check_layout. */
+    /* For the two checks at the top of this file: note whether this line begins where the previous one should end, and
+     * add up the size that the lines have in the usual form. */
     head->has_gap |= (uintptr_t)name != head->next_line_address;
     head->next_line_address = (uintptr_t)value + value_len + LINE_END;
     head->usual_size += name_len + COLON + BLANK + value_len + LINE_END;
@@ -212,11 +215,9 @@ static bool is_good_target(struct bytes target)
     return true;
 }
 
-/* Looks for faults that an old library has hidden, by comparing the received head with its usual form (see the top of
- * this file). If they differ, the connection is closed after the reply. Whether the request is served depends on how:
- * - The head is smaller, for example without a blank after a colon. Nothing was lost, so it is served.
- * - The head has bytes that are in none of its strings. They can be harmless blanks, but also the rest of a target or
- *   value that a NUL has cut off. A write could then change the wrong data, so only GET and HEAD are served. */
+/* Detects a malformed head that an old library has accepted. Compares the size and the addresses of the received head
+ * with those of its usual form (see the top of this file). Any difference closes the connection after the reply. If the
+ * library may have dropped bytes, a request that can change data is also refused. */
 static enum err check_layout(const struct head_scan *head, const char *method, struct why *why)
 {
     const union MHD_ConnectionInfo *info =
@@ -224,13 +225,18 @@ static enum err check_layout(const struct head_scan *head, const char *method, s
     size_t size = info == NULL ? SIZE_MAX : info->header_size; /* an unknown size counts as too large */
     size_t usual_size = head->usual_size + LINE_END;
 
-    /* The head begins at `method`, and must end with one empty line after the last header. */
+    /* A gap means that a line does not begin where the previous one should end. head->has_gap covers the header lines.
+     * Check the end here: `method` points to the first byte of the head, and the empty line after the last header must
+     * end exactly `size` bytes later. */
     uintptr_t start_address = (uintptr_t)method;
     uintptr_t expected_end_address = head->next_line_address + LINE_END;
     bool has_gap_at_end = expected_end_address - start_address != size;
     bool has_gap = head->has_gap || has_gap_at_end;
     head->ex->must_close |= has_gap || size != usual_size;
 
+    /* A head that is only smaller than usual, for example without a blank after a colon, has lost nothing. But a gap or
+     * a larger size means that the library has dropped bytes, perhaps the rest of a target or value after a NUL. A
+     * write could then change the wrong data. */
     bool may_be_cut = has_gap || size > usual_size;
     bool only_reads = strcmp(method, "GET") == 0 || strcmp(method, "HEAD") == 0;
     if (may_be_cut && !only_reads)
@@ -255,8 +261,8 @@ static enum err check_framing(const struct request_headers *headers, bool is_htt
 
 enum err head_read(struct exchange *ex, const char *method, const char *version, struct why *why)
 {
-    /* The library's strings point into the received head, which begins with `method`. The first header should follow
-     * the request line directly. */
+    /* Prepare the two checks for an old library: compute the usual size of the request line, and the address at which
+     * the first header should begin. `method` points to the first byte of the received head. */
     size_t request_line_len = strlen(method) + BLANK + ex->req.target.len + BLANK + strlen(version);
     struct head_scan head = {.ex = ex,
                              .usual_size = request_line_len + LINE_END,
@@ -271,8 +277,9 @@ enum err head_read(struct exchange *ex, const char *method, const char *version,
                        "folded lines, control characters, or a blank before the colon");
 
     bool is_http_1_0 = strcmp(version, "HTTP/1.0") == 0;
-    /* Every version of the library accepts invalid chunk headers, and does not show them to the server. A proxy could
-     * then disagree about where the next request begins. So the connection is closed after a chunked body. */
+    /* In a chunked body, even a new library silently accepts malformed chunk sizes. A proxy in front of this server
+     * could read them differently, and so disagree about where the next request begins. Therefore no request may follow
+     * a chunked body on the same connection. */
     ex->must_close |= ex->req.headers.is_chunked;
     enum err err = check_framing(&ex->req.headers, is_http_1_0, why);
     if (err == OK && !head_library_is_strict())

@@ -17,9 +17,9 @@
 #include "http/server/server.h"
 #include "sys/clock.h"
 
-/* Callback of the node, on its thread, after it has applied log entries or ended calls. Marks the waiting readers
- * that the entries concern, and wakes each event loop that has such readers, or has requests with ended calls in its
- * mailbox. */
+/* The node calls this on its own thread, after it has applied log entries or ended calls. Wakes the event loops that
+ * have work now. A loop has work if one of its readers waits for a change that `notifications` reports, or if its
+ * mailbox has a request whose calls have ended. */
 static void on_notification(void *arg, const struct node_notification *notifications, uint32_t count)
 {
     struct http *http = arg;
@@ -63,9 +63,8 @@ static void stop_and_free(struct http *http)
     worker_stop(&http->worker);
     worker_stop(&http->read_threads);
 
-    /* A listener with is_full set has stopped accepting. Closing a connection can then write to the first loop's
-     * mailbox, to make it accept again. That mailbox is closed before the connections of the other loops, so clear
-     * the flags. */
+    /* Clear is_full before the loops close their connections. While it is set, closing a connection wakes the first
+     * loop through its mailbox, so that it accepts again. But the first loop and its mailbox are closed first. */
     for (int i = 0; i < LISTENERS; i++)
         atomic_store(&http->listeners[i].is_full, false);
     for (uint32_t i = 0; i < http->loops_count; i++)
@@ -86,8 +85,9 @@ static void stop_and_free(struct http *http)
     free(http);
 }
 
-/* Assigns each route its counters for the metrics. Routes with the same name share those of the first one. The last
- * counters are for requests without a route. */
+/* Fills stats_of_route, which gives each route the index of its counters in the metrics, and sets the labels of these
+ * counters. The metrics are by route name, so routes with the same name all use the index of the first of them. The
+ * last index is for requests that match no route. */
 static void assign_route_counters(struct http *http)
 {
     for (uint32_t i = 0; i < routes_count; i++) {
@@ -100,13 +100,15 @@ static void assign_route_counters(struct http *http)
     http->shared.labels[STATS_ROUTES_MAX - 1] = (struct stats_labels){"none", STATS_OTHER};
 }
 
-/* Allocates the server, without sockets or threads. The strings in options are only borrowed, so the copy of the
- * options must not keep pointers to them. */
+/* Allocates and initializes the server, but opens no socket and starts no thread. */
 static struct http *new_http(const struct http_options *options, struct node *node)
 {
     struct http *http = alloc_zero(sizeof(*http));
     http->magic = HTTP_MAGIC;
 
+    /* The server keeps a copy of the options, but the caller's strings do not live that long. So each string in the
+     * copy is pointed to a buffer of the server, or cleared. http_start fills the buffers `address` and `admin_address`
+     * when it opens the listeners. */
     http->shared.options = *options;
     memcpy(http->prefix, options->metrics_prefix, strlen(options->metrics_prefix) + 1);
     http->shared.options.metrics_prefix = http->prefix;
@@ -130,7 +132,8 @@ static struct http *new_http(const struct http_options *options, struct node *no
 
     cors_init(&http->cors, (const char *const *)options->cors_origins.items, options->cors_origins.count);
     http->shared.options.cors_origins = (struct config_list){0};
-    http->shared.options.tokens_file = NULL; /* access and tls have copies of the paths */
+    /* http_start passes these paths to access_init and tls_open, which keep their own copies. */
+    http->shared.options.tokens_file = NULL;
     http->shared.options.tls_certificate = http->shared.options.tls_key = NULL;
     return http;
 }

@@ -140,14 +140,15 @@ void listen_print_remote(const struct sockaddr *address, char ret_text[LISTEN_RE
 
 uint32_t listen_raise_limit(uint32_t max_connections)
 {
-    /* The server needs a little more than one descriptor for each allowed connection. It starts one instance of
-     * libmicrohttpd (a "daemon") for every HTTP_DAEMON_CONNECTIONS of them, which takes PER_DAEMON descriptors. */
+    /* Connections are served in groups of HTTP_DAEMON_CONNECTIONS, each by one instance of libmicrohttpd (a "daemon").
+     * A group needs FDS_PER_DAEMON descriptors: one for each connection, a few for the daemon itself, and some for the
+     * lobby, where connections above the limit wait. */
     enum {
         DAEMON_OWN_FDS = 3,
-        LOBBY_FDS = HTTP_DAEMON_CONNECTIONS / HTTP_LOBBY_DIVISOR, /* for connections that wait above the limit */
-        PER_DAEMON = HTTP_DAEMON_CONNECTIONS + DAEMON_OWN_FDS + LOBBY_FDS
+        LOBBY_FDS = HTTP_DAEMON_CONNECTIONS / HTTP_LOBBY_DIVISOR,
+        FDS_PER_DAEMON = HTTP_DAEMON_CONNECTIONS + DAEMON_OWN_FDS + LOBBY_FDS
     };
-    uint64_t needed_fds = (uint64_t)max_connections * PER_DAEMON / HTTP_DAEMON_CONNECTIONS + HTTP_OTHER_DESCRIPTORS;
+    uint64_t needed_fds = (uint64_t)max_connections * FDS_PER_DAEMON / HTTP_DAEMON_CONNECTIONS + HTTP_OTHER_DESCRIPTORS;
     uint64_t limit = process_raise_file_limit();
     if (limit >= needed_fds)
         return max_connections;
@@ -155,7 +156,8 @@ uint32_t listen_raise_limit(uint32_t max_connections)
     /* The limit is too low, so allow fewer connections. First set descriptors aside for the store and the rest of the
      * process, but at most half of them. */
     uint64_t fds_for_clients = limit - MIN(limit / 2, (uint64_t)HTTP_OTHER_DESCRIPTORS);
-    uint32_t allowed = (uint32_t)MIN(fds_for_clients * HTTP_DAEMON_CONNECTIONS / PER_DAEMON, (uint64_t)max_connections);
+    uint32_t allowed =
+        (uint32_t)MIN(fds_for_clients * HTTP_DAEMON_CONNECTIONS / FDS_PER_DAEMON, (uint64_t)max_connections);
     log_warn("http", "the limit of open files is too low for 'http.max_connections'",
              "limit=%" PRIu64 " needed=%" PRIu64 " max_connections=%u allowed=%u", limit, needed_fds, max_connections,
              allowed);

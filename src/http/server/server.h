@@ -179,8 +179,9 @@ void connection_evict_idle(struct loop *loop);
  * request line and headers have arrived. A health check may stay in the lobby.
  * Errors: ERR_BUSY if no place is free */
 MUST_USE enum err connection_leave_lobby(struct connection *connection, struct why *why);
-/* Closes connections in each lobby while this loop has more of them than places_lobby_share allows. Call it in each
- * turn, after the daemons have run. Sets loop->next_trim_ms. */
+/* Keeps room for new connections in the lobby of each listener. A loop may occupy only a part of a lobby
+ * (places_lobby_share), and this function closes the connections that the loop has beyond that. Call it in each turn,
+ * after the daemons have run. */
 void connection_trim_lobbies(struct loop *loop);
 /* Watches for a disconnect of the client, which then ends the wait. Call it when a reader begins to wait. */
 void connection_watch_client(struct connection *connection);

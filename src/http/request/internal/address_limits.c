@@ -33,6 +33,7 @@ struct address_key address_key_of(const struct sockaddr *address)
             ret.bytes[0] = 4;
             memcpy(ret.bytes + 1, v6->s6_addr + 12, 4);
         } else {
+            /* Use only the first 64 bits, because one client usually has a whole /64 network. */
             ret.bytes[0] = 6;
             memcpy(ret.bytes + 1, v6->s6_addr, 8);
         }

@@ -105,7 +105,8 @@ void exchange_read_ahead(struct exchange *ex)
     if (!ex->needs_disk)
         return;
 
-    /* The event loop tries only the few queries of a single call. */
+    /* Try the cache only if that is quick: the handler has not announced long work (is_long), and has made one call
+     * with few queries. A single call is in req->call; several calls are in a separate array. */
     uint32_t count = req->call.read.queries_count;
     bool is_single_call = req->calls == &req->call;
     if (req->is_long || !is_single_call || count > EXCHANGE_ANSWERS_MAX)

@@ -114,15 +114,19 @@ void exchange_init(struct exchange *ex, struct http_shared *http); /* ex must be
 void exchange_done(struct exchange *ex);
 /* Prepares for a new request on this connection. */
 void exchange_begin(struct exchange *ex, const char *target);
-/* Ends the request: runs on_end, and frees memory that an idle connection should not keep. */
+/* Cleans up after a request. Runs the handler's cleanup function, req.on_end, and frees large buffers. Small ones are
+ * kept for the connection's next request. */
 void exchange_end(struct exchange *ex);
 /* Takes ownership of the answers that other nodes sent for the READ calls, until the request ends. */
 void exchange_keep_remote_answers(struct exchange *ex);
-/* Frees the answer to one call before the request ends. */
+/* Frees the answer that another node has sent for a READ call, if there is one. Answers normally stay until the request
+ * ends; a request that reads many times calls this so that they do not pile up. */
 void exchange_free_answer(struct exchange *ex, struct node_call *call);
-/* Call this on the event loop when the calls have ended. If the request made a single small READ, tries to answer its
- * queries from cached rows, and keeps the answers for request_answer. Otherwise, if the next handler will read this
- * node's store, sets needs_disk, which moves that handler to a disk-read thread. */
+/* Decides whether the request's next handler can stay on the event loop. Call it there when the calls have ended.
+ *
+ * A handler that reads this node's store may have to wait for the disk, so this function sets ex->needs_disk, which
+ * sends the handler to a disk-read thread. But small queries are first tried on the cache. If that answers them all,
+ * the handler stays on the event loop, and gets the results from ex->answers. */
 void exchange_read_ahead(struct exchange *ex);
 /* Returns the bytes in use for the body, the handler and the reply. */
 uint64_t exchange_memory(const struct exchange *ex);

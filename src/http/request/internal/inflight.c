@@ -15,8 +15,11 @@
 
 #include "http/request/limits.h"
 
-/* Recomputes by how much the request's address exceeds its share, and adjusts the server's sum of these excesses.
- * Repeats if another thread has changed the address's bytes meanwhile, so that no outdated value remains. */
+/* Call this when the memory of the request's address has changed. Updates the excess of that address, and the server's
+ * total of all excesses, which take_shared needs.
+ *
+ * Another thread may change the memory of the same address meanwhile. The loop then repeats, so that an outdated excess
+ * does not stay. */
 static void update_excess(struct exchange *ex)
 {
     struct address *address = ex->address;
@@ -47,22 +50,26 @@ void inflight_set(struct exchange *ex, uint64_t bytes)
         return;
     ex->counted_bytes = bytes;
 
+    /* Requests without a valid token count only in a budget of their own. */
     if (ex->caller_kind == CALLER_ANONYMOUS) {
         atomic_fetch_add(&ex->req.http->anonymous_bytes, difference);
         return;
     }
 
+    /* All others count in the sums of the server and of their address. Operators count in their own budget as well. */
     if (ex->caller_kind == CALLER_OPERATOR)
         atomic_fetch_add(&ex->req.http->operator_bytes, difference);
     add_to_shared(ex, difference);
 }
 
-/* Counts more memory for one request in *sum, the total of a budget of `max` bytes. The total includes counted_bytes
- * for this request so far, and afterwards `bytes`, if that is more.
+/* Lets one request use more of a budget of `max` bytes. *sum is what all requests use of that budget, and includes
+ * counted_bytes for this request. The request now needs `bytes` in total.
  *
- * Returns false, and changes nothing, if the other requests leave less than `bytes`, or nothing at all. With
- * may_exceed_if_alone, the only user of the budget is never refused. Always sets *ret_others_bytes to what the other
- * requests use. */
+ * If that fits, raises *sum by the difference and returns true. It never lowers *sum. If it does not fit, or the other
+ * requests have used up the budget, returns false and leaves *sum unchanged. With may_exceed_if_alone, any amount fits
+ * as long as no other request uses the budget.
+ *
+ * *ret_others_bytes is what the other requests use, for the caller's error message. */
 static bool raise_sum(atomic_uint_fast64_t *sum, uint64_t counted_bytes, uint64_t bytes, uint64_t max,
                       bool may_exceed_if_alone, uint64_t *ret_others_bytes)
 {
@@ -87,24 +94,26 @@ static enum err refuse_shared(const char *who, uint64_t used, uint64_t max, cons
                    who, used, max, remark);
 }
 
-/* inflight_take for a client: counts the memory in the budget that all clients share, `http.max_inflight_bytes`, and
- * in the share of the request's address. */
+/* Raises the memory that is counted for a client's request to a total of `bytes`. That must fit into two limits: the
+ * server's budget, `http.max_inflight_bytes`, and the share of the client's address. Returns ERR_BUSY, and counts
+ * nothing, if it does not. */
 static enum err take_shared(struct exchange *ex, uint64_t bytes, struct why *why)
 {
     struct http_shared *http = ex->req.http;
     uint64_t max = HTTP_TUNED(http, max_inflight_bytes);
     uint64_t counted_bytes = ex->counted_bytes, others_bytes;
 
-    /* Reserve the bytes in the server's budget first. Streams can push an address above its share, and other addresses
-     * must not pay for that. So the limit is raised by the excess. For example, max is 100, and an address with a share
-     * of 75 uses 90. The limit is then 115, which still leaves 25 for the others. */
+    /* First, the server's budget. What an address uses above its share must not reduce the memory for other addresses,
+     * so the budget grows by that excess. For example, max is 100, and an address with a share of 75 uses 90. The
+     * budget is then 115, which still leaves 25 for the others. */
     uint64_t excess = atomic_load(&http->excess_bytes);
     if (!raise_sum(&http->inflight_bytes, counted_bytes, bytes, max + excess, /* may_exceed_if_alone */ false,
                    &others_bytes))
         return refuse_shared("requests and replies", others_bytes, max, "", why);
 
-    /* One address gets only three quarters, so that it cannot lock out the others. A single large request may exceed
-     * that if the address has no other; otherwise it could never be served. */
+    /* Second, the share of the address: three quarters of the budget, so that it cannot lock out the others. If no
+     * other request of the address uses memory, this one may exceed the share. Otherwise a very large request could
+     * never be served. */
     if (!raise_sum(&ex->address->bytes, counted_bytes, bytes, address_share(max), /* may_exceed_if_alone */ true,
                    &others_bytes)) {
         if (bytes > counted_bytes) /* undo the reservation above */
