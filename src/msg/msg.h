@@ -68,10 +68,10 @@ struct msg_missing {
     uint32_t count, capacity;
     bool is_slot_open; /* the slot's rules, running jobs and blocks are in memory, and need not be read */
 };
-/* Makes the lookups of an encoded command before it is applied, without waiting for the disk. It changes only caches,
- * so that msg_apply of an append seldom reads a row. `encoded` is empty for an entry without a command. The open batch
- * must be empty, and no install may be changing the slot.
- * Errors: ERR_WOULD_WAIT (then pass *ret to msg_read_missing), and those of msg_check_needed */
+/* Call this before msg_apply, so that applying a command need not wait for the disk. Looks up the rows that the command
+ * needs, in memory only, and changes nothing but caches. `encoded` is empty for an entry without a command. The open
+ * batch must be empty, and the slot must not be receiving a copy from another node (an install).
+ * Errors: ERR_WOULD_WAIT (some rows are only on disk; pass *ret to msg_read_missing), and those of msg_check_needed */
 MUST_USE enum err msg_look_ahead(struct msg *msg, uint32_t slot, struct bytes encoded, struct msg_missing *ret,
                                  struct why *why);
 /* Reads the rows that msg_look_ahead has listed in `missing` into the store's cache. Several threads can divide the

@@ -79,13 +79,15 @@ static void take_mail(struct loop *loop)
     }
 }
 
-/* Waits for events until next_ms (0: no limit), and handles them. Does not wait if has_work_left is set or the mailbox
- * is not empty. */
+/* Waits in epoll until next_ms (0: no limit). Then accepts new connections, and schedules the daemons that have socket
+ * events, so that the next turn runs them. */
 static void poll_sources(struct loop *loop, bool has_work_left, uint64_t next_ms)
 {
     struct epoll_event events[EVENTS_MAX];
     uint64_t left_ms = next_ms > loop->now_ms ? next_ms - loop->now_ms : 0;
     int timeout_ms = next_ms == 0 ? -1 : (int)left_ms;
+    /* Do not block if there is work. mailbox_fall_asleep tells other threads that they must wake this loop, until
+     * mailbox_wake_up. It returns false if mail has already arrived. */
     if (has_work_left || !mailbox_fall_asleep(&loop->mailbox))
         timeout_ms = 0;
 
@@ -93,8 +95,11 @@ static void poll_sources(struct loop *loop, bool has_work_left, uint64_t next_ms
     mailbox_wake_up(&loop->mailbox);
     loop->now_ms = clock_mono_ms(); /* the wait may have been long, and acceptor_accept sets deadlines */
 
-    /* The sources from SOURCE_LISTENER on are listening sockets. SOURCE_DAEMON is the first daemon, SOURCE_DAEMONS
-     * any other. The mailbox needs nothing here: the next turn empties it. */
+    /* Each event names its source:
+     * - SOURCE_LISTENER and above: a listening socket.
+     * - SOURCE_DAEMONS: a nested epoll descriptor, which watches all daemons but the first.
+     * - SOURCE_DAEMON: the first daemon. It is watched directly, which saves a second epoll_wait.
+     * - SOURCE_MAILBOX: nothing to do here, because every turn empties the mailbox. */
     for (int i = 0; i < count; i++)
         if (events[i].data.u64 >= SOURCE_LISTENER)
             acceptor_accept(loop, (enum source)events[i].data.u64);
@@ -104,23 +109,23 @@ static void poll_sources(struct loop *loop, bool has_work_left, uint64_t next_ms
             daemon_schedule(CONTAINER_OF(loop->daemons.next, struct daemon, link));
 }
 
-/* Sleeps until an event or the next timer. While a daemon has work left, the loop does not sleep, but still checks
- * for events, at most once per millisecond, so that new connections are still accepted. */
+/* Ends a turn: sleeps until an event or the next timer. If a daemon still has work, only checks for events, such as new
+ * connections, without sleeping. */
 static void wait_for_work(struct loop *loop)
 {
+    /* A busy loop checks at most once per millisecond, which saves system calls. */
     bool has_work_left = !list_is_empty(&loop->busy_daemons);
     if (has_work_left && loop->polled_ms == loop->now_ms)
         return;
     loop->polled_ms = loop->now_ms;
 
-    /* Find the earliest timer; 0 means none. */
+    /* Find the earliest time at which a wait ends or a connection may have to be closed; 0 means never. */
     uint64_t next_ms = watch_next_ms(&loop->watch, suspend_next_ms(loop));
     if (loop->next_trim_ms != 0 && (next_ms == 0 || loop->next_trim_ms < next_ms))
         next_ms = loop->next_trim_ms;
 
-    /* At shutdown, the loop can end only when other threads have returned all its requests (mailbox.waiting is 0). Such
-     * a thread may wake the loop first, and lower the count afterwards. The loop could see the old count and then sleep
-     * forever, so it looks again every END_POLL_MS. */
+    /* At shutdown, the loop waits until other threads have returned all its requests. Poll for that: a thread counts a
+     * request as returned only after it has woken the loop, so no wake-up follows the last count. */
     if (atomic_load(&loop->http->must_end))
         next_ms = loop->now_ms + END_POLL_MS;
     if (loop == &loop->http->loops[0]) /* the loop that accepts connections */
@@ -173,7 +178,8 @@ void loop_run(void *arg)
         if (is_acceptor)
             acceptor_update(loop);
 
-        /* Resume the requests whose wait is over. */
+        /* Resume the requests whose wait is over: those that other threads have returned, the sleepers, and the readers
+         * that have waited for new data. */
         take_mail(loop);
         suspend_wake_sleepers(loop);
         watch_end_due_waits(&loop->watch, loop->now_ms, suspend_resume);
@@ -186,9 +192,11 @@ void loop_run(void *arg)
             loop->next_sweep_ms = loop->now_ms + SWEEP_EVERY_MS;
         }
 
-        /* Run the handlers, and then start all calls that they have queued, so that the node wakes up only once. */
+        /* Let MHD run the request handlers. They only queue the operations ("calls") that they need from the node.
+         * Start these together afterwards, so that the node's thread wakes up only once. */
         daemons_run(loop);
         suspend_start_calls(loop);
+        /* Connections above a listener's limit wait in its "lobby". Close some if there are too many. */
         connection_trim_lobbies(loop);
 
         if (can_end(loop))
@@ -250,7 +258,8 @@ void loop_close(struct loop *loop)
 
     daemons_stop(loop);
 
-    /* The library never reported these connections as started. Their daemons are already freed. */
+    /* Free the connections that were passed to MHD, but that MHD never started to serve. daemons_stop has freed their
+     * daemons, so clear that pointer first. */
     while (!list_is_empty(&loop->opening)) {
         struct accepted *accepted = CONTAINER_OF(loop->opening.next, struct accepted, link);
         list_remove(&accepted->link);

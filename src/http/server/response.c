@@ -153,20 +153,21 @@ enum stream_next response_write_part(struct exchange *ex)
     ex->streamed = 0;
     ex->waits = false;
 
-    /* A stream ends if a reload of the tokens has withdrawn its access. A raw download is broken off instead, so that
-     * it does not look complete. */
+    /* The operator may have revoked the client's access token since the last part. Then the stream ends. A download of
+     * raw bytes ends with a broken connection, so that the client does not take it for complete. */
     if (access_check_again(&ex->req, &why) != OK)
         return ex->req.media == MEDIA_RAW ? STREAM_BREAKS : STREAM_ENDS;
 
-    /* stream_more writes the part. While the requests have used up their memory, pause instead; inflight_take of 0
-     * bytes tests that. At shutdown the stream must run anyway, so that it can end. */
+    /* All requests share a memory budget, and inflight_take of 0 bytes tests whether any of it is left. If so, write
+     * the part; if not, try again after a pause. At shutdown, never pause, because the stream must run to end. */
     enum stream_next ret = STREAM_WAITS;
     if (http_is_stopping(ex->req.http) || inflight_take(ex, 0, &why) == OK)
         ret = ex->stream_more(&ex->req);
     else
         pause_for_memory(&ex->req);
 
-    /* A stream can wait for a long time, so it must not keep a large buffer meanwhile. */
+    /* Free what the stream no longer needs, including a large buffer before a wait, which may be long. Charge the rest
+     * to the memory budget. */
     exchange_end_part(ex);
     if (ret == STREAM_WAITS && ex->req.out.capacity > HTTP_KEPT_BYTES)
         buf_done(&ex->req.out);
@@ -196,8 +197,9 @@ static void suspend_stream(struct exchange *ex)
         suspend_for_changes(ex);
 }
 
-/* Callback that returns the next bytes of a stream when the client can take some. At most one part
- * is held in memory. A slow client does not delay others. */
+/* The library calls this when the client can take more of a stream. Copies up to max bytes of the current part,
+ * ex->req.out, to `to`, and returns their number. If no data is ready, suspends the connection and returns 0; the
+ * library calls again once the connection is resumed. */
 static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
 {
     struct exchange *ex;
@@ -206,11 +208,10 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
     if (connection_of(ex)->is_closing)
         return MHD_CONTENT_READER_END_WITH_ERROR;
 
-    /* When the library has taken all of the current part, get the next one. Each `return 0` leaves the connection
-     * suspended; the library calls this function again when it is resumed. */
+    /* Once all of the current part is copied, get the next one. */
     while (ex->streamed == ex->req.out.len) {
-        /* This event loop must not wait for the disk, so a worker writes any part that may need it. The worker sets
-         * has_part when it is done, and the next call of this function finds the part ready. */
+        /* A part that takes long or reads the disk would hold up the event loop, so a worker writes it. The worker then
+         * sets has_part, and leaves the result of response_write_part in part_next. */
         if ((ex->req.is_long || ex->needs_disk) && !ex->has_part) {
             suspend_for_worker(ex);
             return 0;
@@ -222,7 +223,7 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
             return 0;
         }
 
-        /* If has_part is set, a worker has already written the part. */
+        /* Take the worker's part, or write one now. */
         enum stream_next next = ex->has_part ? ex->part_next : response_write_part(ex);
         ex->has_part = false;
         switch (next) {
@@ -230,10 +231,10 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
         case STREAM_AGAIN:
             break;
         case STREAM_WAITS:
-            /* The stream may have stopped only because its data is not in memory. Then go round again: the test of
-             * needs_disk above passes it to a worker. */
+            /* The stream needs data from the disk: the next iteration passes it to a worker. */
             if (ex->needs_disk)
                 break;
+            /* Otherwise it waits for a call or for new messages. */
             suspend_stream(ex);
             return 0;
         case STREAM_ENDS: /* the client still has to read the last chunk */

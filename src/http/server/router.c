@@ -142,6 +142,8 @@ static enum err read_message_seq(struct request *req, struct bytes value, struct
     return OK;
 }
 
+/* Reads {slot} into req->slot. Text that is not a number is a bad request; a slot that this cluster does not have is
+ * "not found". */
 static enum err read_slot(struct request *req, struct bytes value, struct why *why)
 {
     uint64_t number = 0;
@@ -183,8 +185,8 @@ static enum err read_from_uid(struct request *req, struct bytes value, struct wh
     return read_name(req, bytes_of_string("from_uid"), value, why);
 }
 
-/* Parses the value of one {placeholder} into req. An empty value is refused: it is usually a variable that was not
- * set, and a handler that looks for a name could take it for "any". */
+/* Parses the value of one {placeholder} into req. An empty value is refused: it usually comes from an unset variable in
+ * the client's script. */
 static enum err read_placeholder(struct request *req, struct bytes name, struct bytes value, struct why *why)
 {
     static const struct {
@@ -199,6 +201,7 @@ static enum err read_placeholder(struct request *req, struct bytes name, struct 
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         if (bytes_is_equal(name, bytes_of_string(rows[i].name)))
             return rows[i].read(req, value, why);
+    /* Every other placeholder stands for a name. */
     return read_name(req, name, value, why);
 }
 
@@ -230,9 +233,8 @@ void request_set_id(struct request *req)
         (void)origin_read_traceparent(bytes_of_string(parent), req->trace);
 
     const char *id = req->headers.request_id;
-    /* Use the client's id, unless it looks like the id of a delete job. A delete is recorded with the id of its request
-     * or job, and a job's signed proof counts the records that have its id. A request with the same id would falsify
-     * that count. */
+    /* Use the client's id if it is valid and does not look like the id of a background delete job. Such a job finds the
+     * records of its own deletes by its id, and would count this request's deletes among them. */
     if (id != NULL && origin_is_id(bytes_of_string(id)) && !looks_like_job_id(id)) {
         memcpy(req->id, id, strlen(id) + 1);
         return;
@@ -256,11 +258,13 @@ static const char *route_hint(const struct path *path)
         return "";
 
     struct bytes noun = path->segments[1];
+    /* Clients may expect /v1/users/NAME, but the API has no such routes. */
     if (bytes_is_equal(noun, bytes_of_string("users")))
         return "; to count, export or delete the messages of a user, POST {\"from_uid\":NAME} to /v1/messages:count, "
                "/v1/messages:export or /v1/messages:delete; a delete with \"block\":true also blocks the user";
 
-    /* /v1/blocks/NAME exists, so the method is wrong. With more segments, NAME probably contains a '/'. */
+    /* /v1/blocks/NAME is the path of a blocked user. If exactly this path fails, the method is wrong: the client
+     * probably tried to create a block there. If the path is longer, NAME probably has an unescaped '/'. */
     if (bytes_is_equal(noun, bytes_of_string("blocks")))
         return path->count == 3 ? "; a delete with \"block\":true blocks a user" : SLASH_HINT;
     if (bytes_is_equal(noun, bytes_of_string("channels")))
@@ -275,6 +279,7 @@ enum err request_find_route(struct request *req, const char *method, struct why 
     if (err != OK)
         return err;
 
+    /* The table has one route per path and method. Find any route with this path, and then the one for the method. */
     const struct route *path_route = routes_find_path(&req->path);
     if (path_route == NULL)
         return why_set(why, ERR_NO_ROUTE, "unknown path%s", route_hint(&req->path));
@@ -285,13 +290,14 @@ enum err request_find_route(struct request *req, const char *method, struct why 
     if (req->route != NULL)
         return OK;
 
+    /* No route has this method. Both the error and the reply to OPTIONS list the path's methods in the header Allow. */
     ex->allow = routes_allow(path_route, &req->arena);
     if (strcmp(method, "OPTIONS") != 0)
         return why_set(why, ERR_METHOD_NOT_ALLOWED, "this path only allows %s%s", ex->allow, route_hint(&req->path));
 
-    /* The reply to OPTIONS names the node that leads the channel's slot, so read the channel from the path. An invalid
-     * one must not fail the request. A browser sends OPTIONS before the actual request, and does not show its error to
-     * the web page. If OPTIONS succeeds, the actual request follows and gets the error. */
+    /* If the path names a channel, the reply to OPTIONS tells which node leads its slot, so parse the placeholders.
+     * Ignore invalid values: if a browser's CORS preflight failed, the web page would not see why. The actual request
+     * will get the error. */
     (void)read_placeholders(req, path_route, NULL);
     return OK;
 }
@@ -374,9 +380,9 @@ static enum err check_body_head(struct request *req, struct why *why)
                    (takes & TAKES_RAW) != 0 ? "; if the whole body is the payload, application/octet-stream" : "");
 }
 
-/* Refuses If-Match, If-None-Match and Idempotency-Key where the route does not support them: ignoring them would
- * make the client believe that it is protected. GET is not checked. PUT, and routes that only read, are idempotent,
- * so they accept any Idempotency-Key. */
+/* A client sends If-Match, If-None-Match or Idempotency-Key to guard against a conflicting or repeated write. Refuses
+ * such a header if the route does not support it, so that the client does not rely on it in vain. A GET writes nothing,
+ * so it always passes. */
 static enum err check_conditions(const struct request *req, struct why *why)
 {
     const struct route *route = req->route;
@@ -391,6 +397,8 @@ static enum err check_conditions(const struct request *req, struct why *why)
         return why_set(why, ERR_BAD_PARAMETER,
                        "'If-None-Match' is only for GET; to send only to a new channel, set 'expected_last_seq' to 0");
 
+    /* Repeating a PUT, or a POST that only reads (ROLE_READ), does no harm, so there the key can be ignored. Elsewhere
+     * the error suggests an alternative: one for routes that write messages (ROLE_WRITE), one for deletes. */
     bool is_repeatable = strcmp(route->method, "PUT") == 0 || (route->access & ROLE_READ) != 0;
     if (req->headers.idempotency_key != NULL && !route->takes_idempotency_key && !is_repeatable)
         return why_set(why, ERR_BAD_PARAMETER, "this route does not take 'Idempotency-Key'%s",
@@ -401,8 +409,8 @@ static enum err check_conditions(const struct request *req, struct why *why)
 
 enum err request_read_head(struct request *req, const char *method, struct why *why)
 {
-    /* The route decides the format of errors, so find it first. Its own error is returned only after the next two
-     * checks. */
+    /* Find the route first, because it decides the format of every error reply. If there is none, that error waits in
+     * err: the two checks for a malformed head take precedence. */
     enum err err = request_find_route(req, method, why);
 
     /* With two Content-Type headers, a proxy may have checked a different one than this server uses. */
@@ -439,12 +447,14 @@ enum err request_read_body(struct request *req, struct why *why)
         return OK;
 
     uint8_t takes = req->route->takes;
+    /* The body is empty. That is fine if the route takes no body, or an optional one. */
     if (takes == TAKES_NONE || (takes & TAKES_OPTIONAL) != 0) {
         req->body_form = BODY_IS_EMPTY;
         return OK;
     }
 
-    /* An empty payload and an NDJSON body without lines are valid. JSON needs a value. */
+    /* The route requires a body. Zero bytes still count as one if Content-Type declares raw bytes (an empty message) or
+     * NDJSON (no lines). They are never valid JSON. */
     enum body_form form;
     if (req->headers.content_type != NULL && media_type_of_body(req->headers.content_type, &form)) {
         req->body_form = form;

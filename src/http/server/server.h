@@ -198,8 +198,8 @@ void suspend_for_calls(struct exchange *ex);
 /* Starts the wait for a change in a channel or slot that request_wait_changes has set up. The connection must be
  * suspended. */
 void suspend_for_changes(struct exchange *ex);
-/* Suspends the connection and passes the request to a worker thread. The deadline of a stream is paused meanwhile,
- * because the delay is not the client's fault. */
+/* Passes a request to a worker thread, because its next step would hold up the event loop. The connection is suspended
+ * until the worker returns the request. */
 void suspend_for_worker(struct exchange *ex);
 /* Starts all queued calls together, so that the node wakes up only once for them. */
 void suspend_start_calls(struct loop *loop);
@@ -219,7 +219,8 @@ void suspend_run_on_read_thread(struct exchange *ex, uint32_t thread);
 void suspend_refuse_late(struct loop *loop);
 
 /* ---- response.c ------------------------------------------------------------------------------ */
-/* Writes the next part of a stream. While memory is short, the stream waits. Thread: the loop's or a worker's */
+/* Replaces ex->req.out by the next part of a stream, which the route's callback ex->stream_more writes. Returns how the
+ * stream goes on. Thread: the loop's or a worker's */
 enum stream_next response_write_part(struct exchange *ex);
 
 /* For a request with `?pretty`, replaces a JSON reply by an indented copy. Thread: the loop's or a worker's */

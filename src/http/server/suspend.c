@@ -55,6 +55,7 @@ static void start_calls(struct exchange *ex)
         struct node_call *call = &ex->req.calls[i];
         call->on_done = on_call_done;
         call->arg = ex;
+        /* Once a write may have begun, an error reply must no longer claim that nothing was done. */
         ex->has_written |= may_write(&ex->req, call);
         enum err err = node_call_start(ex->req.http->node, call, &call->why);
 
@@ -127,8 +128,8 @@ void suspend_for_worker(struct exchange *ex)
 {
     struct connection *connection = connection_of(ex);
 
-    /* Pause the client's deadline: save the time that is left, from which the loop sets it again when the request
-     * returns. */
+    /* The client has a deadline for reading a stream, and the worker's time must not count against it. Save the time
+     * that is left and clear the deadline. The loop restores it when the request returns. */
     uint64_t now_ms = connection->loop->now_ms, deadline_ms = connection->deadline_ms;
     uint64_t left_ms = deadline_ms > now_ms ? deadline_ms - now_ms : 1; /* not 0, which means no deadline */
     connection->left_ms = deadline_ms == 0 ? 0 : left_ms;
@@ -141,27 +142,29 @@ void suspend_for_worker(struct exchange *ex)
     worker_push(may_wait_for_disk ? &http->read_threads : &http->worker, ex);
 }
 
-/* Runs the request's next handler, or writes the next part of its stream, while its connection is suspended. Then
- * returns the request to its loop. */
+/* Does a worker's job for one request: runs its next handler, or writes the next part of its stream. Then returns the
+ * request to its event loop. */
 static void run_next_step(struct exchange *ex)
 {
     ex->worker_since_ms = clock_mono_ms();
     ex->is_on_worker = true;
     ex->needs_disk = false;
 
-    /* A request that has already replied is a stream. */
+    /* Only a stream has work left after its reply has begun. The loop will send the part that is written here. */
     if (ex->stage == REQUEST_REPLIED) {
         ex->part_next = response_write_part(ex);
         ex->has_part = true;
     } else {
         ex->next(&ex->req);
 
-        /* Indent a finished reply here, for `?pretty`, so that the event loop need not. */
+        /* If the handler has started neither a wait nor a stream, the reply is complete. If the client asked for
+         * `?pretty`, indent it here, so that the event loop need not. */
         if (!ex->waits && ex->stream_more == NULL)
             response_indent(ex);
     }
 
-    ex->answers = NULL; /* the data that was read in advance was valid only for this step */
+    /* Forget any query results that exchange_read_ahead had prepared for this step. */
+    ex->answers = NULL;
     ex->is_on_worker = false;
     exchange_give_back(ex, MAIL_WORKED);
 }
@@ -220,7 +223,7 @@ void suspend_resume(struct exchange *ex)
 
 void suspend_wake_sleepers(struct loop *loop)
 {
-    /* Visit the sleepers up to the one that is the last now. Step to the next before one is removed. */
+    /* `item` moves on before a sleeper is resumed, because that takes the sleeper off the list. */
     struct list *item = loop->sleepers.next, *last = loop->sleepers.previous;
     bool is_last = item == &loop->sleepers;
     while (!is_last) {
@@ -236,7 +239,8 @@ void suspend_wake_sleepers(struct loop *loop)
 
 uint64_t suspend_next_ms(const struct loop *loop)
 {
-    /* A loop without connections has no deadlines to check. */
+    /* The periodic check of deadlines (the sweep) is needed only if the loop has connections. Those that wait for a
+     * change in a channel are in loop->watch; all others are in loop->connections. */
     bool is_empty = list_is_empty(&loop->connections) && watch_is_empty(&loop->watch);
     uint64_t ret_ms = is_empty ? 0 : loop->next_sweep_ms;
 

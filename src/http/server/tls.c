@@ -235,7 +235,8 @@ enum err tls_reload(struct tls *tls, struct why *why)
     tls->current = fresh;
     mutex_unlock(&tls->lock);
 
-    /* A handshake may still use the old certificate, so it is freed only by a later reload, or at the end. */
+    /* A handshake may still use the old pair, so only retire it. Free the pairs that earlier reloads retired more than
+     * RETIRED_MS ago. */
     before->retired_ms = now_ms;
     list_append(&tls->retired, &before->item);
     free_retired(tls, now_ms > RETIRED_MS ? now_ms - RETIRED_MS : 0);

@@ -16,21 +16,22 @@
 
 struct tls;
 
-/* Reads both files. The caller owns *ret_tls.
+/* Loads the server's certificate chain and private key from the PEM files at these paths. The caller owns *ret_tls.
  * Errors: ERR_BAD_CONFIG  a file has no certificate or key, or they do not belong together
  *         ERR_NOT_FOUND, ERR_IO, ERR_TOO_LARGE  a file cannot be read */
 MUST_USE enum err tls_open(const char *certificate, const char *key, struct tls **ret_tls, struct why *why);
 /* Call this after all loops have ended. tls may be NULL. */
 void tls_close(struct tls *tls);
-/* Reads both files again, for new handshakes. After an error, the old certificate stays in use.
- * An expired certificate is an error while the old one is valid. */
+/* Reads the certificate file and the key file again, so that a renewed certificate needs no restart. New handshakes use
+ * it. After an error, the old certificate stays in use. Replacing a valid certificate by an expired one is an error. */
 MUST_USE enum err tls_reload(struct tls *tls, struct why *why);
 /* Returns when the certificate expires, in seconds since 1970. Thread: any */
 uint64_t tls_expiry_s(struct tls *tls);
 
 /* Uses tls for the handshakes of the current thread. tls must outlive the thread. */
 void tls_use_in_thread(struct tls *tls);
-/* Callback of the library for each handshake. */
+/* GnuTLS calls this in each handshake to get the server's certificate chain and private key. Gives it the pair that was
+ * loaded last, and returns 0 for success. */
 int tls_on_handshake(gnutls_session_t session, const gnutls_datum_t *authorities, int authorities_count,
                      const gnutls_pk_algorithm_t *algorithms, int algorithms_count, gnutls_pcert_st **ret_chain,
                      unsigned *ret_chain_len, gnutls_privkey_t *ret_key);

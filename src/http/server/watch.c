@@ -162,6 +162,7 @@ static void remove_waiter(struct watch *watch, struct waiter *waiter)
 }
 
 /* ---- functions that take the lock themselves ------------------------------------------------- */
+
 bool watch_notify(struct watch *watch, const struct node_notification *notifications, uint32_t count)
 {
     mutex_lock(&watch->lock);
@@ -187,6 +188,7 @@ void watch_add(struct watch *watch, struct exchange *ex)
     list_append(&watch->readers, &ex->wake_link);
     heap_push(&watch->deadlines, &ex->deadline, ex->wake_ms);
 
+    /* Register one waiter for each interest. Their memory counts towards the limit for requests (inflight_set). */
     ex->waiters = ex->interests_count == 0 ? NULL : alloc_array(ex->interests_count, sizeof(*ex->waiters));
     ex->watch_bytes = ex->interests_count * sizeof(*ex->waiters);
 
@@ -199,15 +201,15 @@ void watch_add(struct watch *watch, struct exchange *ex)
     mutex_unlock(&watch->lock);
     inflight_set(ex, exchange_memory(ex));
 
-    /* The reader must not wait if its data or the access tokens have changed since its last read. Check that only now
-     * that the waiters are registered. In the other order, a change between the two steps would wake no one. */
+    /* From here on, every change wakes the reader. But it may have missed one between its last read and now: new data,
+     * or a reload of the access tokens. If so, end the wait at once. */
     bool is_due = access_is_outdated(&ex->req);
     struct node *node = http_node(watch->http);
     for (uint32_t i = 0; i < ex->interests_count && !is_due; i++) {
         const struct request_interest *interest = &ex->interests[i];
 
-        /* A node without a readable copy of the slot does not see its changes. In that case, this asks another node to
-         * report them until the wait ends. */
+        /* Make sure that this node hears of changes in the slot until the wait ends. If it has no readable copy of the
+         * slot, it asks another node to report them. */
         node_subscribe(node, interest->slot, ex->wake_ms);
 
         is_due = node_has_changed(node, interest->slot, interest->channel, interest->index);
@@ -272,7 +274,8 @@ void watch_end_due_waits(struct watch *watch, uint64_t now_ms, void (*on_due)(st
     unsigned tokens_version = atomic_load(&watch->http->access->version);
     bool is_stopping = http_is_stopping(watch->http);
 
-    /* A shutdown ends all waits. A reload of the tokens ends those of readers whose token must be checked again. */
+    /* A shutdown ends all waits. A reload of the access tokens may have revoked a reader's token, so it ends the wait
+     * of each reader whose token was checked before the reload. */
     if (is_stopping || tokens_version != watch->tokens_version) {
         watch->tokens_version = tokens_version;
         LIST_EACH (item, &watch->readers) {
@@ -282,6 +285,7 @@ void watch_end_due_waits(struct watch *watch, uint64_t now_ms, void (*on_due)(st
         }
     }
 
+    /* The checks below are rate-limited, so that a busy loop handles several readers in one go. */
     if (watch_is_empty(watch) || now_ms < next_check_ms(watch))
         return;
     watch->checked_ms = now_ms;

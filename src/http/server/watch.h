@@ -25,6 +25,7 @@ struct watch {
     struct list due;     /* readers to resume in the next watch_end_due_waits */
 };
 
+/* Sets up the watch of one event loop, without readers. */
 void watch_init(struct watch *watch, struct http_shared *http);
 void watch_done(struct watch *watch); /* no reader may be waiting */
 /* Adds a reader, which waits until a channel or slot in ex->interests changes, or until ex->wake_ms. */
@@ -37,7 +38,8 @@ static inline bool watch_has(const struct exchange *ex)
     return ex->deadline.place != 0;
 }
 bool watch_is_empty(const struct watch *watch);
-/* Reports applied entries. Returns true if the loop must be woken. Thread: the node's */
+/* The node calls this when it has applied log entries. Marks as due the readers that wait for the changed channels or
+ * slots. Returns true if the caller must wake the event loop, which then resumes them. Thread: the node's */
 bool watch_notify(struct watch *watch, const struct node_notification *notifications, uint32_t count);
 /* Ends the wait of each reader whose data has changed, whose token must be checked again, or whose time is up, and
  * calls on_due for it. Ends all waits if the server is stopping. */

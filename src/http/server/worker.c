@@ -27,8 +27,8 @@ static uint64_t sort_key(const struct exchange *ex)
     return ex->stream_more != NULL ? UINT64_MAX : ex->req.body.len;
 }
 
-/* Returns whether another handler may begin: fewer than runnable_max recent handlers are running or wait for a
- * processor. The caller holds the lock. */
+/* Keeps the pool from taking all processors. Returns true if fewer than runnable_max of its threads are runnable. A
+ * thread counts only during its turn, so that long handlers cannot block the queue. The caller holds the lock. */
 static bool may_begin_handler(const struct worker_pool *worker)
 {
     uint64_t now_ms = clock_mono_ms();
@@ -80,11 +80,13 @@ static struct list *wait_for_first(struct worker_pool *worker)
     }
 }
 
-/* Marks the thread as idle, waits until the next request may begin, and removes it from the queue. Returns NULL when
- * the thread must end. number is the thread's index in the pool, and id its thread id in the kernel. */
+/* A thread of the pool calls this to get its next request. Waits until the first one in the queue may begin, and
+ * removes it. Returns NULL when the pool stops. number is the thread's index in the pool, and id its thread id in the
+ * kernel. */
 static struct exchange *take_next_request(struct worker_pool *worker, uint32_t number, int id)
 {
     mutex_lock(&worker->lock);
+    /* The thread's previous turn is over. A new one begins when it gets a request. */
     worker->turns[number].ends_ms = 0;
     struct list *first = wait_for_first(worker);
     if (first != NULL) {
@@ -92,8 +94,9 @@ static struct exchange *take_next_request(struct worker_pool *worker, uint32_t n
         worker->turns[number] = (struct worker_turn){id, clock_mono_ms() + WORKER_TURN_MS};
     }
 
-    /* Wake another thread if requests remain and no thread is polling for them, or if the pool stops and the queue is
-     * empty, so that it can end. */
+    /* This thread no longer watches the queue. If requests remain, wake another thread to take over, unless one already
+     * checks the queue periodically (is_polled). If the pool stops and the queue is empty, wake another thread so that
+     * it ends too. */
     bool has_requests = !list_is_empty(&worker->requests);
     bool needs_thread = has_requests && !worker->is_polled;
     bool is_finished = !has_requests && worker->must_end;
@@ -166,7 +169,8 @@ void worker_push(struct worker_pool *worker, struct exchange *ex)
     mutex_lock(&worker->lock);
     ex->worker_since_ms = clock_mono_ms();
 
-    /* Search from the end of the queue for the last request that ex may not overtake. */
+    /* Small requests go first, so ex moves forward from the end of the queue, past each request that it may
+     * overtake. */
     struct list *before = worker->requests.previous;
     while (before != &worker->requests && may_overtake(ex, request_at(before)))
         before = before->previous;
@@ -186,8 +190,8 @@ void worker_take_late(struct worker_pool *worker, uint64_t ms, struct list *ret)
     LIST_EACH (item, &worker->requests) {
         const struct exchange *ex = request_at(item);
 
-        /* The caller refuses these requests with 503, which says that nothing was done. That is too late for a request
-         * that may have written, and for a stream, which has sent its status (its stage is REQUEST_REPLIED). */
+        /* A 503 promises that nothing was done, so skip a request that may have written. Skip a stream too: it has
+         * already sent its status. In this queue, only streams have another stage than REQUEST_ON_WORKER. */
         bool is_stream = ex->stage != REQUEST_ON_WORKER;
         if (!is_stream && !ex->has_written && now_ms >= ex->worker_since_ms + ms) {
             list_remove(item);

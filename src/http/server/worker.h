@@ -49,8 +49,8 @@ MUST_USE enum err worker_start(struct worker_pool *worker, const char *kind, uin
 void worker_stop(struct worker_pool *worker);
 /* Queues the request for worker->run. The caller must not use ex until it is back in the loop's mailbox. Thread: any */
 void worker_push(struct worker_pool *worker, struct exchange *ex);
-/* Moves the requests that have been queued for at least ms to *ret, except streams and requests that may have
- * changed data. They are linked by wake_link, and belong to the caller. Thread: any */
+/* Moves the requests that have been queued for at least ms to the list *ret, so that the caller can refuse them with
+ * 503. Streams, and requests that may have changed data, stay queued. The list is linked by wake_link. Thread: any */
 void worker_take_late(struct worker_pool *worker, uint64_t ms, struct list *ret);
 
 #endif

@@ -79,7 +79,8 @@ struct bytes wukong_channel_id(uint8_t type, struct bytes uid, struct bytes id, 
     if (type != WUKONG_PERSON || uid.len == 0 || id.len == 0)
         return id;
 
-    /* A client may give the other person's uid, or the combined id in either order. */
+    /* Find the other user. If id is already "uid@peer" or "peer@uid", other_uid extracts the peer. Otherwise id itself
+     * is the peer. */
     struct bytes peer = other_uid(id, uid);
     if (peer.len == 0)
         peer = id;

@@ -16,12 +16,14 @@ enum { WUKONG_NO_PERSIST, WUKONG_RED_DOT, WUKONG_SYNC_ONCE };
 /* Parses the body, which must be a JSON object, to a depth of two levels. If the route lists its members, refuses
  * all others. Errors: ERR_BAD_JSON, ERR_TOO_LARGE, ERR_BAD_PARAMETER */
 MUST_USE enum err wukong_parse(struct request *req, const struct jvalue **ret, struct why *why);
-/* Returns the id under which a channel is stored. For a conversation of two persons it is
- * "uid1@uid2", with the uid that has the larger CRC-32 first, so that both get the same id.
- * Otherwise, or if uid is empty, it is id itself. The result is in arena or borrowed. */
+/* Converts the channel id that the user `uid` has sent into the id under which Lethe stores the channel. The two differ
+ * only for a conversation of two users, which is stored as "uid1@uid2". If uid is empty, id is taken as it is. The
+ * result is in arena, or is id. */
 struct bytes wukong_channel_id(uint8_t type, struct bytes uid, struct bytes id, struct arena *arena);
-/* Sets req->channel and req->slot from the members channel_id, channel_type and the one named by uid_name, and
- * checks the caller's access. Errors: ERR_BAD_PARAMETER, ERR_BAD_CHANNEL, ERR_FORBIDDEN */
+/* Sets req->channel and req->slot from the members channel_id and channel_type of a JSON body, and checks the client's
+ * access. uid_name is the member that names the acting user, such as "from_uid": the id of a conversation of two users
+ * depends on it.
+ * Errors: ERR_BAD_PARAMETER, ERR_BAD_CHANNEL, ERR_FORBIDDEN */
 MUST_USE enum err wukong_channel(struct request *req, const struct jvalue *object, const char *uid_name,
                                  struct why *why);
 /* Like wukong_channel, from the query parameters channel_id, channel_type and login_uid. */

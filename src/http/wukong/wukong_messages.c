@@ -57,8 +57,9 @@ static enum err refuse_audience(const char *name, struct why *why)
                    "'%s' is not supported: every message is stored for all readers of its channel", name);
 }
 
-/* Refuses no_persist, sync_once and subscribers. WuKongIM keeps such messages out of the channel's history, whereas
- * Lethe would store them and show them to every member. */
+/* Refuses a message that is not meant for the channel's history. A WuKongIM client says so with the flag no_persist or
+ * sync_once, or with a list of recipients in `subscribers`. Lethe would store such a message and show it to every
+ * reader, against the sender's wish. */
 static enum err check_is_for_all_readers(const struct jvalue *object, const struct message_body *message,
                                          struct why *why)
 {
@@ -205,7 +206,7 @@ static void reply_sync(struct request *req, uint64_t start_seq, uint64_t end_seq
     reply_send(req, 200, MEDIA_JSON);
 }
 
-/* Runs when the READ of a sync has ended. A sync with an empty range has no query, and gets an empty page. */
+/* The second step of POST /channel/messagesync: replies with the page of messages that was read. */
 static void reply_after_sync_read(struct request *req)
 {
     const struct sync_state *state = req->state;
@@ -214,6 +215,7 @@ static void reply_after_sync_read(struct request *req)
     if (reply_calls_error(req))
         return;
 
+    /* If the client's bounds enclose no seq (is_empty), no page was requested, and `answer` stays an empty page. */
     enum err err = state->is_empty ? OK : request_answer(req, &req->call, /* query */ 0, &answer, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
@@ -221,6 +223,7 @@ static void reply_after_sync_read(struct request *req)
     }
 
     struct msg_page page = answer.page;
+    /* A header tells the client how recent the data is, as an index in the slot's log. */
     reply_set_applied(req, state->is_empty ? req->call.applied_index : page.applied_index);
     reply_sync(req, state->start_seq, state->end_seq, page.more, page.messages, page.messages_count,
                state->query.descending);
@@ -272,6 +275,7 @@ void wukong_sync_run(struct request *req)
         return;
     }
 
+    /* Build the query. "Up" pages towards newer messages, and "down" towards older ones. */
     state->is_up = mode == PULL_UP;
     state->query.channel = req->channel;
     if (limit == 0)
@@ -279,6 +283,8 @@ void wukong_sync_run(struct request *req)
     state->query.limit = (uint32_t)MIN(limit, WUKONG_MAX_LIMIT);
     set_window(state);
 
+    /* Add the query to the read, unless set_window found that the bounds enclose no seq. The read starts in either
+     * case, because the reply reports how far the slot's log is applied. */
     if (!state->is_empty)
         request_ask(req, MSG_QUERY_PAGE)->page = state->query;
     start_read(req, reply_after_sync_read);
@@ -324,6 +330,7 @@ struct range_state {
     struct delete_parts parts;
 };
 
+/* Replies that a delete of the seqs from start to end has succeeded, and has removed count messages. */
 static void reply_deleted(struct request *req, uint64_t count, uint64_t start, uint64_t end)
 {
     struct buf *out = &req->out;
@@ -335,8 +342,7 @@ static void reply_deleted(struct request *req, uint64_t count, uint64_t start, u
     reply_send(req, 200, MEDIA_JSON);
 }
 
-/* Runs when the commands of the delete have ended. Replies with what they have deleted, or that a legal hold forbids
- * it. */
+/* The last step of POST /messages/deleteRange: replies with what was deleted. */
 static void reply_after_delete(struct request *req)
 {
     struct msg_result *result = req->call.result;
@@ -346,6 +352,7 @@ static void reply_after_delete(struct request *req)
 
     assert(result != NULL);
     if (result->deleted.err == ERR_HELD) {
+        /* A legal hold forbids deletes in this channel. These two calls write the error reply. */
         delete_parts_held_begin(req, req->delete_parts, result->deleted.hold);
         reply_problem_end(req);
     } else {
@@ -364,7 +371,8 @@ static void reply_after_forgotten(struct request *req)
     reply_deleted(req, /* count */ 0, state->range.start, state->range.end);
 }
 
-/* Continues after the preview, which has cut the range at the channel's last seq: replies, or sends the delete. */
+/* The second step of POST /messages/deleteRange: deletes the ranges that the preview has found. If there is nothing to
+ * do, replies at once. */
 static void continue_after_preview(struct request *req)
 {
     struct range_state *state = req->state;
@@ -382,15 +390,17 @@ static void continue_after_preview(struct request *req)
         return;
     }
 
-    /* A forgotten channel has no messages left, but an undo could bring them back. To prevent that, the delete is still
-     * sent, only to record which seqs the client wants gone. The preview returns these as `demand`, which is zero for
-     * any other channel. */
+    /* The preview sets `demand`, the seqs that the client wants gone, only if the channel is forgotten. Such a channel
+     * has nothing to delete now, but an undo could bring its messages back. So send a delete without ranges, which
+     * records the demand. An undo then leaves these seqs deleted. */
     if (preview.demand.last_seq != 0) {
         state->parts.origin.demand = preview.demand;
         delete_parts_send(req, &state->parts, reply_after_forgotten);
         return;
     }
-    if (!preview.logged || preview.ranges_count == 0) { /* the whole range is after the last message */
+    /* The delete would change nothing (`logged` is false, or there are no ranges), as when the whole range is after the
+     * last message. */
+    if (!preview.logged || preview.ranges_count == 0) {
         reply_deleted(req, /* count */ 0, state->range.start, state->range.end);
         return;
     }
@@ -400,7 +410,8 @@ static void continue_after_preview(struct request *req)
     delete_parts_send(req, &state->parts, reply_after_delete);
 }
 
-/* Reads a bound of the range from the member `name` or its alias `alias`. If both are present, they must be equal. */
+/* Reads the first or last seq of a range to delete. The JSON member has two spellings, `name` and `alias`. One is
+ * required; if both are present, they must be equal. The caller has set *ret to 0. */
 static enum err read_bound(const struct jvalue *object, const char *name, const char *alias, uint64_t *ret,
                            struct why *why)
 {
@@ -422,7 +433,8 @@ static enum err read_bound(const struct jvalue *object, const char *name, const 
     return OK;
 }
 
-/* Handles POST /messages/deleteRange: checks the range, and starts the preview. continue_after_preview deletes. */
+/* Handles POST /messages/deleteRange, which deletes a range of seqs in one channel. This first step parses the request
+ * and starts a preview, to learn what there is to delete. continue_after_preview then deletes it. */
 void wukong_delete_range_run(struct request *req)
 {
     const struct jvalue *object = NULL;
@@ -432,7 +444,7 @@ void wukong_delete_range_run(struct request *req)
     if (err == OK)
         err = wukong_channel(req, object, "login_uid", &why);
 
-    /* login_uid is also recorded as the operator, the one who asked for the delete. */
+    /* The record of the delete names the user login_uid as the one who asked for it. */
     if (err == OK)
         err = json_fields_string(object, "login_uid", MESSAGE_FROM_UID_MAX_BYTES, &state->parts.origin.operator_name,
                                  &why);
@@ -449,10 +461,12 @@ void wukong_delete_range_run(struct request *req)
         return;
     }
 
-    /* This route accepts a range that ends after the last message, so the preview cuts it there. */
+    /* request_ask adds a query to the read that starts below; fill it in. The client's range may end after the
+     * channel's last message, and `clamp` cuts it there. */
     struct msg_delete_request *preview = &request_ask(req, MSG_QUERY_PREVIEW)->preview;
     *preview = (struct msg_delete_request){
         .channel = req->channel, .form = MSG_DELETE_RANGES, .ranges = &state->range, .ranges_count = 1, .clamp = true};
-    req->is_long = delete_parts_is_long(preview); /* the preview may wait for the disk */
+    /* The preview of a large range is slow, so is_long moves it from the event loop to a worker thread. */
+    req->is_long = delete_parts_is_long(preview);
     start_read(req, continue_after_preview);
 }

@@ -63,8 +63,9 @@ static void add_missing(struct msg_missing *missing, struct msg_missing_message 
     missing->messages[missing->count++] = message;
 }
 
-/* Makes the lookups of an append. Adds each message whose lookups would wait for the disk to `missing`, so that the
- * rows of all these messages can be read in parallel. */
+/* Looks up the rows that each message of an append needs. The results are thrown away: the point is to fill the caches.
+ * Adds each message whose lookups would wait for the disk to `missing`, so that other threads can read the rows of all
+ * these messages in parallel. */
 static enum err look_up_append(struct msg *msg, struct slot *slot, const struct command_append *append,
                                struct msg_missing *missing, struct why *why)
 {
@@ -78,17 +79,19 @@ static enum err look_up_append(struct msg *msg, struct slot *slot, const struct 
         for (uint32_t m = 0; m < part->messages_count; m++) {
             struct dedup_hit hit;
             struct original_found found = {0};
+            /* Every message needs the head, so if that is not in memory, all messages of the part are missing. */
             enum err err = head_err;
             if (err == OK && part->originals != NULL)
                 err = original_look_up(msg, head, seq_base, &part->messages[m], &part->originals[m], &found, why);
-            /* A result with a seq means that the imported message will not be stored, and needs no more rows. */
+            /* If original_look_up has set result.seq, the imported message is a duplicate or is refused. Any other
+             * message may be stored, so look up its dedup row and user row. */
             if (err == OK && found.result.seq == 0)
                 err = append_look_up_message(msg, slot, head, &part->messages[m], &hit, why);
 
             /* Continue after a lookup that would wait, so that the list gets all of them. */
             if (err == ERR_WOULD_WAIT) {
-                /* Tell the thread that will read the rows whether it can skip those of the head. It can if the head is
-                 * cached, except for an import: there it needs the head's values to know which other rows to read. */
+                /* has_head lets the reading thread skip the channel's head, because it is cached. For an import, that
+                 * thread must read the head anyway, to know which other rows it needs. */
                 bool has_head = head_err == OK && part->originals == NULL;
                 add_missing(missing, (struct msg_missing_message){.part = p, .message = m, .has_head = has_head});
             } else if (err != OK) {
@@ -99,7 +102,8 @@ static enum err look_up_append(struct msg *msg, struct slot *slot, const struct 
     return OK;
 }
 
-/* Opens the slot, and makes the lookups of a command. The caller has forbidden reads to wait for the disk. */
+/* Does the work of msg_look_ahead: loads the slot's state, and looks up the rows that the command will need. A read
+ * that would wait for the disk fails instead. `missing` tells the caller what is left to read. */
 static enum err look_up_command(struct msg *msg, uint32_t slot_id, struct bytes encoded, struct msg_missing *missing,
                                 struct why *why)
 {
@@ -111,7 +115,8 @@ static enum err look_up_command(struct msg *msg, uint32_t slot_id, struct bytes 
         return err;
 
     enum command_kind kind = command_kind_of(encoded);
-    /* Other commands are rare. For them, only try to read the rows that they need, without filling these caches. */
+    /* Only appends and deletes are frequent enough to be worth caching for. For any other command, just read its rows,
+     * which shows whether one of them needs the disk. */
     if (kind != COMMAND_APPEND && kind != COMMAND_DELETE)
         return msg_check_needed(msg, slot_id, encoded, why);
 
@@ -120,7 +125,8 @@ static enum err look_up_command(struct msg *msg, uint32_t slot_id, struct bytes 
     if (err != OK)
         return err;
 
-    /* Only while is_ahead is set do the lookups fill msg->absent. */
+    /* is_ahead lets the lookups record in msg->absent which rows do not exist. delete_check makes the reads of a delete
+     * without deleting. */
     msg->is_ahead = true;
     if (kind == COMMAND_APPEND)
         err = look_up_append(msg, slot, &command.append, missing, why);
@@ -128,6 +134,7 @@ static enum err look_up_command(struct msg *msg, uint32_t slot_id, struct bytes 
         err = delete_check(msg, slot, &command, why);
     msg->is_ahead = false;
 
+    /* The lookups may have pushed the cache of heads over its limit. */
     return err == OK ? heads_trim(msg, why) : err;
 }
 
@@ -142,12 +149,14 @@ enum err msg_look_ahead(struct msg *msg, uint32_t slot, struct bytes encoded, st
     bool would_wait = store_would_have_waited();
     store_forbid_waiting(was_forbidden);
 
-    /* After such a failed read, err may be only a consequence of the missing row. So report ERR_WOULD_WAIT in its
-     * place, unless the disk itself has failed. */
+    /* Return err if all rows were in memory, or if the disk is broken. Otherwise the caller must read the missing rows
+     * first; any other error may be only a consequence of their absence. */
     if (!would_wait || err == ERR_DISK_FAILED)
         return err;
+
+    /* *ret lists the messages whose rows are missing. An error has cut the lookups short, so the list is incomplete.
+     * Empty it, which tells msg_read_missing to read all rows of the command. */
     if (err != OK)
-        /* After an error, the list is incomplete. An empty list makes msg_read_missing read all rows. */
         ret->count = 0;
     return ERR_WOULD_WAIT;
 }

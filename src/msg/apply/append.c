@@ -119,13 +119,14 @@ enum err append_look_up_message(struct msg *msg, struct slot *slot, struct head 
     return dedup_find(msg, slot, head, message, ret_hit, why);
 }
 
-/* As append_look_up_message, for a message of a part that has originals. Also fills *ret_found, which already has the
- * message's result if its original seq rules out storing it. */
+/* Makes the reads for one message of a part that has originals, as in an import. *ret_found gets the outcome of
+ * comparing the original seq and time with the channel. *ret_hit gets the message's dedup row, if it has one. */
 static enum err look_up_original(struct msg *msg, struct slot *slot, const struct plan_part *part,
                                  const struct message_body *message, const struct command_original *original,
                                  struct dedup_hit *ret_hit, struct original_found *ret_found, struct why *why)
 {
     enum err err = original_look_up(msg, part->head, part->seq_base, message, original, ret_found, why);
+    /* A result with a seq means that the message is a duplicate or is refused, so it needs no further reads. */
     bool has_result = ret_found->result.seq != 0;
     if (err != OK || has_result)
         return err;
@@ -134,13 +135,13 @@ static enum err look_up_original(struct msg *msg, struct slot *slot, const struc
     if (err != OK)
         return err;
 
-    /* A withheld message has only a stand-in for its payload. That it differs from the stored payload means nothing. */
+    /* `reused` means that the client_msg_no is known with another payload. If the leader has left out (withheld) the
+     * payload, that comparison is meaningless, so treat the message as a retry. */
     if (has_client_msg_no(message) && original->is_withheld)
         ret_hit->reused = false;
 
-    /* The imported message of a blocked user is not stored, and its seq becomes a hole. If the channel ends with a
-     * deleted range, the hole must be merged with it. So look up that hole too, which reads the range into
-     * ret_found->tail. */
+    /* The imported message of a blocked user will be stored as a hole. For that, store_hole needs the deleted range at
+     * the channel's end, if there is one. Looking up a hole reads that range into ret_found->tail. */
     bool becomes_hole = command_original_is_import(original) && user_is_blocked(slot, message->from_uid);
     if (!becomes_hole)
         return OK;
@@ -159,6 +160,8 @@ static enum err look_up_all(struct msg *msg, struct slot *slot, const struct com
         err = append_look_up_channel(msg, slot, part->channel, &planned->head, &planned->seq_base, why);
 
         for (uint32_t m = 0; err == OK && m < part->messages_count; m++, position++) {
+            /* `position` counts the messages of all parts. plan->hits gets their dedup rows; it is NULL if no message
+             * has a client_msg_no. */
             struct dedup_hit *hit = plan->hits == NULL ? NULL : &plan->hits[position];
             if (part->originals == NULL)
                 err = append_look_up_message(msg, slot, planned->head, &part->messages[m], hit, why);
@@ -249,7 +252,8 @@ static bool protect_import(const struct slot *slot, struct head *head, const str
     return true;
 }
 
-/* Extends the channel to hole->end_seq with seqs that have no message, and sets the result at `position`. */
+/* Adds a hole to a channel that is being imported: uses up the seqs to hole->end_seq without storing messages. Sets the
+ * result at `position`. */
 static void store_hole(struct msg *msg, struct slot *slot, const struct plan_part *part, const struct entry *entry,
                        const struct append_plan *plan, const struct command_original *hole, uint32_t position)
 {
@@ -257,18 +261,21 @@ static void store_hole(struct msg *msg, struct slot *slot, const struct plan_par
     struct row_deleted *tail = &plan->originals[position].tail;
     assert(part->mismatch == OK);
 
-    /* If the channel ends with a deleted range, the hole must be merged with it. *tail is that range as it was before
-     * this entry. If the entry has already added a hole to the channel, use the range of that hole instead.
-     * plan->tails has it: map_put_u64 returns it, and stores `tail` in its place for the next hole. */
+    /* If the channel ends with a deleted range, the hole extends it. look_up_all has read that range into *tail, but an
+     * earlier hole of this entry may have changed it since. So plan->tails keeps the latest range of each channel.
+     * map_put_u64 enters `tail` there, and returns the previous value, if any. */
     const struct row_deleted *newer = map_put_u64(plan->tails, (uintptr_t)head, tail);
     if (newer != NULL)
         *tail = *newer;
 
+    /* Create the channel if it is new, and add the hole. */
     begin_channel(msg, slot, part, entry, tail);
     delete_add_hole(msg, slot, head, hole->end_seq, hole->is_skipped, tail);
 
     head->last_timestamp_ms = MAX(head->last_timestamp_ms, hole->timestamp_ms);
-    (void)protect_import(slot, head, hole, entry->command->time_ms); /* the row is written in any case */
+    /* Keep retention from emptying the channel during the import. The result says whether the channel row has changed;
+     * it is written in any case. */
+    (void)protect_import(slot, head, hole, entry->command->time_ms);
     head_put_row(msg, slot, head, entry->index);
     plan->results[position].seq = hole->end_seq;
 }
@@ -298,17 +305,20 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     assert(!original->is_withheld);
     assert(original->timestamp_ms <= entry->command->time_ms);
     assert_in_tests(!user_is_blocked(slot, message->from_uid));
-    if (original->seq == 0 && original->import_position.count != 0) { /* an import must not repeat a deleted message */
+    /* In an import without seqs, only the import position shows that a message is new, and not one that was imported
+     * and deleted before. A forgotten channel has lost that position. */
+    if (original->seq == 0 && original->import_position.count != 0) {
         assert(!is_forgotten(slot, part));
         assert(import_position_is_after(original->import_position, head->row.import_position));
     }
 
-    /* This is the channel's first message. */
+    /* The first message creates the channel. Its seqs begin after seq_base, which is normally 0. */
     if (head->last_seq == 0) {
         begin_channel(msg, slot, part, entry, &(struct row_deleted){0});
         assert(head->last_seq == part->seq_base);
     }
     assert(head->exists); /* a head is loaded only from a channel that has a row */
+    /* An old imported message must not make retention take the channel for idle. */
     if (protect_import(slot, head, original, entry->command->time_ms))
         head_put_row(msg, slot, head, entry->index);
 
@@ -340,6 +350,7 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
     head->totals = row.totals;
     head_touch(msg, head);
 
+    /* Update the indexes that find messages by their expiry and by their sender. */
     expiry_add_message(msg, slot, head, seq, &row);
     user_update_row(msg, slot, head, message->from_uid, seq, entry->index);
 
@@ -362,8 +373,9 @@ static bool has_next_seq(const struct plan_part *part, const struct command_orig
     return original->seq == 0 || original->seq == last_seq + 1 || extends_tail;
 }
 
-/* Checks the original seq and time of a message, and sets its result on an error. last_ms is the timestamp of the
- * previous message. */
+/* Checks that an imported message fits at the end of its channel: its original seq must be the next one, and its
+ * original time neither too early nor in the future. An error is also stored in the message's result. last_ms is the
+ * timestamp of the channel's previous message. */
 static enum err check_original(const struct entry *entry, const struct append_plan *plan, const struct plan_part *part,
                                const struct command_original *original, uint32_t position, uint64_t last_ms)
 {
@@ -395,7 +407,8 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
 {
     struct msg_append_result *result = &plan->results[position];
 
-    /* An imported message is not stored if the channel is already past its original seq or its import position. */
+    /* An import may be run twice. A message is not stored if the channel is already past its original seq or its import
+     * position. Both functions then set *result. */
     if (plan->originals != NULL && original_seq_refuses(original, &plan->originals[position], &part->refusal, result))
         return;
     if (original_position_refuses(part->head, is_forgotten(slot, part), original, entry->command->time_ms, result))
@@ -404,10 +417,13 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
     /* Case 1: the client_msg_no is known. */
     struct dedup_hit *hit = has_client_msg_no(message) ? &plan->hits[position] : NULL;
     if (hit != NULL) {
-        if (!hit->found && plan->client_msg_no_count > 1) /* the same client_msg_no may be earlier in this command */
+        /* look_up_all could not see the dedup rows that earlier messages of this command have added since. */
+        if (!hit->found && plan->client_msg_no_count > 1)
             dedup_find_fresh(msg, message, hit);
         if (hit->found && original_is_new(original, hit)) {
-            hit = NULL; /* not a retry: store it, but leave the dedup row to the first message */
+            /* The source of an import has used one client_msg_no for two messages. Store this one too, but without a
+             * dedup row. */
+            hit = NULL;
         } else if (hit->reused) {
             result->err = ERR_CLIENT_MSG_NO_REUSED;
             return;
@@ -433,12 +449,12 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
         return;
     }
 
-    /* An imported hole stores no message. Nor does the imported message of a blocked user, which only uses up its
-     * seq. */
+    /* An import passes on a gap in its source's seqs as a pseudo-message with end_seq set. It becomes a hole. */
     if (original->end_seq != 0) {
         store_hole(msg, slot, part, entry, plan, original, position);
         return;
     }
+    /* The imported message of a blocked user becomes a hole of one seq, so that later messages keep their seqs. */
     if (is_blocked) {
         const struct command_original hole = original_hole(part->head, part->seq_base, original->timestamp_ms);
         store_hole(msg, slot, part, entry, plan, &hole, position);
@@ -446,14 +462,15 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
         return;
     }
 
-    /* A withheld message cannot be stored: the leader expected a refusal, and took its payload out of the command. It
-     * gets here if an earlier message of this command has removed the reason for the refusal, by creating a forgotten
-     * channel again. ERR_BUSY makes the client send it again. */
+    /* The leader has left out (withheld) the payload of a message that it expected to be refused, such as an import
+     * into a forgotten channel. If an earlier message of this command has created that channel again, the message
+     * passes all checks, but has no payload to store. ERR_BUSY makes the client send it again. */
     if (original->is_withheld) {
         result->err = ERR_BUSY;
         return;
     }
 
+    /* Case 5: store the message, and a dedup row if it has a new client_msg_no. */
     store_message(msg, slot, part, entry, message, original, position, result);
     if (hit != NULL) {
         struct row_dedup row = {
@@ -540,8 +557,9 @@ static bool check_atomic(const struct entry *entry, const struct append_plan *pl
             const struct command_original *original = original_of(part, m);
             struct msg_append_result *result = &plan->results[position];
 
-            /* The same order of cases as in store_or_refuse. Nothing is stored yet, so last_ms follows the timestamps
-             * that the messages would get. */
+            /* Check, in the order of store_or_refuse: is the client_msg_no that of a stored message, or of an earlier
+             * one in this command; do the part's conditions hold; do the original seq and time fit? If all is well,
+             * last_ms becomes the timestamp that the message would get, against which the next one is checked. */
             if (hit != NULL && hit->found)
                 result->err = hit->reused ? ERR_CLIENT_MSG_NO_REUSED : OK;
             else if (hit != NULL && seen != NULL && is_reused_in_command(seen, hit->id, message))
@@ -605,6 +623,7 @@ static bool lacks_payload(const struct slot *slot, const struct command_append *
         const struct plan_part *planned = &plan->parts[p];
         for (uint32_t m = 0; m < part->messages_count; m++, position++) {
             const struct command_original *original = original_of(part, m);
+            /* A withheld payload is not needed if its sender is still blocked, or the import still skips it. */
             if (!original->is_withheld || user_is_blocked(slot, part->messages[m].from_uid))
                 continue;
             if (!original_is_skipped(slot, planned->head, planned->seq_base, original, &plan->originals[position]))
@@ -669,8 +688,9 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (err != OK)
         return err;
 
-    /* An atomic append is checked as a whole before its first message is stored, because store_all cannot be taken
-     * back. */
+    /* The second phase. Two cases store nothing:
+     * - The leader has left out a payload that turns out to be needed. ERR_BUSY makes the client send again.
+     * - One message of an atomic append would fail. That must be known first, because store_all cannot be undone. */
     bool atomic = (entry->command->flags & COMMAND_ATOMIC) != 0;
     plan.tails = plan.originals != NULL ? map_new() : NULL;
     if (lacks_payload(slot, append, &plan))
@@ -681,6 +701,7 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
         store_all(msg, slot, entry, &plan);
     map_free(plan.tails, NULL);
 
+    /* The payloads of refused messages are still in the Raft log, and must not stay there. */
     request_purge_of_unstored(msg, slot->id, entry, &plan);
 
     if (entry->result != NULL) {

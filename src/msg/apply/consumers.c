@@ -80,8 +80,8 @@ static struct consumer_state *insert_consumer(struct consumers *consumers, uint3
     return &items[at];
 }
 
-/* Whether a limit forbids another consumer: the limit of the cluster or, if the client's token is limited to some
- * channels, the limit for one owner (the token that created a consumer). */
+/* Returns whether a limit forbids another consumer. The cluster has at most CONSUMERS_MAX. An access token that is
+ * restricted to some channels (COMMAND_LIMITED) may also own at most LIMITED_CONSUMERS_MAX of them. */
 static bool is_full(const struct consumers *consumers, const struct command *command)
 {
     if (consumers->count == CONSUMERS_MAX)
@@ -95,7 +95,8 @@ static bool is_full(const struct consumers *consumers, const struct command *com
     return owned >= LIMITED_CONSUMERS_MAX;
 }
 
-/* Carries out the command of the entry on the list in memory. */
+/* Creates a consumer, moves its cursor or removes it, in the list in memory. Returns CONSUMER_ACCEPTED, or why the
+ * command is refused. */
 static enum consumer_outcome change_consumers(struct consumers *consumers, const struct entry *entry,
                                               struct arena *arena)
 {
@@ -110,12 +111,14 @@ static enum consumer_outcome change_consumers(struct consumers *consumers, const
     bool exists = at < consumers->count && bytes_is_equal(consumers->items[at].stated.name, stated.name);
     struct consumer_state *item = exists ? &consumers->items[at] : NULL;
 
-    /* A request with another owner or filter must not change the stored consumer. */
+    /* The request must have the consumer's channel filter, and come from its owner: the access token that created it.
+     * An empty owner, from a request that needed no token, matches any. */
     if (exists) {
         enum consumer_outcome outcome = consumer_check_same(&item->stated, &stated);
         if (outcome != CONSUMER_ACCEPTED)
             return outcome;
-        if (item->stated.owner.len > 0) /* the first owner stays */
+        /* A request without a token must not erase the owner. */
+        if (item->stated.owner.len > 0)
             stated.owner = item->stated.owner;
     }
 
@@ -130,12 +133,13 @@ static enum consumer_outcome change_consumers(struct consumers *consumers, const
             return CONSUMER_TOO_MANY;
         if (!exists)
             item = insert_consumer(consumers, at, arena);
+        /* The consumer is new, or starts afresh after a restore. */
         *item = (struct consumer_state){
             .stated = stated, .since_index = entry->index, .created_ms = time_ms, .updated_ms = time_ms};
         break;
     case CONSUMER_CONFIRM:
-        /* A confirmation counts only for the consumer that it was made for: not after a restore, and not if the name
-         * was created again. */
+        /* Refuse a cursor from before a restore, or from an earlier consumer of the same name. since_index, the log
+         * index at which a consumer was created, tells the two apart. */
         if (!is_current || item->since_index != command->since_index)
             return CONSUMER_OTHER_CURSOR;
         move_cursor(&item->stated, &stated, arena);
@@ -166,9 +170,9 @@ enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *
     if (entry->result != NULL)
         entry->result->consumer_outcome = outcome;
 
-    /* A confirmation is itself a log entry. So it moves the end of the feed, the consumer confirms the new end, and so
-     * on forever. To stop that, record the latest unbroken run of CONSUMER entries: for the entries 11 to 13, run_after
-     * is 10 and run_last is 13. The HTTP handler sends no command for a cursor that has moved only within this run. */
+    /* Record the latest unbroken run of CONSUMER entries: for the entries 11 to 13, run_after is 10 and run_last is 13.
+     * The HTTP handler skips a confirmation that covers only entries of this run. Otherwise an idle consumer would
+     * never stop: each confirmation adds a log entry, which it would have to confirm in turn. */
     if (consumers.run_last + 1 != entry->index)
         consumers.run_after = entry->index - 1;
     consumers.run_last = entry->index;
@@ -182,8 +186,8 @@ enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *
     store_put_slot_value(msg->batch, slot->id, STORE_SLOT_CONSUMERS, buf_bytes(&buf));
     buf_done(&buf);
 
-    /* A consumer's filter can contain a channel name, and the old value stays in the files. Request its purge, so that
-     * the files do not keep the name of a channel that is forgotten, now or later. */
+    /* The removed consumer may have selected its channels by name, and the store's files still have the old list.
+     * Request a purge, because no copy of a channel's name may remain once the channel is forgotten. */
     if (entry->command->consumer.action == CONSUMER_REMOVE)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_VALUES_REPLACED,
                                (struct row_purge_marker){entry->index, entry->command->time_ms});

@@ -137,13 +137,15 @@ static enum err find_deleted(struct msg *msg, struct head *head, struct dedup_hi
 {
     assert(hit->found);
 
-    /* The search below does not see a delete that is still in the open batch. */
+    /* The search below sees only the store. If the channel's last delete is still in the open batch, write the batch
+     * first. */
     if (head->deleted_batch_no == msg->batch_no) {
         enum err err = msg_apply_flush(msg, why);
         if (err != OK)
             return err;
     }
 
+    /* A seq is deleted if it lies in one of the channel's deleted ranges. */
     enum err err = rows_find_deleted_range(head_rows(msg, head), hit->row.seq, &(struct row_deleted){0});
     hit->deleted = err == OK;
     if (err != OK && err != ERR_NOT_FOUND)
@@ -185,13 +187,14 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
     if (absent_has(msg, ret->id))
         return OK;
 
-    /* Search the store: under the channel's name, and else among the rows that forgotten channels have left. If there
-     * is a row, find out whether its message is deleted, and if not, whether it has the same payload. */
+    /* Search the store. If the channel has the row, check whether its message is deleted. If it has none, the channel
+     * may have been forgotten since the first request, which moves its dedup rows to a key without the name. */
     enum err err = find_stored(msg, slot, head->channel, ret, why);
     if (err == OK && ret->found)
         err = find_deleted(msg, head, ret, why);
     else if (err == OK)
         err = find_forgotten(msg, slot, ret, why);
+    /* If the first message still exists, a true retry must have the same payload. */
     if (err == OK && ret->found && !ret->deleted)
         err = compare_payload(msg, head, message->payload, ret, why);
 
@@ -219,7 +222,8 @@ static uint64_t drop_generations(struct msg *msg, struct slot *slot, uint64_t be
     uint64_t removed_rows = 0;
     uint32_t drop_count = 0;
 
-    /* Each generation knows the sum of the hashes of its rows, so the rows need not be read. */
+    /* The list begins with the oldest generation. Dropped rows must leave the slot's digest; each generation keeps the
+     * sum of their hashes, so they need not be read. */
     while (drop_count + 1 < slot->state.generations_count &&
            slot->state.generations[drop_count + 1].started_ms <= before_ms) {
         const struct generation *old = &slot->state.generations[drop_count++];
@@ -246,6 +250,7 @@ enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct
         return err;
     assert(msg->fresh == NULL);
 
+    /* The list of generations is itself a row. put_generations needs its old hash to update the digest. */
     struct hash128 old_hash =
         slot_value_hash(slot->id, STORE_SLOT_GENERATIONS, slot_encode_generations(&slot->state, &msg->arena));
 
@@ -262,7 +267,8 @@ enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct
 
     /* Start the new generation. If the list is full, the newest one continues, and its rows are only kept longer. */
     if (slot->state.generations_count < MSG_GENERATIONS_MAX) {
-        assert(slot->ids[slot->state.generations_count] == NULL); /* it must not inherit another's cached ids */
+        /* No set of ids (dedup_ids.c) may be left in this place from a dropped generation. */
+        assert(slot->ids[slot->state.generations_count] == NULL);
         slot->state.generations[slot->state.generations_count++] =
             (struct generation){.id = entry->index, .started_ms = time_ms};
     }

@@ -156,9 +156,8 @@ static bool has_memory(const struct msg *msg, uint64_t bytes)
     return msg->ids_bytes + bytes <= msg->heads_max_bytes / 4;
 }
 
-/* Tries to make room for the slot's newest set, which needs more_bytes to grow to cells_count. Returns whether there is
- * room. If memory is short, it turns the slot's largest set into a filter of half the size, so that old generations
- * cannot keep all memory. It does not if that set would then be smaller than the newest one. */
+/* The slot's newest set needs more_bytes to grow to cells_count cells. Returns whether that memory is available. If it
+ * is short, first tries to shrink another set, so that old generations cannot keep all memory. */
 static bool reclaim_memory(struct msg *msg, struct slot *slot, uint64_t cells_count, uint64_t more_bytes)
 {
     if (has_memory(msg, more_bytes))
@@ -172,6 +171,7 @@ static bool reclaim_memory(struct msg *msg, struct slot *slot, uint64_t cells_co
             largest = at;
     }
 
+    /* Turn the largest set into a Bloom filter of half its size, unless that leaves it smaller than the growing set. */
     if (largest != NULL && (*largest)->cells_count / 2 >= cells_count)
         *largest = ids_rebuild(msg, *largest, (*largest)->cells_count / 2, /* is_filter */ true);
     return has_memory(msg, more_bytes);
@@ -182,7 +182,8 @@ void dedup_ids_add(struct msg *msg, struct slot *slot, struct hash128 id)
     uint32_t newest = slot->state.generations_count - 1;
     struct dedup_ids *ids = slot->ids[newest];
     if (ids == NULL) {
-        /* A set that began after the generation's first row would lack ids, and so hide retries. */
+        /* Create the set only with the generation's first row: a later one would lack ids, and so hide retries. A
+         * generation can do without a set; its lookups then read the store. */
         bool is_first = slot->state.generations[newest].rows == 0;
         if (!is_first || !reclaim_memory(msg, slot, CELLS_MIN, set_bytes(CELLS_MIN)))
             return;

@@ -208,8 +208,9 @@ static enum err read_edges(struct msg *msg, const struct head *head, struct merg
     struct row_deleted *range = &merge->row;
     struct row_message row;
 
-    /* Save a read when a single message is deleted: its own row gives both totals. The channel's first and last
-     * messages need only one read anyway. If the row is damaged, continue in the normal way. */
+    /* A shortcut for a single message: its own row gives both totals, which saves one of two reads. It gains nothing
+     * for the channel's first or last message, where one edge is known without a read. If the row is damaged, fall
+     * through to read_totals, which can work around that. */
     if (range->start == range->end && range->start > 1 && range->end < head->last_seq) {
         enum err err =
             store_get_message(msg->store, msg->snapshot, head->slot, head->channel, range->end, &msg->value, &row);
@@ -273,8 +274,8 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
 
     struct merge merge = {.row = {.start = range->start, .end = range->end}};
 
-    /* The command's previous range may have grown by merging, so that it now reaches this one. Then take it off the
-     * list, and absorb it. The ranges ascend, so no earlier one can reach this far. */
+    /* `merge` is the new deleted range; absorb widens it to include a neighbour. The first candidate is the result for
+     * the command's previous range, the last in removal->merged. If that reaches *range, `merge` takes its place. */
     uint64_t merged_end_seq = removal->merged_count > 0 ? removal->merged[removal->merged_count - 1].end : 0;
     uint64_t already_deleted = 0;
     if (removal->merged_count > 0 && merged_end_seq + 1 >= range->start)
@@ -284,8 +285,10 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
     bool has_old = deleted_ranges_reach(stored, range->start - 1);
     while (has_old && stored->at.start <= range->end + 1) {
         const struct row_deleted *old = &stored->at;
-        if (old->start > merged_end_seq) { /* otherwise `old` was already merged with an earlier range of the command */
-            /* If the steps have run out, end the delete with `old`. The caller sends another command for the rest. */
+        /* A stored range that starts at or before merged_end_seq is part of that previous result, and must not be
+         * absorbed twice. */
+        if (old->start > merged_end_seq) {
+            /* If the work limit is reached, cut *range off at the end of `old`. A later command deletes the rest. */
             bool ends_inside = old->end >= range->start && old->end < range->end;
             removal->steps++;
             if (removal->steps >= STEPS_MAX && ends_inside)
@@ -298,6 +301,7 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
         has_old = old->end <= range->end && deleted_ranges_reach(stored, old->end + 1);
     }
 
+    /* Read the running totals at both edges of the new range, and add it to the plan. */
     enum err err = read_edges(msg, head, &merge, why);
     removal->already_deleted += already_deleted;
     removal->deleted_count += range->end - range->start + 1 - already_deleted;
@@ -314,8 +318,9 @@ static bool is_all_deleted(struct deleted_ranges *stored, struct range range)
            stored->at.end >= range.end;
 }
 
-/* Computes the other fields of *removal from removal->ranges, which must not be empty. Shortens removal->ranges if
- * the steps run out. */
+/* Plans the delete of removal->ranges, and writes nothing: fills *removal with the deleted ranges to store, those that
+ * they replace, and the numbers of messages. If the work would exceed STEPS_MAX, shortens removal->ranges to the part
+ * that is planned. */
 static enum err compute_changes(struct msg *msg, const struct head *head, struct removal *removal, struct why *why)
 {
     assert(removal->ranges_count > 0);
@@ -331,7 +336,8 @@ static enum err compute_changes(struct msg *msg, const struct head *head, struct
     removal->merged = arena_alloc(&msg->arena, count * sizeof(*removal->merged));
     removal->live = arena_alloc(&msg->arena, count * sizeof(*removal->live));
 
-    /* The iterator reaches one seq beyond each end, to find the deleted ranges that only touch the new ones. */
+    /* Compare each range with the channel's stored deleted ranges. `stored` iterates over these, and reaches one seq
+     * beyond each end, because a neighbour that only touches a range must be merged with it too. */
     deleted_ranges_open(&stored, head_rows(msg, head), (struct range){ranges[0].start - 1, ranges[count - 1].end + 1});
     for (; err == OK && handled_count < count && removal->steps < STEPS_MAX; handled_count++) {
         if (is_all_deleted(&stored, ranges[handled_count])) {
@@ -362,7 +368,7 @@ static bool is_outdated(const struct slot *slot, const struct head *head, const 
 
     const struct command_limits *planned = &command->delete_.planned_for;
     struct retention now = limits_in_force(slot, head);
-    /* last_seq is set if the reason for the delete is that the channel was silent. A new message ends that. */
+    /* planned->last_seq is set if the channel is to be emptied for being idle. With a newer message, it is not idle. */
     if (planned->last_seq != 0 && head->last_seq > planned->last_seq)
         return true;
 
@@ -396,13 +402,15 @@ static struct row_delete_record record_of(const struct head *head, const struct 
     return record;
 }
 
-/* Sets *ret to whether an earlier note says all that this one would. */
+/* Keeps a repeated request from filling the delete log with notes. Sets *ret to true if `note` need not be written,
+ * because the log already has an equal one. */
 static enum err is_noted_already(struct msg *msg, const struct head *head, const struct row_delete_record *note,
                                  bool *ret, struct why *why)
 {
-    /* Two kinds of note are always written. An erasure needs its own purge, and its own certificate of that purge. And
-     * if a request needs several records, each points to the previous one (previous_index), so that all can be found
-     * from the last. */
+    /* Two kinds of note are always written:
+     * - That of an erasure, because each erasure gets its own purge.
+     * - That of a request that has already written a record (previous_index). The records of one request form a chain,
+     *   which must have no gap. */
     *ret = false;
     if (note->origin.erases || note->origin.previous_index != 0)
         return OK;
@@ -411,22 +419,22 @@ static enum err is_noted_already(struct msg *msg, const struct head *head, const
     if (err != OK)
         return err;
 
-    /* A note with only ranges always means the same seqs, so an equal note of any age will do. A note with a demand
-     * means the messages that were gone when it was written. After another delete, more may be gone, and a new note is
-     * needed. Each delete writes the channel row, so search only from that row's log index. */
+    /* Choose how far back to search. A note that only lists ranges always covers the same seqs, so one of any age will
+     * do. A note with a demand covers the messages that were gone when it was written, so it must not be older than the
+     * channel's last delete. Every delete updates head->row.log_index, so start there. */
     uint64_t from_index = note->origin.demand.last_seq != 0 ? head->row.log_index : 0;
     err = store_has_same_request(msg->store, msg->snapshot, head->slot, note, from_index, ret);
     return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", head->slot);
 }
 
-/* Sets *ret to what the delete must write: its changes, only a note, or nothing. `record` is the record that it would
- * have. */
+/* Decides what a planned delete writes: its changes and a record (DELETE_LOGGED), only a note (DELETE_NOTED), or
+ * nothing (DELETE_REPEATED). `record` is the record that it would write. */
 static enum err choose_outcome(struct msg *msg, const struct head *head, const struct row_delete_record *record,
                                enum outcome *ret, struct why *why)
 {
     if (!record_is_note(record)) {
-        /* The normal case: the delete is written. The exceptions are a delete without a range, and an automatic delete
-         * of expired messages that finds them gone. No client has asked for that one, so it leaves no note either. */
+        /* Normally the delete is written. There is nothing to write if it has no range, or if an automatic delete of
+         * expired messages finds them gone. An automatic erasure is written even then. */
         bool is_expiry = !delete_is_requested(&record->origin) && !record->origin.erases;
         bool needs_no_record = record->ranges_count == 0 || (is_expiry && record->deleted_count == 0);
         *ret = needs_no_record ? DELETE_REPEATED : DELETE_LOGGED;
@@ -494,10 +502,11 @@ static void put_merged(struct msg *msg, struct slot *slot, struct head *head, st
     head->row.deleted_bytes += removal->deleted_bytes;
     head->row.deleted_count += removal->deleted_count;
 
-    /* The channel may have been half forgotten (forget.c) when new messages arrived. Its row then says how far the
-     * removal of its name from other rows has come. The new messages may have added rows before that point, so the next
-     * attempt must start over. */
+    /* Forgetting an empty channel can take several commands, and row.forgotten says how far they have come. If the
+     * channel has been used again since, that progress is out of date. Reset it, so that the next attempt starts
+     * over. */
     head->row.forgotten = (struct forget_progress){0};
+    /* Tell later reads that the open batch has a delete of this channel. */
     head->deleted_batch_no = msg->batch_no;
 }
 
@@ -528,7 +537,8 @@ static void write_changes(struct msg *msg, struct slot *slot, struct head *head,
 
     put_merged(msg, slot, head, removal);
 
-    /* put_merged has counted each message as it was first sent. Correct that for the edited ones. */
+    /* put_merged has subtracted the size and hash that each message had when it was sent. For edited messages, subtract
+     * the difference to their current version too. */
     uint64_t last_deleted_seq = removal->ranges[removal->ranges_count - 1].end;
     removal->deleted_bytes += edits_remove(msg, slot, head, &removal->edits, last_deleted_seq);
 
@@ -620,13 +630,16 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (err == OK)
         err = normalize_ranges(msg, head, &command->delete_, &removal, why);
 
-    /* If the channel was forgotten, its messages are gone, but an undo must not bring back those that this request asks
-     * for. A note would store the channel's name again, so forget_seal records the request under a hash of the name. */
+    /* An unknown channel may be a forgotten one. It has nothing to delete, but an undo could bring its messages back,
+     * so the request must be recorded. A note would store the channel's name again; forget_seal uses a hash of the name
+     * instead. */
     if (err == OK && may_mean_forgotten(head, command))
         err = forget_seal(msg, slot, entry, head->channel, demand_of(&command->delete_), why);
     if (err != OK)
         return err;
 
+    /* Decide what to do. A range that ends after the last seq is refused, unless the command allows cutting it. Nothing
+     * happens if the command concerns no used seq, or is an automatic delete whose reason is gone. */
     enum outcome outcome = DELETE_NOTHING;
     if (is_beyond_last(head, command)) {
         outcome = DELETE_BEYOND_LAST;
@@ -639,6 +652,7 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
             return err;
     }
 
+    /* A real delete changes the channel and writes a record. A note is a record alone. */
     if (outcome == DELETE_LOGGED)
         write_changes(msg, slot, head, entry, &removal);
     if (outcome == DELETE_LOGGED || outcome == DELETE_NOTED)
@@ -656,12 +670,13 @@ enum err delete_check(struct msg *reader, struct slot *slot, const struct comman
         err = normalize_ranges(reader, head, &command->delete_, &removal, why);
 
     if (err == OK && may_mean_forgotten(head, command))
+        /* The channel is unknown, so it may be a forgotten one. delete_apply would look that up. */
         err = forget_find(reader->store, reader->snapshot, slot->id, head->channel, &(struct forgotten){0}, why);
     if (err == OK && !is_beyond_last(head, command) && asks_for_seqs(head, command, &removal))
         err = plan_delete(reader, head, command, &removal, &(enum outcome){DELETE_NOTHING}, why);
 
-    /* The reads above set this flag if they get around a damaged row. It means that an entry was applied in spite of
-     * damage, and nothing was applied here. */
+    /* read_totals sets this flag when it works around a damaged row, to report that an entry was applied in spite of
+     * damage. A dry run applies nothing, so clear it. */
     reader->has_passed_damage = false;
     return err;
 }
@@ -691,7 +706,8 @@ void delete_add_hole(struct msg *msg, struct slot *slot, struct head *head, uint
     head->last_seq = end;
     put_merged(msg, slot, head, &removal);
 
-    /* Only a list in the channel row tells skipped seqs from deleted ones. If it is full, they count as deleted. */
+    /* To mark the seqs as skipped, add them to a list in the channel row. If that list is full, they count as deleted.
+     * skipped_add allocates a new list. */
     struct bytes old = head->row.skipped;
     if (is_skipped && skipped_count(old) < SKIPPED_RANGES_MAX) {
         head->row.skipped = skipped_add(old, hole);

@@ -83,7 +83,9 @@ static bool is_last_edit(const struct row_message *row, const struct command_edi
     return row->body.payload_encoding == edit->payload_encoding && bytes_is_equal(row->body.payload, edit->payload);
 }
 
-/* Reads the message, and sets the result if it does not exist or the edit is a duplicate. May write the open batch. */
+/* Reads the message to be edited, and its channel's head, into *ret. Decides the cases 1 and 2 at the top of this file:
+ * ret->result says if there is no message, or if the edit is a retry. The return value is an error only if the store
+ * fails. May write the open batch. */
 static enum err look_up_target(struct msg *msg, struct slot *slot, const struct command *command,
                                struct edit_target *ret, struct why *why)
 {
@@ -97,7 +99,7 @@ static enum err look_up_target(struct msg *msg, struct slot *slot, const struct 
     if (err != OK || edit->seq > head->last_seq)
         return err;
 
-    /* The seq was used, so it is either deleted or has a message. Here OK means that it is deleted. */
+    /* The seq was used. If a deleted range contains it, the message is gone. Otherwise read the message. */
     err = rows_find_deleted_range(head_rows(msg, head), edit->seq, &(struct row_deleted){0});
     ret->result.err = ERR_SEQ_DELETED; /* replaced below if there is a message */
     if (err == OK)
@@ -112,9 +114,11 @@ static enum err look_up_target(struct msg *msg, struct slot *slot, const struct 
     if (!is_last_edit(&ret->row, edit))
         return OK;
 
+    /* The message's last edit made the same change, so this is a retry. It gets the result of that edit. */
     ret->result.duplicate = true;
     ret->result.delete_index = ret->row.edit.log_index;
 
+    /* But a request to erase the old payload is a retry only if that edit erased it too. */
     bool erases = (command->flags & COMMAND_ERASE) != 0;
     return erases ? check_duplicate_was_erasure(msg, slot->id, ret, why) : OK;
 }
@@ -147,7 +151,8 @@ static void replace_payload(struct msg *msg, struct slot *slot, const struct ent
     row.body.payload_encoding = edit->payload_encoding;
     memcpy(row.body.salt, edit->salt, sizeof(row.body.salt));
     row.body.edits++;
-    assert(row.body.edits != 0); /* otherwise row.edit is not stored */
+    /* The counter must not wrap around: a row with 0 edits is stored without row.edit. */
+    assert(row.body.edits != 0);
     row.body.edited_ms = MAX(entry->command->time_ms, MAX(old->timestamp_ms, old->body.edited_ms));
     row.body.edited_ms = MIN(row.body.edited_ms, (uint64_t)INT64_MAX);
     row.edit.log_index = entry->index;
@@ -168,6 +173,7 @@ static void replace_payload(struct msg *msg, struct slot *slot, const struct ent
     head->row.deleted_bytes -= more_bytes;
     if (old->edit.log_index == 0) /* the first edit of this message */
         head->row.edited_count++;
+    /* The old payload counts as deleted, so mark the channel as a delete does. */
     head->row.delete_version++;
     head->deleted_batch_no = msg->batch_no;
     head_put_row(msg, slot, head, entry->index);
@@ -195,7 +201,7 @@ static void put_record(struct msg *msg, struct slot *slot, const struct entry *e
     record.origin.replaced_version = message_version(&old->body);
     delete_put_record(msg, slot, &record);
 
-    /* Ask for an immediate purge. */
+    /* Store this entry's index as that of the slot's latest erasure, which makes the nodes purge at once. */
     if (record.origin.erases)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase_index, entry->index);
 
@@ -212,6 +218,7 @@ enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entr
         return err;
 
     struct msg_edit_result *result = &target.result;
+    /* Cases 3 and 4: a wrong version or a blocked sender sets result->err. */
     check_conditions(result, &entry->command->edit, user_is_blocked(slot, target.row.body.from_uid));
     if (result->err == OK && !result->duplicate) {
         replace_payload(msg, slot, entry, &target);
@@ -243,12 +250,8 @@ enum err edit_check(struct msg *reader, struct slot *slot, const struct command 
 
 /* ---- deletes of edited messages ---------------------------------------------------------------- */
 
-/* Adds the edited messages in ranges[*at] and later ranges to *edits, with one iterator. It stops in three cases:
- * - No edited message is left. *at is then *ranges_count.
- * - It meets an edited message between two ranges. *at is then the next range. The caller seeks there, instead of
- *   stepping over all edits in between.
- * - *edits has count_max items. The delete must then end with that message, so this shortens its range, and drops the
- *   later ranges from *ranges_count. */
+/* One pass of edits_find: seeks to ranges[*at] in the index of edited messages, and adds to *edits those that lie in
+ * the ranges of the delete. Advances *at to the first range that is not finished, or to *ranges_count if all are. */
 static enum err add_edits(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *ranges_count,
                           uint32_t *at, uint32_t count_max, struct edits *edits)
 {
@@ -260,12 +263,16 @@ static enum err add_edits(struct msg *msg, const struct head *head, struct range
         uint64_t seq = store_iter_seq(iter);
         while (ranges[*at].end < seq)
             ++*at;
+        /* The message lies between two ranges, and many more may follow there. Stop, so that the caller seeks past
+         * them. */
         if (seq < ranges[*at].start)
             break;
 
         if (edits->count == edits->capacity)
             edits->items = arena_grow(&msg->arena, edits->items, edits->count, &edits->capacity, sizeof(*edits->items));
         edits->items[edits->count++] = (struct edited){seq, store_iter_edit(iter)->excess};
+        /* The work limit is reached. End the delete with this message: cut its range here, and drop the later
+         * ranges. */
         if (edits->count == count_max) {
             ranges[*at].end = seq;
             ++*at;
@@ -286,7 +293,8 @@ enum err edits_find(struct msg *msg, const struct head *head, struct range *rang
     enum err err = OK;
 
     /* Each call of add_edits seeks once in the index of edited messages, and moves next_range past the ranges that it
-     * has finished. After seeks_max calls, leave the other ranges to a later command, but keep at least one. */
+     * has finished. After seeks_max calls, drop the unfinished ranges from this delete, provided that one is
+     * finished. */
     uint32_t seeks_max = steps_max / STEPS_OF_SEEK, next_range = 0;
     bool has_edits = head->row.edited_count > 0;
     for (uint32_t seeks = 0; err == OK && has_edits && next_range < *ranges_count; seeks++) {

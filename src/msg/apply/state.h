@@ -345,7 +345,8 @@ struct command_original original_hole(const struct head *head, uint64_t seq_base
 enum err original_check_time(const struct command_original *original, uint64_t last_ms, uint64_t now_ms,
                              struct msg_append_result *ret);
 
-/* append.c, delete.c, settings.c: apply one kind of command each. */
+/* Applies APPEND: stores the entry's messages, and puts a result for each into entry->result, unless that is NULL. A
+ * refused message has its error in its result, and does not make this function fail. */
 MUST_USE enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* These functions read what an append needs. Call append_look_up_channel for each command_part, and
  * append_look_up_message for each of its messages. Both may write the open batch. *ret_seq_base: the seq after which a
@@ -362,17 +363,22 @@ MUST_USE enum err append_check(struct msg *reader, struct slot *slot, const stru
  * append->parts may afterwards point to a copy in arena. reader may be NULL if the append imports nothing. */
 bool withhold_payloads(struct msg *reader, struct blocks *blocks, uint32_t slot, struct command_append *append,
                        struct arena *arena);
+/* Applies DELETE: removes ranges of messages from one channel, and records that in the delete log. A refused delete has
+ * its error in entry->result, and does not make this function fail. */
 MUST_USE enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
-/* Reads the rows that delete_apply would read. */
+/* A dry run of delete_apply: makes the same reads, and throws their results away. Callers use it to find damaged rows
+ * before a delete is logged, and to load the rows into memory before it is applied. */
 MUST_USE enum err delete_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);
-/* Extends the channel with a deleted range from its next seq to `end`. is_skipped: these seqs count as never used, not
- * as deleted. *tail must be the deleted range that ends at the last seq, if there is one, and is set to the new range.
- * Reads nothing. The caller must write the channel row. */
+/* Adds a hole to the end of a channel, as for a gap in an import: the seqs from its next one to `end` become a deleted
+ * range. With is_skipped, they count as never used, not as deleted. If the channel ends with a deleted range, pass that
+ * in *tail. On return, *tail is the range that contains the hole. Reads nothing. The caller must write the channel
+ * row. */
 void delete_add_hole(struct msg *msg, struct slot *slot, struct head *head, uint64_t end, bool is_skipped,
                      struct row_deleted *tail);
 /* Adds a record to the delete log. */
 void delete_put_record(struct msg *msg, struct slot *slot, const struct row_delete_record *record);
-/* edit.c */
+/* Applies EDIT: replaces the payload of one message. A refused edit has its error in entry->result, and does not make
+ * this function fail. */
 MUST_USE enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Reads the rows that edit_apply would read. It does not check whether the sender of the message is blocked, but sets
  * *ret_sender so that the caller can. *ret_sender is empty if the edit would change nothing anyway. It is valid until
@@ -388,9 +394,9 @@ struct edits {
     } *items; /* in msg->arena; ascending */
     uint32_t count, capacity;
 };
-/* Finds the edited messages in the ranges of a delete, and changes no row. To bound the work, it stops after about
- * steps_max edited messages. It then cuts the ranges off at that point, by lowering *ranges_count and the end of the
- * last range. */
+/* Lists in *ret the edited messages in the ranges of a delete, which must subtract their excess (edits_remove).
+ * steps_max limits the work: both the messages listed and the seeks in the store. At the limit, this function shortens
+ * the delete, by lowering *ranges_count and perhaps the end of the last range. A later command deletes the rest. */
 MUST_USE enum err edits_find(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *ranges_count,
                              uint32_t steps_max, struct edits *ret, struct why *why);
 /* Completes a delete for its edited messages up to last_seq. The delete has subtracted only their first versions from
@@ -460,7 +466,8 @@ MUST_USE enum err hold_refuse(struct msg *msg, struct slot *slot, const struct e
 /* Applies PROOF, which records up to which log indexes all nodes have applied the log and purged its deletes. */
 void proof_apply(struct msg *msg, struct slot *slot, const struct entry *entry);
 
-/* consumers.c */
+/* Applies CONSUMER: reads the list of all consumers, changes the one that the command names, and writes the list
+ * back. */
 MUST_USE enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 
 #endif
