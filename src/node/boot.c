@@ -169,9 +169,8 @@ static void add_config(struct loaded_slot *loaded, const struct raft_config_at *
     loaded->configs[loaded->configs_count++] = *at;
 }
 
-/* Loads the slot's Raft configurations up to the applied index. Each configuration is a log entry, and also has a row
- * that outlives the entry. After a crash the rows of unapplied entries may not match the log. So their removal is added
- * to batch, and load_configs writes them again from the log. */
+/* Loads the slot's applied Raft configurations (its lists of members) into loaded->configs. A configuration begins as a
+ * log entry. The store also keeps it in a row under the entry's index, because old entries leave the log. */
 static enum err read_config_rows(struct group *group, struct loaded_slot *loaded, struct store_batch *batch,
                                  struct why *why)
 {
@@ -180,6 +179,9 @@ static enum err read_config_rows(struct group *group, struct loaded_slot *loaded
     while (decode_err == OK && store_iter_next(iter)) {
         struct raft_config_at at;
         at.pos.index = store_iter_seq(iter);
+
+        /* The entry of this row is not applied yet, so after a crash the row may not match the log. Remove the row.
+         * load_configs writes it again if the log has the entry. */
         if (at.pos.index > settled_index(loaded)) {
             store_remove_config(batch, group->slot, at.pos.index);
             continue;
@@ -243,17 +245,17 @@ static enum err load_configs(struct node *node, struct group *group, struct load
     if (loaded->configs_count == 0)
         return add_first_config(node, group, loaded, batch, why);
 
-    /* The core needs the configuration that is in effect at the base of the log. If the oldest one lies after
-     * the base, a crash has interrupted a log compaction that had already removed the older ones. The entries up to it
-     * are not needed if they are applied, so move the base there. */
+    /* The core needs the configuration that is in effect at the base of the log. Normally that is the oldest one. But a
+     * log compaction both removes old configurations and advances the base, and a crash can leave only the first step
+     * done. In that case advance the base here, provided that this skips only applied entries. */
     struct raft_pos oldest = loaded->configs[0].pos;
     if (oldest.index > loaded->boot.base.index && oldest.index <= loaded->boot.applied)
         loaded->boot.base = oldest;
     return OK;
 }
 
-/* Reads the slot's install marker, a row that exists while an install is unfinished, so that the install can resume.
- * A removed replica has such a marker too. */
+/* Reads the slot's install marker, if it has one. An install stores this row until it has finished, so that it can
+ * resume after a restart. When a node removes its replica, it stores a special value in the same row. */
 static enum err read_install_marker(struct node *node, slot_id slot, struct loaded_slot *loaded, struct why *why)
 {
     struct bytes bytes;
@@ -308,8 +310,8 @@ static enum err read_restore_mark(struct node *node, struct group *group, struct
     return OK;
 }
 
-/* Reads the stored flag `suspect`, which says that the log may have lost entries. A replica with this flag normally
- * starts in amnesia (suspect_log), and keeps the flag until a full install. */
+/* Makes the replica start in amnesia (boot.suspect_log) if the store has flagged the slot as suspect. The store does so
+ * when the log may have lost entries, for example in a power cut. Normally only a full install clears the flag. */
 static enum err read_suspect_flag(struct node *node, slot_id slot, struct loaded_slot *loaded,
                                   struct store_batch *batch, struct why *why)
 {
@@ -322,10 +324,9 @@ static enum err read_suspect_flag(struct node *node, slot_id slot, struct loaded
     if (err != OK)
         return slot_error(slot, err, "cannot read whether the log is complete", 0, why);
 
-    /* An install comes from another node that leads the slot. If this node is the only voter, there is no such node,
-     * and the amnesia would never end. So the only voter clears the flag. That is safe because the core still compares
-     * the log with the promise file, and so notices if acknowledged entries are missing. If the promise file was lost
-     * too, nothing would notice, so the flag stays. */
+    /* The only voter of a slot has no leader to get an install from, so its amnesia would never end. It therefore
+     * clears the flag itself, and relies on the core, which compares the log with the promise file. If the promise file
+     * was lost too, the core has nothing to compare with, so the flag stays. */
     const struct raft_config *config = &loaded->configs[loaded->configs_count - 1].config;
     bool is_only_voter = config->voters_count == 1 && config->voters[0] == node->options.id;
     if (is_suspect && !are_promises_lost && is_only_voter)
@@ -335,8 +336,8 @@ static enum err read_suspect_flag(struct node *node, slot_id slot, struct loaded
     return OK;
 }
 
-/* Reads the slot's term, vote, applied index, log bounds and markers, and its row of the promise file. Fails if the
- * log and the applied rows do not fit together. */
+/* Fills loaded->boot with the slot's stored Raft state: term, vote, applied index, bounds of the log, promises, and any
+ * unfinished install or quarantine. Fails if the applied index lies outside the log. */
 static enum err read_slot_state(struct node *node, slot_id slot, struct loaded_slot *loaded, struct why *why)
 {
     struct raftlog_state hard_state = {0};
@@ -363,8 +364,9 @@ static enum err read_slot_state(struct node *node, slot_id slot, struct loaded_s
     boot->commit = hard_state.commit;
     boot->applied = applied.index;
 
-    /* The applied index must lie within the log. Only an unfinished full install may have a lower one, because it
-     * replaces all rows anyway. */
+    /* Applying continues with the entry after the applied index, so that index must lie between the base and the end of
+     * the log. During an unfinished full install it may lie before the base, because the install replaces all rows
+     * anyway. */
     if (applied.index > boot->last)
         return slot_error(slot, ERR_LOG_TOO_SHORT, "the log ends before the applied index", boot->last, why);
     if (applied.index < boot->base.index && boot->install.kind != RAFT_FULL)
@@ -404,14 +406,15 @@ static void create_core(struct node *node, struct group *group, const struct nod
     options.disk_low_mb = space_low_mb(&node->options);
     options.unapplied_max_bytes = node->options.buffer_bytes;
 
-    /* The caller may supply its own Raft options, except for the four fields that differ from core to core. */
+    /* boot->limits, if given, replaces the default options. All cores share it, so keep the four fields that belong to
+     * this core. */
     if (boot->limits != NULL) {
-        struct raft_options of_core = options;
+        struct raft_options defaults = options;
         options = *boot->limits;
-        options.slot = of_core.slot;
-        options.self = of_core.self;
-        options.boot = of_core.boot;
-        options.seed = of_core.seed;
+        options.slot = defaults.slot;
+        options.self = defaults.self;
+        options.boot = defaults.boot;
+        options.seed = defaults.seed;
     }
     options.lazy_commit = true; /* the node decides when followers learn the commit index (ready_report_commits) */
     options.seed ^= node->world.random_u64(node->world.arg);
@@ -448,10 +451,11 @@ static void create_core(struct node *node, struct group *group, const struct nod
     }
 }
 
-/* Reads one slot from the store, and starts its Raft core. Adds the rows that must be written to batch.
+/* Reads one slot from the store, and starts its Raft core. Adds any corrections of the stored state to batch, which the
+ * caller must write.
  *
- * This runs at startup, and again as the last step of removing a replica. The state is then REPLICA_REMOVING, and the
- * store must have the marker that the removal has written. */
+ * Normally this runs at startup. It also runs after this node has deleted its replica of the slot (REPLICA_REMOVING),
+ * to give the group a fresh core. The deletion has left a marker in the store, which sets loaded.is_removed. */
 static enum err boot_group(struct node *node, struct group *group, const struct node_boot *boot,
                            struct store_batch *batch, struct why *why)
 {
@@ -496,7 +500,9 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
     return err;
 }
 
-/* Implements node->boot_again: discards the group's Raft core, and creates a new one from the store. */
+/* Discards the group's Raft core, and creates a new one from the store, as a restart would. The node needs this after
+ * it has removed its replica of the slot, and when a new node first learns the members of its cluster. Called through
+ * node->boot_again. */
 static enum err boot_again(struct group *group, struct why *why)
 {
     struct node *node = group->node;
@@ -505,12 +511,14 @@ static enum err boot_again(struct group *group, struct why *why)
     raft_free(group->raft);
     group->raft = NULL;
 
-    /* Forget what the group has cached about the old log, and what was reported to the old core. */
+    /* Forget what the group has cached about the old log. The tail has the newest entries in memory. */
     node->tail_bytes -= group->tail.bytes;
     tail_done(&group->tail);
     group->tail = (struct group_log_tail){0};
     group->config_rows_count = 0;
     group_log_reset(group);
+
+    /* Forget what the old core was told about the disk, and whether the old rows were wrong. */
     group->may_lead = RAFT_LEAD_YES;
     group->free_mb = 0;
     atomic_store(&group->is_diverged, false);
@@ -518,7 +526,8 @@ static enum err boot_again(struct group *group, struct why *why)
     struct store_batch *batch = store_batch_new(node->store);
     enum err err = boot_group(node, group, &node->driver->boot, batch, why);
     if (err == OK && store_batch_count(batch) > 0) {
-        /* The batch can have the first configuration, which must be durable before the first log entry is. */
+        /* For a new slot, boot_group has put the initial list of voters into the batch. Sync it, because it must be on
+         * disk before any log entry is. */
         err = store_write(node->store, batch, /* sync */ true, why);
     }
     store_batch_free(batch);

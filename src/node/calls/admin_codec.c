@@ -54,7 +54,8 @@ static void argument_fields(struct codec *codec, struct node_call *call)
     }
 }
 
-/* Encodes or decodes a whole request: the kind of the call, its arguments, and the bytes of call->command, if any. */
+/* Encodes or decodes a whole request: the kind of the call, its arguments, and call->command. In an admin call, that
+ * field is not a write, but an encoded body that some kinds carry (MEMBER, ANNOUNCE, JOB). */
 static void request_fields(struct codec *codec, struct node_call *call)
 {
     uint8_t kind = (uint8_t)call->kind;
@@ -88,6 +89,7 @@ bool admin_decode_request(struct bytes bytes, struct node_call *call)
     return codec_is_done(&codec);
 }
 
+/* Encodes or decodes the status of one replica, which is part of the status of its slot. */
 static void replica_fields(struct codec *codec, struct node_replica *replica)
 {
     codec_bool(codec, &replica->leader);

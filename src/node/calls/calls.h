@@ -42,7 +42,8 @@ void calls_get_queue(const struct node *node, struct node_metrics *ret);
 #define SLOT_HALTED "a damaged row stops this slot, and no other node has it: stop the node, and use 'lethed restore'"
 
 /* ---- route.c --------------------------------------------------------------------------------- */
-/* Opens the call and runs its handler. call must live until on_done. */
+/* Starts a new call: begins to track its deadline, and runs the handler for its kind (route_again). Refuses the call if
+ * the node is stopping or the deadline has passed. call must live until on_done. */
 void route_call(struct node *node, struct node_call *call);
 /* Runs the handler for the kind of the call. The call must be open, and must have had no effect yet. */
 void route_again(struct group *group, struct node_call *call);
@@ -121,21 +122,24 @@ void forward_lost(struct node *node, node_id peer);
 void forward_end(struct node *node, enum node_call_kind kind);
 
 /* ---- fan_out.c ------------------------------------------------------------------------------- */
-/* fan_out sends a copy of the call, with priv.is_part set, to every member of the slot, and collects one item per
- * member in admin. For a delete, admin also lists the former replicas that may not have purged it. When all members
- * have answered or failed, fan_out calls on_all, which owns admin and must end the call. If on_all is NULL, the call
- * ends with admin as its result. */
+/* Called when all nodes of a fan_out have answered or failed. Takes ownership of admin, and must end the call. */
 typedef void fan_out_done(struct group *group, struct node_call *call, struct node_admin *admin);
+/* Makes every member of the slot carry out a copy of the call, and collects their answers in a struct node_admin, one
+ * item per node. Then calls on_all. If on_all is NULL, the call ends with the answers as its result. Each copy has
+ * priv.is_part set. */
 void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all);
 
 /* ---- read.c ---------------------------------------------------------------------------------- */
-void read_start(struct group *group, struct node_call *call); /* NODE_CALL_READ */
+/* Handles NODE_CALL_READ. Lets the call wait until this node's replica is as up to date as the client demands. If the
+ * replica cannot be read, passes the call to query_elsewhere, which asks another node. */
+void read_start(struct group *group, struct node_call *call);
 void read_request_indexes(struct node *node); /* requests a read index for the new reads of each group */
 /* Passes a read index from the Raft core, or its failure to get one, to the reads that have asked for it. */
 void read_index_arrived(struct group *group, const struct raft_read_done *done);
-void read_publish_current(struct node *node); /* publishes how long each replica stays current (node_is_current) */
-void read_applied(struct group *group);       /* ends the reads that waited for group->applied to advance */
-void read_leave(struct group *group); /* redirects all waiting reads, because the replica is no longer readable */
+/* Stores for each replica until when it counts as current, so that any thread can test this with node_is_current. */
+void read_publish_current(struct node *node);
+void read_applied(struct group *group); /* ends the reads that waited for group->applied to advance */
+void read_leave(struct group *group);   /* redirects all waiting reads, because the replica is no longer readable */
 
 /* The ids of the client's request, for ORIGIN_ARGS in log lines. Never NULL. */
 static inline const char *node_origin_id(const struct node_call *call)

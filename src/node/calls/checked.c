@@ -41,14 +41,15 @@ bool checked_allows(struct group *group, struct node_call *call)
 {
     struct group_calls *calls = group->calls;
 
-    /* A command that has waited here comes back with is_checked set, and passes. If the slot has other voters, a new
-     * command needs no check. It passes too, but only if no earlier command still waits here (is_first), because
-     * commands must keep their order. */
+    /* Two kinds of commands pass at once. One has already waited here for its check (is_checked). The other is for a
+     * slot with several voters: a damaged row does not halt such a slot, because another voter can take over. But that
+     * command must not overtake any that still wait from the time when this node was the only voter. */
     bool is_first = list_is_empty(&calls->unchecked);
     if (call->priv.is_checked || (is_first && !group_is_only_voter(group)))
         return true;
 
-    /* reads_check returns no prefetch if the rows were in memory. err is then the result of the check. */
+    /* Check the rows. If they are all in memory, reads_check returns NULL, and err has the result. Otherwise it starts
+     * a prefetch, which has the result later. */
     struct why why = {0};
     enum err err;
     call->priv.prefetch = reads_check(group, call->command, &err, &why);
@@ -59,13 +60,13 @@ bool checked_allows(struct group *group, struct node_call *call)
     if (call->priv.prefetch == NULL && is_first)
         return true;
 
-    /* Wait for the prefetch, or only for the earlier commands. */
+    /* The command must wait: for its prefetch, or behind earlier commands. resume_commands continues it. */
     call->priv.stage = WAITER_UNCHECKED;
     list_append(&calls->unchecked, &call->priv.link);
 
-    /* Put the slot on the list that checked_turn visits, unless it is there already. */
-    if (list_is_empty(&calls->checking))
-        list_append(&group->node->calls->checking, &calls->checking);
+    /* Add the slot to the node's list of slots with waiting commands. An empty link means that it is not listed yet. */
+    if (list_is_empty(&calls->checking_link))
+        list_append(&group->node->calls->checking, &calls->checking_link);
     return false;
 }
 
@@ -147,13 +148,13 @@ static void resume_commands(struct group_calls *calls)
     }
 
     /* No command waits any more, so checked_turn need not visit this slot. */
-    list_remove(&calls->checking);
+    list_remove(&calls->checking_link);
 }
 
 void checked_turn(struct node *node)
 {
     LIST_EACH (item, &node->calls->checking)
-        resume_commands(CONTAINER_OF(item, struct group_calls, checking));
+        resume_commands(CONTAINER_OF(item, struct group_calls, checking_link));
 
     /* The calls of wait_for_rows ignore the result of their prefetch. They meet an error again when they read the
      * rows themselves. */

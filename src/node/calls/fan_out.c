@@ -55,9 +55,8 @@ static void add_item(struct fan *fan, const struct node_admin_item *item)
     fan->admin->items[fan->admin->items_count++] = *item;
 }
 
-/* For a call that asks whether the delete at the log index delete_index is purged everywhere: adds the answer of a
- * former replica to the result. The answer is left out if that node's files cannot have the deleted messages any more,
- * or if the result is full. */
+/* A client has asked whether a delete is purged everywhere, and `item` is the answer of a former replica. Adds the item
+ * to the result if that node's files may still have the deleted messages, and the result has room. */
 static void add_former_item(struct fan *fan, struct node_admin_item item)
 {
     raft_index delete_index = fan->call->replicas.delete_index;
@@ -66,10 +65,9 @@ static void add_former_item(struct fan *fan, struct node_admin_item item)
     if (has_purged || has_no_rows || fan->free_items == 0)
         return;
 
-    /* item.applied tells the client whether reads on that node can still return the deleted messages. A node that has
-     * left the slot never applies the delete, so it would seem to lag forever, although it serves no reads of the slot.
-     * So report the delete as applied there; only the purge is pending. A former replica that has not answered
-     * (unheard) is reported in the same way. */
+    /* The client takes item.applied < delete_index to mean that the node can still return the deleted messages. But a
+     * node that has left the slot serves no reads of it, and will never apply the delete. So report the delete as
+     * applied if the node confirms that it has left, or has not answered (unheard). */
     if (item.unheard || strcmp(item.skipped_reason, NODE_FORMER_REPLICA) == 0)
         item.applied = delete_index;
 
@@ -154,7 +152,8 @@ static void start_part(struct group *group, struct fan *fan, node_id to, bool is
         fan->call->deadline_ms > NODE_ADMIN_MARGIN_MS ? fan->call->deadline_ms - NODE_ADMIN_MARGIN_MS : 0;
     call->priv.started_us = node_now_us(node);
 
-    /* A member that does not answer must not delay the status of the others for long. */
+    /* A request for the status of the replicas has a shorter deadline, so that a silent member delays it only
+     * briefly. */
     uint64_t replicas_deadline_ms = call->priv.started_us / 1000 + NODE_REPLICAS_WAIT_MS;
     if (call->kind == NODE_CALL_REPLICAS && replicas_deadline_ms < call->deadline_ms)
         call->deadline_ms = replicas_deadline_ms;
@@ -182,6 +181,8 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all)
 
     node_id members[GROUP_NODES_MAX];
     uint8_t count = group_list_nodes(group, members);
+
+    /* Each member gets an item of the result. The rest are free for former replicas. */
     fan->free_items = ARRAY_LEN(fan->admin->items) - count;
     for (uint32_t i = 0; i < count; i++)
         start_part(group, fan, members[i], /* is_member */ true);

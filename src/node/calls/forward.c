@@ -131,7 +131,8 @@ void forward_end(struct node *node, enum node_call_kind kind)
     }
 }
 
-/* Ends a forwarded call with the result or the error text in `response`. err takes the place of response->err. */
+/* Ends a call that this node has forwarded, with the result or the error text of the other node's response. err is the
+ * outcome to report: normally response->err, but the caller may have translated it for the client. */
 static void finish_with_response(struct node *node, struct node_call *call, const struct call_response *response,
                                  enum err err)
 {
@@ -164,8 +165,8 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
     }
 
     enum err err = response->err;
-    /* Only a call for the slot's leader can be routed again. A NODE_CALL_JOB, or one member's part of a call to all
-     * members (fan_out.c), is for one node, and no other may answer in its place. */
+    /* Most calls are for whichever node leads the slot, so they can be retried elsewhere. Two kinds are for one
+     * particular node: a NODE_CALL_JOB, and a member's copy of a call to all members (is_part). */
     bool is_for_leader = call->kind != NODE_CALL_JOB && !call->priv.is_part;
 
     /* A refused call was certainly not applied. If the refusal names another leader, send the call there. */
@@ -187,6 +188,8 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
         if (leaderless_wait_to_retry(node_group(node, call->slot), call))
             return;
     }
+
+    /* The call is not retried, so the response is its outcome. */
     if (is_for_leader && starts_or_stops)
         err = ERR_NO_LEADER; /* the client must not think that this node is starting or stopping */
 
@@ -319,8 +322,8 @@ static void refuse(struct node *node, node_id from, const struct call_request *r
 
 void forward_receive(struct node *node, node_id from, const struct call_request *request)
 {
-    /* A node that this node does not know as a member may have been added recently. The only request accepted from
-     * it is one that brings the newer member table. */
+    /* The sender may have joined the cluster so recently that it is not in this node's list of members yet. From an
+     * unknown sender, accept only an announcement, which is the request that brings a newer list. */
     if (node_find_peer(node, from) == NULL && !is_announcement(request)) {
         refuse(node, from, request, ERR_NO_LEADER); /* a new member then retries */
         return;

@@ -13,8 +13,10 @@
 #include "node/calls/state.h"
 #include "node/limits.h"
 
-/* Returns whether leadership is changing now, or the last leader was lost only recently. The core has the current
- * leader. group->leader is a copy, which the event loop updates a moment later. In both, 0 means none. */
+/* Returns whether the slot will probably have a usable leader soon, so that a call should wait and not be refused.
+ *
+ * status.leader is the leader that the core knows now. group->leader is a copy that the event loop updates a moment
+ * later, so a difference means that the leader has just changed. In both, 0 means none. */
 static bool is_between_leaders(const struct group *group)
 {
     const struct node *node = group->node;
@@ -32,7 +34,7 @@ static bool is_between_leaders(const struct group *group)
     if (group->leader != 0)
         return true;
 
-    /* Otherwise it was lost at leader_since_ms, when the copy last changed. 0: this node has not seen a leader yet. */
+    /* The slot has had no leader since leader_since_ms. That is 0 if this node has never seen a leader. */
     return group->leader_since_ms != 0 && node->now_ms - group->leader_since_ms <= NODE_LEADERLESS_MS;
 }
 

@@ -71,8 +71,8 @@ static bool send_to_some_member(struct group *group, struct node_call *call)
         if (id == node->options.id || id == leader || id == call->priv.avoided)
             continue;
 
-        /* Test only whether the link broke (`lost`), not node_peer_is_up: followers seldom exchange packets, so a
-         * silent peer may be up. */
+        /* Skip a peer only if the connection to it has broken (`lost`). Silence does not show that it is down, because
+         * followers seldom send packets to each other. */
         const struct peer *peer = node_find_peer(node, id);
         if (peer != NULL && !peer->lost && send_read(group, call, id))
             return true;
@@ -80,8 +80,9 @@ static bool send_to_some_member(struct group *group, struct node_call *call)
     return false;
 }
 
-/* Refuses the read with a text that says why this node cannot serve it. `outcome` is appended, and says what
- * happened when another node was asked. */
+/* Refuses a read that this node cannot serve. The text tells the client why: the replica here is not readable, the node
+ * has not joined the cluster, or it has no replica. `outcome` is appended to the text. It says why forwarding has
+ * failed, or is "" if that was not tried. */
 static void refuse_unready(struct group *group, struct node_call *call, enum err err, const char *outcome)
 {
     char text[256];
@@ -109,9 +110,8 @@ void query_elsewhere(struct group *group, struct node_call *call)
     /* A local read must be answered here, and a call without queries has nothing to send. */
     bool is_forwardable = call->read.consistency != NODE_LOCAL && call->read.queries_count > 0;
 
-    /* Even if another node reads the rows, this node builds the reply to the client. A reply may have a cursor, with
-     * which the client continues to read, and a cursor contains an id of the cluster (node_history). So a new node that
-     * does not know this id yet must refuse the read. */
+    /* Even if another node reads the rows, this node builds the reply to the client. For that it needs the cluster's
+     * *history*, an id that is part of every paging cursor. A new node does not know the history yet. */
     bool knows_history = node_history(group->node) != 0;
     if (!is_forwardable || !knows_history) {
         refuse_unready(group, call, ERR_UNREADY, "");
@@ -149,7 +149,7 @@ void query_ask_another(struct group *group, struct node_call *call, const char *
     if (send_to_some_member(group, call))
         return;
 
-    /* No other member can be asked. Wait for the next leader, which may be the node that has just failed. */
+    /* No other member can be asked, so wait for the next leader. That may be `from`, so allow asking it again. */
     call->priv.avoided = 0;
     if (leaderless_wait_to_retry(group, call))
         return;
@@ -173,6 +173,8 @@ void query_leader_changed(struct group *group, struct node_call *call)
     if (!has_spare_hop)
         return;
 
+    /* Give up on the node that was asked, and ask the new leader. If the leader cannot be reached, try the other
+     * members. */
     node_id old_target = call->priv.forwarded_to;
     stop_waiting_for_node(node, call);
     if (!send_read(group, call, leader)) {
@@ -251,7 +253,7 @@ void query_response(struct group *group, struct node_call *call, const struct ca
     /* The slot has no leader, so other members would fail too. Wait for the next one. */
     if (err == ERR_NO_LEADER) {
         stop_waiting_for_node(node, call);
-        call->priv.avoided = 0; /* the node that was asked may become that leader */
+        call->priv.avoided = 0; /* allow asking the same node again: it may win the election */
         if (leaderless_wait_to_retry(group, call))
             return;
     }
@@ -551,7 +553,7 @@ void query_receive(struct node *node, node_id from, const struct call_request *r
     enum err err = decode_request(remote, request->slot, &remote->why);
     if (err == OK)
         err = node_submit(node, call, &remote->why);
-    if (err != OK) { /* after OK, `remote` may have been freed already */
+    if (err != OK) { /* the call has not started, so on_read_call_done will not respond */
         remote->err = err;
         remote_read_respond(remote, BYTES_NONE);
     }

@@ -97,8 +97,8 @@ static void wait_for_read_index(struct group *group, struct node_call *call)
     list_append(&group->calls->reads_new, &call->priv.link);
 
     /* Put the slot on the list that read_request_indexes visits, unless it is there already. */
-    if (list_is_empty(&group->calls->asking))
-        list_append(&group->node->calls->asking, &group->calls->asking);
+    if (list_is_empty(&group->calls->asking_link))
+        list_append(&group->node->calls->asking, &group->calls->asking_link);
 }
 
 /* Carries out a read with the consistency NODE_LOCAL, which asks no other node as long as the replica is current. */
@@ -108,8 +108,8 @@ static void read_local(struct group *group, struct node_call *call)
     struct raft_status status;
     raft_status(group->raft, &status);
 
-    /* The replica has lost entries, is being replaced, or has wrong rows. A local read is never forwarded, so
-     * query_elsewhere refuses it. */
+    /* Refuse the read if the replica has lost entries, is being replaced, or has wrong rows. For a local read,
+     * query_elsewhere asks no other node, and only ends the call with the fitting error. */
     if (status.amnesia || status.installing || status.quarantined) {
         query_elsewhere(group, call);
         return;
@@ -153,7 +153,7 @@ void read_start(struct group *group, struct node_call *call)
     assert(call->kind == NODE_CALL_READ);
     struct node *node = group->node;
 
-    /* A call that has waited for a leader starts here again, and is counted already. */
+    /* Count each read once. A read that had to wait for a leader comes here again, with wait_until_ms set. */
     bool has_waited = call->priv.wait_until_ms != 0;
     if (!has_waited)
         STAT_ADD(node, reads_total, 1);
@@ -222,14 +222,14 @@ void read_request_indexes(struct node *node)
 {
     for (struct list *item = list_first(&node->calls->asking); item != NULL; item = list_first(&node->calls->asking)) {
         list_remove(item);
-        request_read_index(CONTAINER_OF(item, struct group_calls, asking)->group);
+        request_read_index(CONTAINER_OF(item, struct group_calls, asking_link)->group);
     }
 }
 
-/* done->tag is the number of the request for the read index, which each of its reads has in priv.id. reads_asked is
- * sorted by that number; some of the reads may have timed out and left the list. */
 void read_index_arrived(struct group *group, const struct raft_read_done *done)
 {
+    /* Each request for a read index has a number, its tag. Every waiting read has the tag of its request in priv.id,
+     * and reads_asked is sorted by it. Skip the reads of earlier requests. */
     struct list *item = group->calls->reads_asked.next;
     while (item != &group->calls->reads_asked && WAITER_OF(item)->priv.id < done->tag)
         item = item->next;
@@ -239,6 +239,8 @@ void read_index_arrived(struct group *group, const struct raft_read_done *done)
         struct node_call *call = WAITER_OF(item);
         item = item->next;
         list_remove(&call->priv.link);
+
+        /* No leader has confirmed a read index. Try again with the next leader, if the read may still wait. */
         if (done->err != OK) {
             if (!leaderless_wait_to_retry(group, call))
                 waiter_finish(group->node, call, ERR_NO_LEADER, NULL);

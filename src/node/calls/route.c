@@ -27,10 +27,9 @@ static enum err propose(struct group *group, struct blob *payload, struct raft_p
     struct raft_entry entry = {.kind = RAFT_ENTRY_DATA, .size_bytes = payload->len, .payload = payload};
     enum err err = raft_propose(group->raft, &entry, 1, ret_pos);
     if (err == OK) {
-        /* These two commands erase names of users or channels. A background task (upkeep/sender_sweep.c) reads such
-         * names from the store, and later proposes a command that contains them. If an erasure came in between, that
-         * command would put an erased name back into the log. So record the index of the erasure. The task reads the
-         * names again if it has read them before that index was applied. */
+        /* Remember the last entry that erases names of users or channels. A background task (upkeep/sender_sweep.c)
+         * copies names from the store into commands of its own. This index tells the task whether a name that it has
+         * read may be erased by now, and so must not enter the log again. */
         uint8_t kind = command_kind_of(blob_bytes(payload));
         if (kind == COMMAND_DELETE_JOB || kind == COMMAND_FORGET)
             group->last_name_removal = ret_pos->index;
@@ -96,12 +95,15 @@ static bool refuse_if_unable(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
 
-    /* open_bytes is the size of the commands of all open calls. Check the core's backlog too: a call that has timed
-     * out no longer counts in open_bytes, but its entry stays in memory until it is applied. */
+    /* Limit the memory that commands take. open_bytes counts the commands whose calls have not ended. The core's
+     * backlog of unapplied entries also covers the commands whose calls have timed out. */
     if (node->calls->open_bytes > OPEN_BYTES_FACTOR * node->options.buffer_bytes || raft_has_backlog(group->raft)) {
         waiter_finish(node, call, ERR_BUSY, "too many bytes of commands are waiting to be applied");
         return true;
     }
+
+    /* A job that deletes the messages of several users keeps their names in memory while it runs. Refuse another such
+     * job if those names have reached their limit. */
     if (msg_lacks_memory_for(node->msg, blob_bytes(call->command))) {
         waiter_finish(node, call, ERR_BUSY, "the users of the running jobs take too much memory: retry later");
         return true;
@@ -116,6 +118,7 @@ static bool refuse_if_unable(struct group *group, struct node_call *call)
         return true;
     }
 
+    /* The replicas have different rows, and it is not known which are right. Refuse appends and edits meanwhile. */
     if (group->is_undecided && command_stores(command_kind_of(blob_bytes(call->command)))) {
         waiter_finish(node, call, ERR_UNREADY, "the replicas of this slot differ and no state has a majority");
         return true;
@@ -137,9 +140,9 @@ static void propose_call(struct group *group, struct node_call *call)
     if (refuse_if_unable(group, call))
         return;
 
-    /* A user can be blocked from writing, and the payloads of that user's messages must then not even reach the log.
-     * checked_payload, below, removes such payloads from an append, but it knows only the blocks and deletes that are
-     * applied. So after a restart, appends wait until the old log is applied. */
+    /* A user can be blocked from writing. The payloads of that user's messages must then stay out of the log. The
+     * leader knows of a block only once it has applied it. So after a restart, appends wait until the old log is
+     * applied. */
     if (is_replaying_log(group) && command_kind_of(blob_bytes(call->command)) == COMMAND_APPEND) {
         route_postpone(group, call, ERR_BUSY, "the leader has just started, and is still applying its log");
         return;
@@ -150,22 +153,23 @@ static void propose_call(struct group *group, struct node_call *call)
     if (!checked_allows(group, call))
         return;
 
-    /* Refuse a blocked user's edit early, so that its payload never reaches the log. Do so only after an entry of
-     * this term is applied: until then, an unapplied entry may have lifted the block. */
+    /* Refuse an edit by a blocked user. A new leader skips this until it has applied an entry of its own term, because
+     * an unapplied entry of an earlier leader may have lifted the block. */
     if (msg_edit_is_blocked(node->msg, group->slot, blob_bytes(call->command)) &&
         raft_term_at(group->raft, group->applied) == group->term) {
         waiter_finish(node, call, ERR_USER_BLOCKED, NULL);
         return;
     }
 
-    /* Only so many bytes may enter the log between two measurements of the free disk space. */
+    /* Each measurement of the free disk space allows the log to grow by a share of that space. If the share is used up,
+     * wait for the next measurement. */
     if (!space_has_share(node)) {
         route_postpone(group, call, ERR_BUSY, "too many bytes of commands are under way for the free disk space");
         return;
     }
 
-    /* Remove the payloads that must not reach the log. That may need a disk read, and the call is then started
-     * again. */
+    /* Get the bytes for the log entry: the command without the payloads that must stay out of the log. NULL means that
+     * the call now waits for a disk read, and starts again afterwards. */
     struct blob *payload = checked_payload(group, call);
     if (payload == NULL)
         return;

@@ -53,8 +53,8 @@ struct calls {
 /* group->calls: the calls of one slot */
 struct group_calls {
     struct group *group;
-    struct list asking;        /* in calls.asking */
-    struct list checking;      /* in calls.checking */
+    struct list asking_link;   /* in calls.asking */
+    struct list checking_link; /* in calls.checking */
     struct list unchecked;     /* commands that wait for a prefetch, and the later commands behind them */
     struct list commands;      /* commands that this node has proposed, by log index */
     struct list reads_new;     /* reads for which no read index was requested yet */
@@ -82,8 +82,9 @@ void waiter_shorten_deadline(struct node *node, struct node_call *call, uint64_t
 void waiter_end_all(struct node *node); /* ends all open calls because the node stops */
 
 /* ---- checked.c ------------------------------------------------------------------------------- */
-/* Returns whether the command may be proposed now. If not, the call was refused, or waits for a prefetch and is then
- * restarted. */
+/* The leader calls this before it proposes a command, to keep a command that needs a damaged row out of the log.
+ * Returns true if the command may be proposed now. Otherwise checked.c has taken over the call: it has refused the
+ * call, or continues it when the check has ended. */
 bool checked_allows(struct group *group, struct node_call *call);
 void checked_release_prefetch(struct node_call *call);
 
@@ -113,7 +114,8 @@ void query_receive(struct node *node, node_id from, const struct call_request *r
 /* Sends a read to yet another member, because the node that was asked will not answer. text gives the reason. */
 void query_ask_another(struct group *group, struct node_call *call, const char *text);
 void query_tick(struct node *node);
-/* Sends a forwarded read to the slot's new leader, instead of waiting for the node that was asked. */
+/* Called when the slot's leader changes while a forwarded read waits for its response. Sends the read to the new
+ * leader, because the node that was asked may be down. */
 void query_leader_changed(struct group *group, struct node_call *call);
 
 /* ---- read.c ---------------------------------------------------------------------------------- */

@@ -23,9 +23,10 @@ static const char *unready_reason(const struct group *group)
     return replica_is_absent(group) ? READ_NO_REPLICA : READ_UNREADY;
 }
 
-/* Returns err, the result of a read, or another error if the replica may have been unreadable during the read. Also
- * reports damaged rows and disk failures to the loop. Checking after the read is enough, because an install changes
- * the replica's state before it changes the first row. */
+/* Decides after a read of the store whether its result may be used. err is the outcome of the read. Returns err if so,
+ * and otherwise the error for the client. Also reports damaged rows and disk failures to the event loop.
+ *
+ * No check is needed before the read, because an install marks the replica as unreadable before it changes any row. */
 static enum err check_read(struct node *node, uint32_t slot, enum err err, struct why *why)
 {
     if (err == ERR_DISK_FAILED)
@@ -43,7 +44,8 @@ static enum err check_read(struct node *node, uint32_t slot, enum err err, struc
     if (rejection != OK)
         return why_set(why, rejection, "%s", err_sentence(rejection));
 
-    /* ERR_UNREADY sends the client to another node. That also helps after damage, unless this is the only copy. */
+    /* ERR_UNREADY tells the client to ask another node. Return it if this replica is not readable, or if the read has
+     * met a damaged row of which another node has a copy. */
     const char *reason = unready_reason(group);
     if (err == ERR_CORRUPT && !group_has_only_copy(group))
         reason = READ_DAMAGED;
@@ -114,26 +116,28 @@ uint64_t node_history(const struct node *node)
     return atomic_load(&node->history);
 }
 
-/* Returns a copy of the query with the fields that depend on the state of this node. */
+/* Returns a copy of the query, with the inputs filled in that only the answering node can supply: whether to tolerate
+ * damaged rows, the history, and values that depend on the current time. */
 static struct msg_query complete_query(struct node *node, const struct msg_query *query, uint32_t slot)
 {
     struct msg_query completed = *query;
 
-    /* A read normally fails at a damaged row, and the client then asks another node, which may have the row intact.
-     * With lists_damaged or takes_damaged, the read returns what is readable instead. Allow that only if no other node
-     * has a copy of the slot. For a page of messages, the caller must also have asked for it. */
+    /* A read normally fails at a damaged row, so that the client asks another node. If this node has the only copy, it
+     * is better to return the rows that are intact. The flags lists_damaged and takes_damaged allow that. For a page of
+     * messages, the caller must also have set the flag itself. */
     bool has_only_copy = slot < node->groups_count && group_has_only_copy(&node->groups[slot]);
     if (query->kind == MSG_QUERY_PAGE)
         completed.page.lists_damaged &= has_only_copy;
     else if (query->kind == MSG_QUERY_CHANNEL || query->kind == MSG_QUERY_CHANNELS)
         completed.channels.takes_damaged = has_only_copy;
     else if (query->kind == MSG_QUERY_CHANGES)
-        completed.changes.history = node_history(node);
+        completed.changes.history = node_history(node); /* to reject a client's position from before a restore */
     else if (query->kind == MSG_QUERY_FEED)
         completed.feed.history = node_history(node);
     else if (query->kind == MSG_QUERY_RULES)
         completed.rules.now_ms = node_time_ms(node);
     else if (query->kind == MSG_QUERY_DELETE_JOBS)
+        /* The period in which a client may still fetch the certificate of a finished delete. */
         completed.jobs.recent = query_recent_proofs(node);
     return completed;
 }
@@ -146,12 +150,15 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
     struct msg_query completed = complete_query(node, query, slot);
     enum err err = msg_ask(node->msg, &completed, arena, ret, why);
 
-    /* node_try_ask calls this function with disk reads forbidden. The read of a row that is not in memory then fails,
-     * and the answer may list that row as damaged although it is intact. So discard the answer. */
+    /* A thread that must not block forbids disk reads before it comes here (node_try_ask). If the query has then needed
+     * a row that is not in memory, the answer is unreliable, so discard it. */
     if (store_would_have_waited()) {
         *ret = (struct msg_answer){.err = ERR_WOULD_WAIT};
         return why_set(why, ERR_WOULD_WAIT, "%s", err_sentence(ERR_WOULD_WAIT));
     }
+
+    /* The read of a page of messages can succeed although it has met damaged rows. Report them, so that the slot is
+     * checked. */
     if (err == OK && query->kind == MSG_QUERY_PAGE && ret->page.damaged_count > 0)
         damage_found(node, slot);
 

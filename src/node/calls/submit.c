@@ -43,8 +43,8 @@ static bool is_well_formed(const struct node *node, const struct node_call *call
     return has_command(call->kind) == (call->command != NULL);
 }
 
-/* Returns OK if the call may start: it is well formed, and this node is neither stopping nor rejected by the
- * cluster. Uses no state that only the loop may read. If the call is refused, frees its command. */
+/* Returns OK if the call may start: it is well formed, and this node is neither stopping nor rejected by the cluster.
+ * Otherwise frees call->command. Thread: any */
 static enum err check_call(const struct node *node, struct node_call *call, struct why *why)
 {
     if (!is_well_formed(node, call))
@@ -52,18 +52,23 @@ static enum err check_call(const struct node *node, struct node_call *call, stru
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
         return refuse(call, ERR_STOPPING, NULL, why);
 
-    /* The cluster may have rejected this node, for example because its data directory is new (ERR_NEW_DIRECTORY). The
-     * node then refuses all calls, except those that can end this state. */
+    /* A node that the cluster does not accept refuses all calls, with the two exceptions below. */
     enum err err = node_rejection(node);
+
+    /* The cluster knows this node with another data directory. An ANNOUNCE call brings a new list of members, which may
+     * admit this node again. */
     if (err == ERR_NEW_DIRECTORY && call->kind == NODE_CALL_ANNOUNCE)
-        return OK; /* the announced member table may make this node a new member */
+        return OK;
+
+    /* A restore from a backup has made a second cluster, and this node has stopped serving. The operator needs JOB
+     * calls to list and clear the alarm about that. */
     if (err == ERR_REPLACED && call->kind == NODE_CALL_JOB)
-        return OK; /* such a call lets an operator list and clear this node's alarms */
+        return OK;
     if (err != OK)
         return refuse(call, err, NULL, why);
 
-    /* is_disputed: a node of 'cluster.members' has data of another cluster, so a write here might go to the wrong
-     * one. */
+    /* The nodes in the setting 'cluster.members' have data of different clusters. A write here might go to the wrong
+     * cluster. */
     if (call->kind == NODE_CALL_COMMAND && atomic_load_explicit(&node->is_disputed, memory_order_relaxed)) {
         return refuse(call, ERR_UNREADY,
                       "writes are refused: another node has data of another "
@@ -179,8 +184,8 @@ void calls_follow_options(struct node *node, const struct node_options *before)
 static void group_calls_init(struct group_calls *calls, struct group *group)
 {
     calls->group = group;
-    list_init(&calls->asking);
-    list_init(&calls->checking);
+    list_init(&calls->asking_link);
+    list_init(&calls->checking_link);
     list_init(&calls->unchecked);
     list_init(&calls->commands);
     list_init(&calls->reads_new);
@@ -215,8 +220,8 @@ void calls_new(struct node *node, call_handler *const *table)
     list_init(&calls->asking);
     calls->forwarded_by_id = map_new();
 
-    /* Put the start counter into the high bits of the request ids, so that a late response to an earlier process of
-     * this node matches no request. */
+    /* Each forwarded call gets a request id. Put the number of times that this node has started (`boot`) into the high
+     * bits, so that a late response from before a restart matches no new request. */
     calls->last_request_id = store_identity(node->store)->boot << 32;
 }
 

@@ -79,7 +79,10 @@ static void set_outcome(struct node *node, struct node_call *call, enum err err,
 {
     const struct group *group = &node->groups[call->slot];
     call->err = err;
-    if (err != OK || call->served_by == 0) { /* otherwise the response of another node has set both fields */
+
+    /* A forwarded call that has succeeded already has these two fields from the other node's response. Every other call
+     * counts as served by this node. */
+    if (err != OK || call->served_by == 0) {
         call->served_by = node->options.id;
         call->applied_index = group->applied;
     }
@@ -104,7 +107,8 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
         text = "this node has failed and is about to stop";
     }
 
-    /* A local read needs a leader only if the replica may be out of date. So report that as the cause. */
+    /* A client that asks for a local read does not expect to need a leader. The read has looked for one only because
+     * this replica may be out of date, so report that as the error. */
     if (err == ERR_NO_LEADER && call->kind == NODE_CALL_READ && call->read.consistency == NODE_LOCAL) {
         err = ERR_TOO_STALE;
         text = "this node's replica may have missed deletes, and it reaches no leader: ask another node";
@@ -119,7 +123,8 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
     else if (err != OK && call->kind == NODE_CALL_COMMAND)
         STAT_ADD(node, proposals_refused_total, 1);
 
-    /* After an operator's call, publish the node's status at once, so that the next request sees the effects. */
+    /* Any call other than a command or a read may have changed the node's status. Update the copy of the status that
+     * other threads read, so that the client's next request sees the change. */
     if (call->kind != NODE_CALL_COMMAND && call->kind != NODE_CALL_READ)
         node->publish(node);
     notifications_call_ended(node);
@@ -140,8 +145,9 @@ void waiter_insert_sorted(struct list *list, struct node_call *call)
 /* Ends an unfinished call at its deadline, with the error that fits its stage. */
 static void end_at_deadline(struct node *node, struct node_call *call)
 {
-    /* A read has no effects, so its outcome is not unknown even if it was forwarded. If the read demands that a log
-     * index is applied (min_index), assume that the other node was still waiting for that. */
+    /* A forwarded read has no effects, so it fails with a definite error and not with ERR_OUTCOME_UNKNOWN. The cause
+     * can only be guessed. If the client has demanded that the log is applied up to min_index, the other node is
+     * probably behind. Otherwise it probably reaches no leader. */
     if (call->priv.stage == WAITER_FORWARDED && call->kind == NODE_CALL_READ) {
         enum err err = call->read.min_index != 0 ? ERR_TOO_STALE : ERR_NO_LEADER;
         waiter_finish(node, call, err, "the member that was asked did not answer before the deadline");

@@ -49,16 +49,19 @@ void sender_get_progress(const struct group *group, struct node_replica *ret);
 void receiver_boot(struct group *group, const struct marker *marker);
 /* Starts receiving an install that the Raft core has accepted from leader `from` in `term`. */
 void receiver_begin(struct group *group, const struct raft_install *install, node_id from, raft_term term);
-/* Adds the install's final batch to the disk thread's next job. Call it when the Raft core has moved its log to the
- * install's target. */
+/* Completes an install. Call it when all rows are verified, and the Raft core has made its log continue after the
+ * install's target. Adds the core's new state (`update`) to the final batch, and queues that batch for the disk
+ * thread. */
 void receiver_installed(struct group *group, const struct raft_update *update);
 /* Called when the install's final batch is written, but not yet synced. Puts the replica back into service. */
 void receiver_wrote_last(struct group *group);
 /* Called when the final batch of the install at `target` is synced. Counts and logs the success. */
 void receiver_is_durable(struct group *group, struct raft_pos target);
-/* Removes the slot's state from this node and stores `marker` in its place. on_removed is called when the removal is
- * written, or has failed. */
+/* Called when the removal of receiver_remove is written, or has failed. */
 typedef void receiver_removed(struct group *group, enum err err, const char *text);
+/* Deletes this node's replica of the slot. That works like the beginning of a full install: the disk thread removes all
+ * rows, and stores an install marker. Here `marker` is the special one that says "removed", and no rows follow. Calls
+ * on_removed afterwards. */
 void receiver_remove(struct group *group, const struct marker *marker, receiver_removed *on_removed);
 /* Drops the committed entries that are queued to be applied, and ends the calls that wait for them. Call it when the
  * replica can apply no more entries. */

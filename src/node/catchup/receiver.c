@@ -90,7 +90,8 @@ struct sink_op {
 
 static void sink_op_free(struct sink_op *op)
 {
-    /* Reads that are still running outlive the op, and must not touch it when they end. */
+    /* Background jobs may still be loading rows into the cache for this op (prefetch_for_delta). Detach them, so that
+     * they do not touch the freed op when they end. */
     LIST_EACH (item, &op->reads) {
         list_remove(item);
         CONTAINER_OF(item, struct chunk_reads, link)->op = NULL;
@@ -163,8 +164,9 @@ static enum err sink_write_rows(struct sink_op *op)
     return err;
 }
 
-/* Carries out the op on the disk thread. `batch` is the disk job's batch for SINK_BEGIN and SINK_REMOVE, and NULL
- * for the other kinds. Rows and the finish are ignored if the slot has no sink. */
+/* Carries out the op on the disk thread. SINK_BEGIN and SINK_REMOVE add their changes to `batch`; for the other kinds
+ * it is NULL. op->sink points to the slot's sink, which is NULL until an install has begun or resumed, and again after
+ * it has finished. Without a sink there is nothing to write or finish. */
 static enum err run_by_kind(struct node *node, struct sink_op *op, struct store_batch *batch)
 {
     switch (op->kind) {
@@ -229,8 +231,8 @@ static struct sink_op *queue_sink_op(struct group *group, enum sink_kind kind)
         .sink = &catchup_of(group)->sink};
     list_init(&op->reads);
 
-    /* These two kinds add their changes to the disk job's own batch, so they run in the part of the job that writes
-     * it. */
+    /* A disk job has several parts. SINK_BEGIN and SINK_REMOVE add their changes to the batch that all slots share, so
+     * they run in the part that writes it (NODE_DISK_WRITE). The other kinds do not need that batch. */
     bool uses_job_batch = kind == SINK_BEGIN || kind == SINK_REMOVE;
     disk_add_task(group->node, uses_job_batch ? NODE_DISK_WRITE : NODE_DISK_INSTALL, &op->task);
     catchup_of(group)->receiver.pending_ops++;
@@ -248,7 +250,7 @@ static uint32_t choose_credits(struct group *group)
 }
 
 /* Called when the slot stops fetching. Lets another slot become the one that gets several credits (choose_credits). */
-static void return_credits(struct group *group)
+static void release_extra_credits(struct group *group)
 {
     struct catchup *catchup = group->node->catchup;
     if (catchup->favoured == group)
@@ -291,7 +293,7 @@ static void receiver_fail(struct group *group, const char *what, const char *det
               receiver->from, mode_name(&receiver->install), receiver->install.session, LOG_QUOTED(detail));
 
     receiver->is_stopped = true;
-    return_credits(group);
+    release_extra_credits(group);
     raft_install_received(group->raft, receiver->install.session, /* ok */ false);
     group_dirty(group);
 }
@@ -326,7 +328,7 @@ static void stop_using_rows(struct group *group, enum replica_state next)
     disk_drop_applies(group);
     disk_drop_tasks(group);
     end_calls(group);
-    return_credits(group);
+    release_extra_credits(group);
     store_batch_free(receiver->final_batch);
     buf_done(&receiver->cursor);
 }
@@ -436,9 +438,9 @@ static void chunk_reads_done(struct node_background_job *job)
     free(reads);
 }
 
-/* Starts jobs on read threads that load the stored rows for a delta chunk into the cache, and holds the op back
- * until they have ended. Merging a delta reads a row for nearly every row that it writes, and the disk thread must
- * not wait for those reads. */
+/* To write a chunk of a delta, the disk thread must read the old version of nearly every row, and it must not wait for
+ * those reads. So background jobs first load the old rows into the cache, each job one share of the chunk. The op is
+ * held back from the disk thread until the last job has ended (chunk_reads_done). */
 static void prefetch_for_delta(struct sink_op *op, uint32_t rows_count)
 {
     uint32_t shares = MIN(rows_count, (uint32_t)NODE_CHUNK_SHARES);
@@ -539,7 +541,7 @@ void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, 
                  "slot=%u peer=%" PRIu64 " session=%" PRIx64 " error=%s", group->slot, from, chunk->session,
                  err_slug(chunk->stop));
         receiver->is_stopped = true;
-        return_credits(group);
+        release_extra_credits(group);
     }
 }
 
@@ -554,8 +556,8 @@ static void handle_begin_result(struct group *group, struct sink_op *op)
         return;
     }
 
-    /* Continue where the sink stands: at the first chunk, or at the stored cursor. Take the cursor's buffer from the
-     * op. */
+    /* The op reports which chunk the sink needs next: the first one for a new install, or the one at the stored cursor
+     * for a resumed install. The receiver takes ownership of op->cursor. */
     receiver->is_ready = receiver->has_marker = true;
     receiver->next_to_write = receiver->next_to_receive = op->info.next_number;
     receiver->cursor = op->cursor;
@@ -585,8 +587,9 @@ static void handle_rows_result(struct group *group, struct sink_op *op)
          * repeats it after the rows. */
         receiver->has_end = false;
 
-        /* Expect the failed chunk as the next one, unless later chunks still wait for the disk thread. No FETCH is sent
-         * here: receiver_tick sends it when it sees that the install makes no progress. */
+        /* Go back to the first chunk that is not written. If later chunks still wait for the disk thread, it is too
+         * early for that. In both cases receiver_tick notices that the install has stalled, and fetches from the failed
+         * chunk on. */
         if (receiver->pending_ops == 0)
             receiver->next_to_receive = receiver->next_to_write;
 
@@ -622,8 +625,8 @@ static void handle_finish_result(struct group *group, struct sink_op *op)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
     if (op->err != OK) {
-        /* After a failed delta, a full copy follows. After a failed full copy there is nothing better to try, so
-         * raise an alarm. */
+        /* The copied rows have failed their verification. After a delta, the leader corrects that with a full copy.
+         * After a full copy there is nothing better to try, so mark the rows as wrong, and alert the operator. */
         if (receiver->install.kind == RAFT_FULL) {
             atomic_store(&group->is_diverged, true);
             alarm_raise(group->node, NODE_ALARM_DIVERGED,
@@ -679,15 +682,17 @@ static void sink_op_done(struct disk_task *task)
 
 /* ---- the end of an install ------------------------------------------------------------------- */
 
-/* Adds to `batch` the Raft configuration (the slot's members) that came with the install, and the removal of the stored
- * configurations that it replaces. Normally it replaces all. With keeps_log, the log entries after the install's target
- * stay, and so do the configurations among them. Each configuration is stored under its log index. Also updates
- * group->config_rows, which lists these indexes in ascending order. */
+/* An install brings the Raft configuration (the slot's members) that is in effect at its target. Adds this
+ * configuration to `batch`, and removes the stored ones that it replaces. keeps_log says that the log entries after the
+ * target stay, and so the configurations after the target stay too.
+ *
+ * Each configuration is stored under its log index. group->config_rows lists these indexes in ascending order. */
 static void receiver_put_configs(struct group *group, struct store_batch *batch, bool keeps_log)
 {
     const struct raft_install *install = &catchup_of(group)->receiver.install;
 
-    /* Remove the configurations that do not stay. One at the new one's index is simply overwritten below. */
+    /* Remove the old configurations. If one has the same index as the new one, store_put_config overwrites it
+     * instead. */
     uint32_t kept_count = 0;
     for (uint32_t i = 0; i < group->config_rows_count; i++) {
         raft_index index = group->config_rows[i];
@@ -753,8 +758,8 @@ void receiver_installed(struct group *group, const struct raft_update *update)
     struct raftlog_state hard = {update->term, update->vote, update->commit};
     store_put_hard_state(final_batch, group->slot, &hard);
 
-    /* The next disk job writes the final batch first, and then its own batch (disk_batch). That one may already hold an
-     * older hard state, which would overwrite the new one. So put the new one there too. */
+    /* After the final batch, the disk thread writes the ordinary batch that all slots share (disk_batch). An older hard
+     * state of this slot may already be in there, and would overwrite the new one. So add the new one there too. */
     store_put_hard_state(disk_batch(node), group->slot, &hard);
 
     /* A full install has ended any quarantine, but a delta has not. If there is none now, remove its stored mark. Do so
@@ -764,7 +769,8 @@ void receiver_installed(struct group *group, const struct raft_update *update)
         store_put_slot_value(disk_batch(node), group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
     }
 
-    /* A full install also ends the suspicion that the replica has lost log entries. */
+    /* A slot is flagged as suspect at startup if its log may have lost entries. A full install makes up for any such
+     * loss, so clear the flag. */
     if (receiver->install.kind == RAFT_FULL)
         store_put_slot_value(final_batch, group->slot, STORE_SLOT_SUSPECT, BYTES_NONE);
 
@@ -773,7 +779,7 @@ void receiver_installed(struct group *group, const struct raft_update *update)
     group->applying = group->applied = target.index;
     receiver->has_marker = false;
     replica_enter(group, REPLICA_FINISHING);
-    return_credits(group);
+    release_extra_credits(group);
     notifications_installed(group);
 }
 
@@ -794,7 +800,8 @@ void receiver_is_durable(struct group *group, struct raft_pos target)
     STAT_ADD(node, recoveries_total, 1);
     STAT_ADD(node, full_syncs_total, is_full);
 
-    /* The rows no longer count as wrong, unless a quarantine has outlasted the install. */
+    /* is_diverged tells other threads that the rows are wrong. A full install has ended any quarantine, so the flag is
+     * cleared. After a delta, a quarantined replica keeps it. */
     atomic_store(&group->is_diverged, group_is_quarantined(group));
 
     log_info("node", "catch-up done: this replica equals the leader",
@@ -821,7 +828,7 @@ void receiver_tick(struct node *node)
 
         if (raft_current_term(group->raft) != receiver->term) {
             receiver->is_stopped = true; /* the sender is no longer the leader */
-            return_credits(group);
+            release_extra_credits(group);
             continue;
         }
 

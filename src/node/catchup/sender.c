@@ -172,7 +172,8 @@ static void send_end(struct session *session)
 
 /* ---- the end of a session -------------------------------------------------------------------- */
 
-/* Ends a session that has failed. If it was offered, the peer and the Raft core are told. */
+/* Ends a session that has failed, and tells the peer and the Raft core. A session that is still taking its snapshot
+ * (SESSION_OPENING) ends silently, because neither knows of it yet. */
 static void session_fail(struct session *session, enum err err, const char *text)
 {
     assert(session->state != SESSION_ENDED);
@@ -379,7 +380,8 @@ static bool session_offer(struct session *session)
     session->install.target =
         (struct raft_pos){.term = session->info.applied_term, .index = session->info.applied_index};
 
-    /* An offer needs a target, so at least one entry must be applied, and the Raft configuration at that target. */
+    /* The offer names the last applied entry, and the slot's members at that entry. So it cannot be made if nothing is
+     * applied yet, or if the members cannot be read. */
     struct why why = {0};
     if (session->info.applied_index == 0 || load_target_config(session, &why) != OK) {
         log_error("node", "cannot offer a catch-up", "slot=%u detail=%s", group->slot, LOG_QUOTED(why.text));
@@ -443,8 +445,8 @@ static void open_done(struct node_background_job *job)
     node->catchup->on_offer(group, session->peer);
     session->heard_ms = node->now_ms;
 
-    /* Record the reason for an ordered install. If sender_order has not asked for it, the core has, as it does after
-     * a failed delta. */
+    /* For the log and the metrics, record who has demanded a full install. sender_order leaves the peer and its reason
+     * in `catchup`. If it has not named this peer, the demand comes from the core, as happens after a failed delta. */
     if (session->is_ordered) {
         const struct slot_catchup *catchup = catchup_of(group);
         bool is_by_sender_order = catchup->ordered_peer == session->peer;
@@ -533,7 +535,8 @@ void sender_need(struct group *group, const struct raft_need *need)
     if (!may_send(group) || node->is_ending)
         return;
 
-    /* Dropping the request is harmless, because the core repeats it later. */
+    /* Ignore the need if the peer already has a session, or seems to be down. The core reports it again if it
+     * persists. */
     bool has_session = session_find(node, group->slot, need->peer) != NULL;
     if (has_session || peer_is_silent(group, need->peer))
         return;
@@ -610,6 +613,7 @@ static void chunk_done(struct node_background_job *job)
     assert(session->is_job_running);
     session->is_job_running = false;
 
+    /* The session was closed while the job ran, and could not be freed then. */
     if (session->state == SESSION_ENDED) {
         session_free(session);
         return;
@@ -619,7 +623,8 @@ static void chunk_done(struct node_background_job *job)
         return;
     }
 
-    /* The peer has asked for another chunk meanwhile. Drop this chunk, and also an error in reading it. */
+    /* While the job ran, the peer has asked to continue at another position. So the result of the job is not needed,
+     * whether it is a chunk or an error. */
     if (session->must_rewind) {
         start_next_chunk(session);
         return;
@@ -669,9 +674,9 @@ static void start_next_chunk(struct session *session)
 
     if (session->has_read_all || node->is_ending)
         return;
-    bool has_credit = session->next_chunk < session->chunk_limit;
+    bool is_allowed_by_peer = session->next_chunk < session->chunk_limit;
     bool is_within_rate = node->catchup->tokens > 0;
-    if (!has_credit || !is_within_rate)
+    if (!is_allowed_by_peer || !is_within_rate)
         return;
 
     session->job.run = chunk_run;
@@ -688,8 +693,8 @@ static bool link_is_sending(const struct session *session)
     return world->is_sending(world->arg, session->peer);
 }
 
-/* Handles a FETCH: lets the session send up to fetch->credits chunks from fetch->number on. Restarts at the peer's
- * cursor if the peer asks for a chunk again, or for one that this session has not reached. */
+/* Handles a FETCH, with which the peer asks for up to fetch->credits chunks, beginning with the chunk fetch->number.
+ * Normally the session just reads on. If a chunk was lost, it goes back to the peer's position. */
 static void session_fetch(struct session *session, const struct chunk_fetch *fetch)
 {
     /* Normally each FETCH has a higher number than the one before: after writing chunk 4, the peer asks for 5. If it
@@ -714,10 +719,10 @@ static void session_fetch(struct session *session, const struct chunk_fetch *fet
         return;
     }
 
-    /* Normally the session is ahead of the peer and just continues: the peer asks for chunk 5 while 5 and 6 are under
-     * way, and the session reads 7. It jumps to the peer's position in three cases: a chunk was lost (is_repeat), the
-     * peer asks for a chunk that the session has not reached (is_ahead), or the session has sent nothing yet and the
-     * peer's cursor shows that it already has some rows (starts_at_cursor). */
+    /* Normally the requested chunk is already under way, and the session just reads on. After a lost chunk (is_repeat),
+     * it must go back to the peer's cursor. The same "rewind" moves it forward if the peer is further than the session:
+     * the peer asks for a later chunk (is_ahead), or already has a cursor while the session is at its first chunk
+     * (starts_at_cursor). */
     bool is_ahead = fetch->number > session->next_chunk;
     bool starts_at_cursor = session->next_chunk == 0 && fetch->cursor.len != 0;
     if (is_repeat || is_ahead || starts_at_cursor) {

@@ -92,8 +92,8 @@ static bool limit_rate(uint64_t bytes, void *arg)
     pace_add(node, &check->pace, bytes - check->counted_bytes, rate_of_checks(node));
     check->counted_bytes = bytes;
 
-    /* pace_wait sleeps briefly, and returns false once the check is within its rate. Do not sleep while a purge waits
-     * for the check's snapshot to be closed, because a check at that rate can take an hour. */
+    /* Sleep in short steps until the check is within its rate; pace_wait then returns false. But read at full speed
+     * while a purge waits: the check's snapshot blocks the purge, and a slowed check can take an hour. */
     while (!atomic_load(&check->must_end) && !atomic_load(&node->purge_waits) && pace_wait(node, &check->pace))
         continue;
 
@@ -116,7 +116,8 @@ static void read_rows_run(struct node_background_job *job)
     check->counted_bytes = 0;
     check->pace = (struct pace){0};
 
-    /* Empty the cache, so that the rows come from the disk. That slows down all other reads, so it is done rarely. */
+    /* Empty the cache, so that the rows come from the disk. That slows down all other reads, so do it at most once in
+     * NODE_CHECK_UNCACHED_MS. */
     uint64_t since_cleared_us = check->began_us - checks->cache_cleared_us;
     if (checks->cache_cleared_us == 0 || since_cleared_us >= NODE_CHECK_UNCACHED_MS * 1000ull) {
         checks->cache_cleared_us = check->began_us;
@@ -192,7 +193,8 @@ static void read_rows_done(struct node_background_job *job)
         return;
     }
 
-    /* A damaged row (ERR_CORRUPT) is a result too. Any other error leaves the replica unchecked. */
+    /* The check has a result if it has read all rows, or has met a damaged one (ERR_CORRUPT). Any other error says
+     * nothing about the rows. `fault` describes what is wrong, and is NULL if the rows are intact. */
     const char *fault = find_fault(check);
     bool has_result = check->err == OK || check->err == ERR_CORRUPT;
     if (has_result) {
@@ -208,9 +210,8 @@ static void read_rows_done(struct node_background_job *job)
                   check->index, LOG_QUOTED(fault));
     }
 
-    /* A digest that is computed from damaged rows is useless. But the stored digest, which each applied entry has
-     * updated, still says what the rows should be. So a damaged replica answers with that one, and thereby helps the
-     * leader to find a majority for the right digest. */
+    /* Answer the calls that ask about this snapshot. A damaged replica reports its stored digest instead of the
+     * computed one. The stored digest still says what the rows should be, so it helps the leader to find a majority. */
     LIST_EACH (item, &check->calls) {
         struct node_call *call = WAITER_OF(item);
         if (call->check.index != check->index)
@@ -241,8 +242,8 @@ void check_snapshot(struct group *group, raft_index index, raft_term term, struc
     assert(snapshot != NULL && index <= group->applied);
     struct replica_check *check = check_of(group);
 
-    /* Only one snapshot can be read at a time. If an earlier one still is, drop the new one. check_slot_each_second
-     * then answers its call with "busy". */
+    /* Only one snapshot can be read at a time. If an earlier check is still reading, drop the new snapshot.
+     * check_slot_each_second then answers the leader's request for the new digest with "busy". */
     if (check->is_running) {
         store_snapshot_free(group->node->store, snapshot);
         return;
@@ -266,8 +267,8 @@ static const char *why_unchecked(struct group *group)
     return status.amnesia ? "amnesia" : NULL;
 }
 
-/* Handles the leader's request for this replica's digest. The request can arrive before or after the snapshot is
- * taken, so the call waits in a list. */
+/* Handles the leader's request for this replica's digest. The rows are read once both this request and the snapshot
+ * (check_snapshot) are there; either can come first. The call waits in check->calls until read_rows_done answers it. */
 static void check_replica(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
@@ -314,8 +315,9 @@ void check_slot_each_second(struct group *group)
         if (has_snapshot)
             continue;
 
-        /* The snapshot is taken when the CHECK command is applied. If that has happened, the snapshot is gone: it was
-         * dropped because another check is running, or else presumably lost in a restart. */
+        /* This replica takes the snapshot when it applies the CHECK command. If it has applied the command and has no
+         * snapshot, none will come. Either it was busy with another check, or it has presumably restarted since. If it
+         * has not applied the command yet, it is behind the leader, and the call waits for a while. */
         bool has_missed_snapshot = group->applied >= call->check.index;
         const char *reason = why_unchecked(group);
         if (reason != NULL)
@@ -427,21 +429,23 @@ static void set_result(struct node_admin_item *item, enum node_checked checked, 
 
 /* Compares the members' answers, and sets *ret_right to the right digest. Returns false if there is none.
  *
- * A member's NODE_CHECKED_OK only says that its rows match its own digest, so this corrects such results in `admin`. A
- * member with another digest than the right one becomes diverged. Without a right digest, none stays ok: all become
- * diverged if their digests differ, and unchecked if they agree but are too few. */
+ * A member that answers NODE_CHECKED_OK has only compared its rows with its own digest. It stays ok in `admin` only if
+ * that is the right digest. */
 static bool judge_answers(const struct group *group, struct node_admin *admin, struct hash128 *ret_right)
 {
     bool has_right_digest = find_right_digest(group, admin, ret_right);
-    bool was_split = is_split(admin);
+    bool do_digests_differ = is_split(admin);
     for (uint32_t i = 0; i < admin->items_count; i++) {
         struct node_admin_item *item = &admin->items[i];
         if (item->checked != NODE_CHECKED_OK)
             continue;
+
+        /* Without a right digest, either the members contradict each other (diverged), or they agree but are too few
+         * for a majority (unchecked). */
         if (has_right_digest && !hash128_is_equal(item->digest, *ret_right))
             set_result(item, NODE_DIVERGED, "digest differs from a majority's");
         else if (!has_right_digest)
-            set_result(item, was_split ? NODE_DIVERGED : NODE_UNCHECKED, "no_majority");
+            set_result(item, do_digests_differ ? NODE_DIVERGED : NODE_UNCHECKED, "no_majority");
     }
     return has_right_digest;
 }
