@@ -164,9 +164,9 @@ void recent_forget(struct recent *recent, uint32_t slot, uint64_t index, struct 
     struct change_ring *ring = lock_ring(recent, slot);
     add_change(recent, ring, (struct recent_change){.index = index, .channel = channel});
 
-    /* Remove the name from all changes of the channel. They are in one hash chain, newest first, which begins with the
-     * change that was just added. A link is the number of a change plus 1, so ring->end links to that one. A link of
-     * ring->first or less ends the chain: it is 0, or its change has left the ring. */
+    /* All changes of the channel are in one hash chain. Walk it from the change just added to ever older ones. The ring
+     * holds the changes with the numbers first to end - 1, and a link is such a number plus 1. So the walk stops at the
+     * link 0 (none), or at a link to a change that has left the ring. */
     for (uint64_t link = ring->end; link > ring->first;) {
         struct recent_change *change = change_at(recent, ring, link - 1);
         if (change->hash == hash && channel_is_equal(change->channel, channel))

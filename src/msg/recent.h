@@ -22,7 +22,8 @@ struct recent_change {
     uint16_t count;    /* of messages; 0: a delete, or the channel was forgotten */
 };
 
-/* capacity: the number of changes to keep, in all slots together; 0: 131,072 */
+/* Creates an empty ring for each slot. `capacity` is the number of changes to keep in all slots together; 0 selects the
+ * default, 131,072. */
 struct recent *recent_new(uint32_t slot_count, uint32_t capacity);
 void recent_free(struct recent *recent);
 
@@ -31,15 +32,16 @@ void recent_begin(struct recent *recent, uint32_t slot, uint64_t applied_index);
 /* Records a new message. Its slot and log index are part of message_id. */
 void recent_add_message(struct recent *recent, uint64_t message_id, struct channel channel, uint64_t seq);
 void recent_add_delete(struct recent *recent, uint32_t slot, uint64_t index, struct channel channel);
-/* Like recent_add_delete, but also erases the channel's name from all recorded changes. */
+/* Records that the entry at the log index `index` has forgotten the channel. Erases the channel's name from all its
+ * recorded changes, including this new one. The changes keep the channel's hash. */
 void recent_forget(struct recent *recent, uint32_t slot, uint64_t index, struct channel channel);
 /* Records that all changes of the entries up to `index` were added. Call it after each entry. */
 void recent_end_entry(struct recent *recent, uint32_t slot, uint64_t index);
 
 /* Runs with a lock held; `change` is valid only during the call. Returns whether to continue. */
 typedef bool recent_visitor(void *arg, const struct recent_change *change);
-/* Visits the changes of the entries in (after_index, through_index], in log order. Returns false if some are not
- * recorded. */
+/* Calls `visit` for each change of the entries in (after_index, through_index], in log order, until `visit` returns
+ * false. If the ring does not cover that whole range, visits nothing and returns false. */
 bool recent_visit(struct recent *recent, uint32_t slot, uint64_t after_index, uint64_t through_index,
                   recent_visitor *visit, void *arg);
 

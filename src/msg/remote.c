@@ -19,6 +19,7 @@ enum { TEXT_MAX_BYTES = 256 }; /* of the error text in an answer */
 
 /* ---- queries --------------------------------------------------------------------------------- */
 
+/* A query for one page of a channel's messages. */
 static void page_query_fields(struct codec *codec, struct msg_page_query *query)
 {
     codec_channel(codec, &query->channel, /* may_be_none */ false);
@@ -31,6 +32,7 @@ static void page_query_fields(struct codec *codec, struct msg_page_query *query)
     codec_u64(codec, &query->max_bytes, MSG_PAGE_MAX_BYTES);
 }
 
+/* A query for one page of the list of a slot's channels. */
 static void channels_query_fields(struct codec *codec, struct msg_channels_query *query)
 {
     /* The type -1 means all types, so the type is sent plus 1. */
@@ -45,9 +47,10 @@ static void channels_query_fields(struct codec *codec, struct msg_channels_query
     codec_u32(codec, &query->limit, MSG_LIST_MAX);
 }
 
+/* A query for the records of past deletes in a slot. */
 static void deletes_query_fields(struct codec *codec, struct msg_deletes_query *query)
 {
-    /* A NULL channel is sent as a channel with an empty id. */
+    /* query->channel is NULL to ask for all channels. That is sent as a channel with an empty id. */
     struct channel channel = query->channel == NULL ? (struct channel){0} : *query->channel;
     codec_channel(codec, &channel, /* may_be_none */ true);
     if (codec_is_reading(codec) && channel.id.len > 0) {
@@ -93,6 +96,7 @@ static void client_msg_no_field(struct codec *codec, struct bytes *name)
     codec_block(codec, name, MESSAGE_CLIENT_MSG_NO_MAX_BYTES);
 }
 
+/* A search for the messages of a slot that match a filter, the *selection*, such as all messages of one sender. */
 static void selection_query_fields(struct codec *codec, struct msg_selection_query *query)
 {
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
@@ -130,6 +134,7 @@ static void consumer_progress_fields(struct codec *codec, struct consumer_progre
     CODEC_NUMBERS(codec, &progress->confirmed, &progress->id);
 }
 
+/* A query for what has changed in some channels. Each of `readers` names a channel, and how far the client has read. */
 static void changes_query_fields(struct codec *codec, struct msg_changes_query *query)
 {
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
@@ -151,6 +156,7 @@ static void feed_progress_fields(struct codec *codec, struct feed_progress *prog
     codec_channel(codec, &progress->at, /* may_be_none */ true);
 }
 
+/* A query for the next events of a slot's change feed: the stream of its new messages, edits and deletes. */
 static void feed_query_fields(struct codec *codec, struct feed_query *query)
 {
     /* The type -1 means all types, so the type is sent plus 1. */
@@ -205,7 +211,7 @@ static bool query_fields(struct codec *codec, struct msg_query *query)
     case MSG_QUERY_PREVIEW:
         preview_query_fields(codec, &query->preview);
         return true;
-    case MSG_QUERY_CONSUMERS:
+    case MSG_QUERY_CONSUMERS: /* has no parameters */
         return true;
     case MSG_QUERY_LAGS:
         codec_u32(codec, &query->slot, SLOTS_MAX - 1);
@@ -363,10 +369,12 @@ static void delete_result_fields(struct codec *codec, struct msg_delete_result *
                   &result->demand.before_ms);
 }
 
+/* One channel in the answer to a search for messages (selection_query_fields). It always has the number of matching
+ * messages. Depending on the query, it also has the messages themselves, or the ranges of their sequence numbers. */
 static void selected_channel_fields(struct codec *codec, struct msg_selected_channel *channel)
 {
-    /* `messages` is NULL if the query did not ask for them. `count` is set even then, so the array has a length of
-     * its own. */
+    /* The array is sent with all `count` messages, or empty if `messages` is NULL. When reading, CODEC_ARRAY overwrites
+     * messages_count with the length that was sent. */
     uint32_t messages_count = channel->messages == NULL ? 0 : (uint32_t)channel->count;
     codec_channel(codec, &channel->channel, /* may_be_none */ false);
     CODEC_NUMBERS(codec, &channel->count, &channel->bytes);
@@ -391,6 +399,7 @@ static void selected_fields(struct codec *codec, struct msg_selected *selected)
     CODEC_NUMBERS(codec, &selected->next_seq, &selected->applied_index, &selected->held_empty_channels);
 }
 
+/* The status of a delete job, which deletes all messages of a slot that match a filter (`selection`). */
 static void delete_job_fields(struct codec *codec, struct msg_delete_job *job)
 {
     codec_u32(codec, &job->slot, SLOTS_MAX - 1);
@@ -439,7 +448,8 @@ static void change_fields(struct codec *codec, struct msg_change *change)
     codec_bool(codec, &change->unread_is_lower_bound);
     msg_position_fields(codec, &change->start);
     msg_position_fields(codec, &change->next);
-    /* A history of 0 is the position of a client that has read nothing. No successful answer has it. */
+    /* A position with `history` 0 is blank: a client sends it when it has read nothing yet. A successful answer must
+     * have filled in both of its positions. */
     codec_check(codec, change->err != OK || (change->start.history != 0 && change->next.history != 0));
 }
 
@@ -449,8 +459,10 @@ static void changes_fields(struct codec *codec, struct msg_changes *changes)
     CODEC_NUMBERS(codec, &changes->bytes, &changes->applied_index);
 }
 
-/* One event of the change feed. It has either a message or ranges. FEED_FORGET has no channel, because it reports
- * channels that were removed together with their names. */
+/* One event of the change feed, the stream of a slot's changes. Its content depends on its kind:
+ * - FEED_MESSAGE, FEED_EDIT: a channel, and the new or edited message.
+ * - FEED_DELETE: a channel, and the ranges of the deleted messages.
+ * - FEED_FORGET: ranges of the numbers of removed channels. Their names are erased, so `channel` is empty. */
 static void event_fields(struct codec *codec, struct feed_event *event)
 {
     codec_u8(codec, &event->kind, FEED_FORGET);
@@ -516,7 +528,7 @@ static void answer_fields(struct codec *codec, uint8_t kind, struct msg_answer *
         return;
     case MSG_QUERY_CHANGES:
         changes_fields(codec, &answer->changes);
-        /* The query names at least one channel, so a successful answer cannot be empty. */
+        /* A successful answer has an item for each channel of the query, which names at least one. */
         codec_check(codec, answer->err != OK || answer->changes.count > 0);
         return;
     case MSG_QUERY_SELECTED:
@@ -582,6 +594,7 @@ static void append_result_fields(struct codec *codec, struct msg_append_result *
                   &result->last_seq, &result->delete_version);
 }
 
+/* The result of a command. The first fields are sent for every kind of command, even if the kind does not use them. */
 static void result_fields(struct codec *codec, struct msg_result *result)
 {
     codec_u8(codec, &result->kind, UINT8_MAX);
@@ -616,7 +629,10 @@ struct msg_result *msg_decode_result(struct bytes bytes)
     struct msg_result *ret = msg_result_new(/* kind */ 0); /* result_fields sets the kind */
     struct codec codec = codec_reader(bytes, &ret->arena);
     result_fields(&codec, ret);
-    ret->deleted.hold = arena_copy(&ret->arena, ret->deleted.hold); /* the result outlives `bytes` */
+
+    /* The result must outlive `bytes`, but its one string still points into them: the name of the legal hold that has
+     * prevented a delete. */
+    ret->deleted.hold = arena_copy(&ret->arena, ret->deleted.hold);
 
     if (codec_is_done(&codec))
         return ret;

@@ -171,7 +171,8 @@ static void deliver_result(void *arg)
             on_done(&lookup->found, NULL, lookup->arg);
         else
             on_done(NULL, &lookup->why, lookup->arg);
-        lookup_unref(lookup); /* the starter's reference, which net_address_cancel releases otherwise */
+        /* Release the reference of the code that started the lookup. A cancelled lookup has lost it already. */
+        lookup_unref(lookup);
     }
     lookup_unref(lookup); /* the thread's reference */
 }
@@ -194,7 +195,7 @@ static void *lookup_thread(void *arg)
         lookup->found = found;
     bool is_wanted = lookup->loop != NULL;
     if (is_wanted)
-        net_post(lookup->loop, deliver_result, lookup); /* passes the reference of the thread */
+        net_post(lookup->loop, deliver_result, lookup); /* deliver_result releases this thread's reference */
     mutex_unlock(&lookup->lock);
 
     if (!is_wanted)
@@ -210,7 +211,8 @@ struct net_lookup *net_address_resolve(struct net_loop *loop, const char *text, 
     if (*ret_err == OK)
         return NULL;
 
-    /* A malformed address cannot be resolved either. look_up has set the error for it. */
+    /* look_up has failed either because the host is a name, or because the text is malformed. In the second case,
+     * return with the error that look_up has set. */
     char copy[NET_ADDRESS_MAX_BYTES];
     char *host, *port;
     bool has_host = split_host_port(text, copy, &host, &port, NULL) == OK && host[0] != '\0';

@@ -41,9 +41,12 @@ bool net_address_of_caller(const char *remote, const char *configured, struct ne
 struct net_lookup;
 typedef void net_on_addresses(const struct net_addresses *found, const struct why *why, void *arg);
 
-/* Resolves host:port. A numeric host needs no lookup: returns NULL and sets *ret and *ret_err. For a host name,
- * returns a lookup that runs in its own thread and ends with one call of on_done in the loop's thread, either
- * on_done(found, NULL, arg) or on_done(NULL, why, arg). Thread: loop */
+/* Resolves `text`, which is host:port, without blocking. There are two outcomes:
+ * - It returns NULL if the result is known at once: the host is numeric, or there is an error. *ret_err tells which,
+ *   and *ret has the addresses if that is OK. on_done is not called.
+ * - It returns a running lookup for a host name; ignore *ret and *ret_err then. Later the loop's thread calls
+ *   on_done(found, NULL, arg), or on_done(NULL, why, arg) after a failure.
+ * Thread: loop */
 struct net_lookup *net_address_resolve(struct net_loop *loop, const char *text, net_on_addresses *on_done, void *arg,
                                        struct net_addresses *ret, enum err *ret_err, struct why *why);
 /* Ends a lookup without a call of on_done. lookup may be NULL. Thread: loop */

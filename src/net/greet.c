@@ -64,8 +64,9 @@ enum err net_count_refusal(struct net *net, enum net_refusal refusal, enum err e
     return err;
 }
 
-/* Returns the peer with this name, or NULL. While a member is being replaced, two peers may have the name. The one with
- * this incarnation (0: unknown) is then chosen, or else the one that is not leaving the cluster. */
+/* Returns the peer with this name, or NULL. While a member is being replaced, the old and the new node may have the
+ * same name. `incarnation`, the id of a data directory, then tells them apart. If it is 0 or matches neither, the peer
+ * that stays in the cluster is returned. */
 static struct net_peer *find_peer_by_name(const struct net *net, const char *name, uint64_t incarnation)
 {
     struct net_peer *ret = NULL;
@@ -141,7 +142,8 @@ static enum err check_compatible(struct net *net, const struct hello *hello, con
         return net_count_refusal(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
     }
 
-    /* The nonce is random for each start, so it tells this process from another one with the same name. */
+    /* A sender with this node's own name is always refused. Each process has its own random nonce, which tells whether
+     * this node has reached itself. */
     if (strcmp(sender, self) == 0) {
         bool is_own_process = memcmp(hello->nonce, net->nonce, sizeof(net->nonce)) == 0;
         (void)why_set(why, ERR_WRONG_IDENTITY,
@@ -155,15 +157,17 @@ static enum err check_compatible(struct net *net, const struct hello *hello, con
     bool is_blank = cluster_identity_is_none(&net->identity);
     bool is_peer_blank = cluster_identity_is_none(&hello->identity);
     if (expected != NULL && strcmp(sender, expected->name) != 0) {
-        explain_address_conflict(net, sender, expected->name, expected->id, hello->peer_address,
-                                 is_peer_blank && !is_blank, why);
+        bool may_be_replacement = is_peer_blank && !is_blank; /* an empty node answers in place of a member */
+        explain_address_conflict(net, sender, expected->name, expected->id, hello->peer_address, may_be_replacement,
+                                 why);
         return net_count_refusal(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
     }
 
     /* Likewise, if the sender names the node that it wanted to reach, that must be this node. */
     if (hello->to_name[0] != 0 && strcmp(hello->to_name, self) != 0) {
+        bool may_be_replacement = is_blank && !is_peer_blank;
         explain_address_conflict(net, self, hello->to_name, hello->to, bytes_of_string(net->peer_address),
-                                 is_blank && !is_peer_blank, why);
+                                 may_be_replacement, why);
         return net_count_refusal(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
     }
 
@@ -192,7 +196,10 @@ static enum err check_cluster_identity(struct net *net, const struct hello *hell
     if (cluster_identity_is_none(own) || cluster_identity_is_none(theirs) || cluster_identity_is_same(own, theirs))
         return OK;
 
-    if (cluster_identity_is_relative(own, theirs)) { /* a handshake cannot tell which is right, so give no advice */
+    /* A restore from a backup gives a cluster a new identity. So the two nodes may once have been in the same cluster.
+     * The text then names first the node that was restored last. Unlike the text below, it does not advise moving a
+     * directory aside, because either node may have the better data. */
+    if (cluster_identity_is_relative(own, theirs)) {
         bool is_later = cluster_identity_is_later(theirs, own);
         (void)why_set(why, ERR_WRONG_IDENTITY, "a restore has put node %s into another cluster than node %s",
                       is_later ? hello->name : net->name, is_later ? net->name : hello->name);
@@ -233,6 +240,7 @@ static enum err check_data_directory(struct net *net, const struct net_peer *pee
                                      struct why *why)
 {
     const char *sender = hello->name;
+    /* What the peer has reported in its last accepted HELLO. COUNT_OF is an atomic load. */
     uint64_t seen_incarnation = COUNT_OF(peer->incarnation), seen_boot = COUNT_OF(peer->boot);
 
     /* The directory has another random id, so it was emptied or exchanged. seen_incarnation is 0 if this node knows no
@@ -242,7 +250,8 @@ static enum err check_data_directory(struct net *net, const struct net_peer *pee
                       "node %s has a new data directory (%016" PRIx64 ", was %016" PRIx64 "): " DIRECTORY_ADVICE,
                       sender, hello->incarnation, seen_incarnation);
 
-        /* A member has come back with an empty directory. Tell the owner, which may put its own advice into `why`. */
+        /* If the sender is in the member table (!is_newer) and now has no cluster, its directory was emptied. Report
+         * that to the owner, which may replace the advice in `why`. The sender is refused in any case. */
         if (cluster_identity_is_none(&hello->identity) && !peer->is_newer && net->events.on_blank != NULL)
             net->events.on_blank(peer->id, why, net->events.arg);
         return net_count_refusal(net, NET_REFUSAL_INCARNATION, ERR_NEW_DIRECTORY);
@@ -284,8 +293,9 @@ static bool is_known_start(const struct net_peer *peer, const struct hello *hell
            peer->has_nonce && memcmp(peer->nonce, hello->nonce, sizeof(peer->nonce)) == 0;
 }
 
-/* Has the owner store the peer's incarnation, start counter and nonce (on_peer_learn), if they are new. Nothing is
- * stored about a peer that is not in the member table. */
+/* Saves the peer's incarnation, start counter and nonce on disk, through the callback on_peer_learn.
+ * check_data_directory compares later HELLOs with them, so the handshake is refused if they cannot be saved. Does
+ * nothing if they are saved already, or if the peer is not in the member table (is_newer). */
 static enum err store_peer_identity(struct net *net, const struct net_peer *peer, const struct hello *hello,
                                     struct why *why)
 {
@@ -346,7 +356,9 @@ static enum err check_ids(struct net *net, const struct hello *hello, const stru
         return net_count_refusal(net, NET_REFUSAL_REMOVED, ERR_REMOVED);
     }
 
-    /* If this node knows the sender's id, as its own or as a peer's, the name must match. An unknown id passes. */
+    /* A node takes its id from its data directory, and its name from its configuration. So if the sender's id belongs
+     * to another name, the sender was started on another node's directory. If this node does not know the id,
+     * name_of_id stays the sender's name, and the check passes. */
     const char *name_of_id = hello->name;
     if (hello->node == net->self)
         name_of_id = net->name;
@@ -357,21 +369,23 @@ static enum err check_ids(struct net *net, const struct hello *hello, const stru
         return net_count_refusal(net, NET_REFUSAL_WRONG_NODE, ERR_WRONG_IDENTITY);
     }
 
-    /* The sender must also know this node by the right id, unless it names no receiver. */
+    /* hello->to is the id that the sender believes this node to have. It is 0 if the sender only asks who is here. */
     if (hello->to != 0 && hello->to != net->self)
         return refuse_id(net, net->name, net->self, hello->to, why);
     return OK;
 }
 
-/* Decides on a sender that this node's member table lacks. A node of this cluster may know a newer table, so it is
- * added as a newer peer and returned in *ret_peer. Any other node is refused. */
+/* Handles a HELLO whose sender is not in this node's table of cluster members. The table may be outdated: the sender
+ * may have joined while this node was down. So a sender that belongs to this cluster is admitted, and can then deliver
+ * the current table. *ret_peer is set to its new peer. All other senders are refused. */
 static enum err admit_non_member(struct net *net, const struct hello *hello, struct net_peer **ret_peer,
                                  struct why *why)
 {
     bool is_blank = cluster_identity_is_none(&net->identity);
     bool is_peer_blank = cluster_identity_is_none(&hello->identity);
 
-    /* A blank node at the address of a member is probably meant to replace it, so the refusal says how. */
+    /* If a sender without a cluster has the address of a member, the operator probably wants to replace that member.
+     * Refuse it with a text that names the command for this. */
     const struct net_peer *replaced = find_peer_by_address(net, hello->peer_address);
     if (is_peer_blank && !is_blank && replaced != NULL) {
         explain_address_conflict(net, hello->name, replaced->name, replaced->id, hello->peer_address,
@@ -379,7 +393,8 @@ static enum err admit_non_member(struct net *net, const struct hello *hello, str
         return net_count_refusal(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
     }
 
-    /* The caller has refused the nodes of other clusters. */
+    /* If both nodes have a cluster, it is the same one: check_cluster_identity has run before. net_add_newer_peer can
+     * still return NULL, for example if too many such senders are connected. */
     bool is_of_this_cluster = !is_blank && !is_peer_blank;
     *ret_peer = NULL;
     if (is_of_this_cluster)
@@ -411,8 +426,8 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
 {
     struct net *net = link->net;
 
-    /* A node is blank while it belongs to no cluster. Its ids are provisional, so the sender is then found by its
-     * name. */
+    /* Find the sender among the known peers, normally by its id. But a blank node (one without a cluster) does not know
+     * the real ids yet. So if either side is blank, go by the name. */
     bool is_blank = cluster_identity_is_none(&net->identity);
     bool is_peer_blank = cluster_identity_is_none(&hello->identity);
     bool has_ids = !is_blank && !is_peer_blank;
@@ -424,7 +439,9 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
     if (err != OK)
         return err;
 
-    /* The owner learns of a node that has connected to this one even if the handshake is then refused. */
+    /* Check the protocol version and the configuration. For an incoming connection, report_caller then tells the owner
+     * of this module which cluster has called, so that a blank node does not found a second one. Some callers matter
+     * even though they are incompatible, so the error is returned only afterwards. */
     err = check_compatible(net, hello, expected, why);
     if (expected == NULL)
         report_caller(net, hello, /* is_compatible */ err == OK);
@@ -452,7 +469,8 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
         peer = *ret_peer;
     }
 
-    /* A node without a cluster does not vote or store entries yet, so it need not check the peer's data directory. */
+    /* Last, make sure that the sender has not lost data since this node saw it, and remember its current start for the
+     * next handshake. This protects votes and log entries. A blank node has no part in either, so it skips this. */
     if (is_blank)
         return OK;
     err = check_data_directory(net, peer, hello, why);

@@ -91,7 +91,7 @@ struct net_peer {
         dropped, waiting_bytes, connects, garbage;
 };
 
-/* Creates a peer that is not connected yet (see net_peer_start). is_newer: see struct net_peer. */
+/* Creates a peer that is not connected yet (see net_peer_start). is_newer: the member table lacks it. */
 struct net_peer *net_peer_new(struct net *net, const struct net_member *member, bool is_newer);
 /* Closes the peer's links without callbacks, and frees the peer. */
 void net_peer_free(struct net_peer *peer);
@@ -105,7 +105,8 @@ void net_peer_reset(struct net_peer *peer);
  * lane. */
 void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, const struct hello *hello,
                               uint16_t version);
-/* Detaches an accepted link that has closed from the peer. */
+/* Called when a link that the peer made to this node has closed. Removes it from peer->in and logs the loss. If it was
+ * the MAIN link, the peer is now down. */
 void net_peer_detach_incoming(struct net_peer *peer, struct net_link *link, enum net_close cause,
                               const struct why *why);
 /* Passes a frame from an accepted, open link to on_packet or on_frame (struct net_events). After an error the link
@@ -181,10 +182,9 @@ struct net {
 };
 
 struct net_peer *net_find_peer(const struct net *net, node_id id);
-/* Adds the sender of the HELLO as a newer peer: it belongs to this cluster but is missing from this node's member
- * table. The table may be outdated, and the new peer can then deliver the current one. The peer is dropped when its
- * connection has closed, or the members change. Returns NULL if there are too many such peers, if its address is too
- * long, or if its name belongs to a removed member and to no current one. */
+/* Adds a peer for the sender of a HELLO that belongs to this cluster, but is missing from this node's member table. The
+ * table may be outdated, and this "newer peer" can then deliver the current one. Returns NULL if there are too many
+ * peers, if the sender's address is too long, or if the sender has the name of a removed member. */
 struct net_peer *net_add_newer_peer(struct net *net, const struct hello *hello);
 /* Whether the node was removed from the cluster. */
 bool net_is_removed(const struct net *net, node_id id);

@@ -93,8 +93,8 @@ void net_link_close(struct net_link *link, enum net_close cause, const struct wh
     if (link->is_closed)
         return;
 
-    /* on_closed still uses the link, so the link is freed afterwards: here, or, if this call comes from another of its
-     * callbacks (was_busy), when that callback ends. */
+    /* The link must not be freed while a callback uses it. is_busy says that one is running, so set it for on_closed.
+     * If it was set before, an outer callback has called this function, and end_callback frees the link later. */
     link->is_closed = true;
     bool was_busy = link->is_busy;
     link->is_busy = true;
@@ -186,11 +186,11 @@ static void close_after_socket_error(struct net_link *link, int error)
                       error != 0 ? strerror(error) : "the connection failed");
 }
 
-/* Reads the rest of a large transfer. libevent reads only 4 KiB for each event, at the cost of three system calls, so
- * this function reads the socket directly. Encrypted data must pass through libevent, so with TLS it only asks the loop
- * to poll again. */
+/* Speeds up large transfers. on_read calls it when the socket probably has more data. libevent would read only 4 KiB
+ * for each event, at the cost of three system calls. So this function reads the socket itself. */
 static void read_more(struct net_link *link)
 {
+    /* With TLS, only libevent can decrypt the data. Just make the loop poll the sockets again. */
     if (link->session != NULL) {
         net_loop_poll_again(link->net->loop);
         return;
@@ -224,7 +224,7 @@ static void on_read(struct bufferevent *bev, void *arg)
 
     note_received(link, evbuffer_get_length(input));
 
-    /* If libevent has read as much as it ever does, the socket probably has more. */
+    /* libevent reads at most LIBRARY_READ_BYTES at a time. If it got that much, the socket probably has more. */
     bool has_more = link->state == NET_LINK_OPEN && evbuffer_get_length(input) >= LIBRARY_READ_BYTES;
     if (link->state == NET_LINK_ENDING) /* ignore data after a refusal */
         (void)evbuffer_drain(input, evbuffer_get_length(input));
@@ -257,8 +257,8 @@ static void on_write(struct bufferevent *bev, void *arg)
     if (link->state == NET_LINK_OPEN) {
         link->owner->on_writable(link);
     } else if (link->state == NET_LINK_ENDING) {
-        /* The last frame is written (net_link_write_last). The other side reads it and the end of the stream, then
-         * closes. */
+        /* This node has refused the handshake. The watermark of an ENDING link is 0, so the refusal is now written
+         * completely. End the stream, so that the other side closes the connection after reading it. */
         (void)shutdown(bufferevent_getfd(link->bev), SHUT_WR);
     }
     (void)end_callback(link);
@@ -275,7 +275,7 @@ static bool accept_certificate_or_close(struct net_link *link)
     /* The name of the node is not known before its HELLO, so any node of this cluster passes here. */
     enum err err = net_tls_check(link->net->tls, link->session, /* name */ NULL, &why);
     if (err == OK && net_tls_is_revoked(link->net->tls, link->session, &why))
-        err = ERR_WRONG_IDENTITY; /* revoked during the handshake */
+        err = ERR_WRONG_IDENTITY; /* the certificate was revoked while the handshake ran */
     if (err == OK)
         return true;
 
@@ -331,7 +331,7 @@ static void on_event(struct bufferevent *bev, short what, void *arg)
             link->owner->on_connected(link);
         }
     } else if (tls_error != 0 && link->state != NET_LINK_OPEN) {
-        close_after_tls_error(link, tls_error);
+        close_after_tls_error(link, tls_error); /* counts as a refused handshake */
     } else if (what & BEV_EVENT_EOF) {
         close_with_reason(link, NET_CLOSE_GONE, ERR_CLOSED, err_sentence(ERR_CLOSED));
     } else {
@@ -455,9 +455,8 @@ void net_link_open(struct net_link *link)
     /* The other side is known, so it may send all kinds of frames, and more bytes at a time. */
     frame_reader_trust(&link->reader);
 
-    /* The other side may be missing from this node's member table (is_newer). It is then admitted only so that it can
-     * send a newer table. A table fits into NET_NEWER_MAX_BYTES, so the reader discards larger frames from such a node.
-     * skip_above 0 discards nothing. */
+    /* A peer that is missing from this node's member table (is_newer) is admitted only to deliver a newer table. So
+     * make the reader discard its frames if they are too large to be a table. 0 turns the discarding off. */
     link->reader.skip_above = link->peer->is_newer ? NET_NEWER_MAX_BYTES : 0;
     (void)bufferevent_set_max_single_read(link->bev, NET_READ_BYTES);
 }
@@ -499,7 +498,8 @@ void net_link_pump(struct net_link *link, struct net_sendq *sendq)
     if (link->state != NET_LINK_OPEN || link->is_closed)
         return;
 
-    /* Write directly to the socket, for as long as the queue has frames and the socket takes them all. */
+    /* The fast path bypasses libevent. Each round collects some frames in the staging buffer direct_output, and writes
+     * them to the socket. If the socket fills up, write_direct_output hands the rest to libevent. */
     struct evbuffer *output = bufferevent_get_output(link->bev);
     for (unsigned round = 0; round < WRITE_ROUNDS_MAX; round++) {
         if (evbuffer_get_length(output) > 0)
@@ -529,6 +529,8 @@ void net_link_write(struct net_link *link, struct bytes bytes)
         return;
     }
 
+    /* Nothing waits, so write straight to the socket, through the staging buffer direct_output. What the socket does
+     * not take moves to the output buffer. */
     int failed = evbuffer_add(link->direct_output, bytes.data, bytes.len);
     assert(failed == 0);
     (void)write_direct_output(link);
@@ -566,11 +568,11 @@ bool net_link_is_drained(const struct net_link *link)
 /* Closes an open link that has been silent for too long, and otherwise sends a ping if one is due. */
 static void check_open_link(struct net_link *link, uint64_t now_ms)
 {
-    /* During a long transfer, pings wait behind the data, so no pong arrives although the peer is alive. But if data
-     * waits in the output buffer, the socket is full, and takes more only when the peer receives some. So such progress
-     * counts as hearing from the peer. */
+    /* Normally, received data shows that the peer is alive. But while this node sends a lot, its pings queue up behind
+     * the data, and no pong comes back. So there is a second sign of life: the socket is full (bytes are waiting), and
+     * yet it has taken more bytes since the last check. The peer must have read some. */
     size_t waiting_bytes = net_link_waiting_bytes(link);
-    uint64_t written_bytes = link->given_bytes - waiting_bytes;
+    uint64_t written_bytes = link->given_bytes - waiting_bytes; /* all that the socket has taken so far */
     bool has_written_since_last_check = written_bytes > link->written_bytes;
     if (waiting_bytes > 0 && has_written_since_last_check)
         link->heard_ms = now_ms;
@@ -620,6 +622,8 @@ void net_link_check(struct net_link *link, uint64_t now_ms, uint64_t pause_ms)
         check_open_link(link, now_ms);
         return;
     case NET_LINK_ENDING:
+        /* This node has sent a refusal, and has reset opened_ms to that time. The other side gets NET_GOODBYE_MS to
+         * read the refusal and hang up. */
         if (now_ms >= link->opened_ms + NET_GOODBYE_MS)
             close_with_reason(link, NET_CLOSE_REFUSED, ERR_CLOSED, "the handshake was refused");
         return;

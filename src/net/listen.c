@@ -36,8 +36,11 @@ static void refuse_link(struct net_link *link, enum err err, const struct why *w
     reply_and_close(link, (struct hello_reply){.err = err, .text = bytes_of_string(why->text)});
 }
 
-/* Handles the first frame of an accepted link, which must be a HELLO. Attaches the link to its peer, answers a
- * probe, or refuses. Returns an error only for invalid data: a refused link stays open until its refusal is sent. */
+/* Handles the first frame of an accepted link, which must be a HELLO. Normally the link then becomes the sender's
+ * incoming connection. A probe or a refused sender only gets a reply.
+ *
+ * An error makes the caller close the link at once, and is returned only for a malformed frame. A refusal returns OK,
+ * because the link must stay open until the reply is sent. */
 static enum err handle_hello(struct net_link *link, const struct frame *frame, struct why *why)
 {
     if (frame->kind != FRAME_HELLO)
@@ -62,8 +65,9 @@ static enum err handle_hello(struct net_link *link, const struct frame *frame, s
     return OK;
 }
 
-/* Handles a refusal from a peer that connected and then rejected this node's HELLO. Logs the reason and closes the
- * link. */
+/* Handles a handshake that fails at its last step. A peer has connected, and this node has accepted it and replied with
+ * its own HELLO. The peer checks that in turn, and sends a reply (`frame`) only if it refuses. Logs the peer's reason
+ * and closes the link. Returns an error only if the frame is not a valid refusal. */
 static enum err handle_refusal(struct net_link *link, const struct frame *frame, struct why *why)
 {
     struct hello_reply reply;
@@ -139,14 +143,16 @@ static bool is_from_host(const struct net_link *link, const struct net_address *
     return strncmp(text, link->remote, host_len) == 0;
 }
 
-/* Returns whether the link comes from a host at which this node tries to reach a member. Peers that are not in the
- * member table (is_newer) do not count. */
+/* Returns whether the link comes from the IP address of a cluster member. Before the HELLO, that is the only hint at
+ * who has connected. */
 static bool is_from_peer(const struct net_link *link)
 {
     const struct net *net = link->net;
     for (uint32_t i = 0; i < net->peers_count; i++) {
-        if (net->peers[i]->is_newer)
+        if (net->peers[i]->is_newer) /* not in the table of members */
             continue;
+
+        /* The outlet is this node's own connection to the peer. It has the peer's resolved addresses. */
         const struct net_addresses *known = &net_peer_outlet(net->peers[i], HELLO_LANE_MAIN)->addresses;
         for (unsigned k = 0; k < known->count; k++)
             if (is_from_host(link, &known->items[k]))
@@ -155,7 +161,8 @@ static bool is_from_peer(const struct net_link *link)
     return false;
 }
 
-/* Closes one connection that has not sent a valid HELLO: the oldest from an unknown host, or else the oldest of all. */
+/* Makes room for a new connection by closing a pending one. Chooses the oldest that does not come from the host of a
+ * cluster member. If all come from such hosts, chooses the oldest of all. */
 static void close_oldest_pending(struct net *net)
 {
     /* The list of links is in the order of their creation. */

@@ -50,7 +50,7 @@ struct net_loop {
     atomic_bool is_turn_wanted, is_asleep, is_stopping;
     atomic_bool has_jobs; /* avoids taking the lock if there are none */
     struct mutex lock;
-    struct net_job *first_job, **last_job; /* under lock; owned */
+    struct net_job *first_job, **jobs_tail; /* under lock; owned. jobs_tail: where the next job is linked */
     struct thread_owner owner;
     struct thread thread;
 };
@@ -99,6 +99,7 @@ static enum err loop_open(struct net_loop *loop, struct why *why)
     if (loop->base == NULL)
         return why_set(why, ERR_IO, "cannot create an event loop: %s", strerror(errno));
 
+    /* Both events only end the loop's wait: one when net_loop_wake writes to the eventfd, the other as a timer. */
     loop->wake_event = event_new(loop->base, loop->event_fd, EV_READ | EV_ET | EV_PERSIST, on_wake_event, NULL);
     loop->deadline_event = event_new(loop->base, /* fd */ -1, /* events */ 0, on_wake_event, NULL);
     if (event_add(loop->wake_event, NULL) != 0)
@@ -116,7 +117,7 @@ enum err net_loop_new(net_on_turn *on_turn, void *arg, struct net_loop **ret_loo
     loop->on_turn = on_turn;
     loop->arg = arg;
     mutex_init(&loop->lock);
-    loop->last_job = &loop->first_job;
+    loop->jobs_tail = &loop->first_job;
 
     enum err err = loop_open(loop, why);
     if (err != OK) {
@@ -137,7 +138,7 @@ static void run_jobs(struct net_loop *loop)
     mutex_lock(&loop->lock);
     struct net_job *job = loop->first_job;
     loop->first_job = NULL;
-    loop->last_job = &loop->first_job;
+    loop->jobs_tail = &loop->first_job;
     mutex_unlock(&loop->lock);
 
     while (job != NULL) {
@@ -196,12 +197,12 @@ static void loop_wait(struct net_loop *loop, uint64_t deadline_ms)
     loop_poll(loop, /* may_wait */ deadline_ms > now_ms && !atomic_load(&loop->is_turn_wanted));
     atomic_store(&loop->is_asleep, false);
 
-    /* One poll reads only a few KiB from a TLS connection. A connection that may have more sets polls_again, so that
-     * one turn gets all of its data. */
+    /* One poll reads only a few KiB from a TLS connection. If more data may be waiting, the connection's read callback
+     * sets polls_again. Fetch that data now, so that the next turn handles it all together. */
     for (unsigned i = 1; i < POLLS_MAX && loop->polls_again; i++)
         loop_poll(loop, /* may_wait */ false);
 
-    /* The turn that follows serves all wake-ups so far. */
+    /* The caller runs a turn next, which satisfies all calls of net_loop_wake so far. */
     (void)atomic_exchange(&loop->is_turn_wanted, false);
 }
 
@@ -300,8 +301,8 @@ void net_post(struct net_loop *loop, void (*fn)(void *arg), void *arg)
     job->arg = arg;
 
     mutex_lock(&loop->lock);
-    *loop->last_job = job;
-    loop->last_job = &job->next;
+    *loop->jobs_tail = job;
+    loop->jobs_tail = &job->next;
     atomic_store(&loop->has_jobs, true);
     mutex_unlock(&loop->lock);
 

@@ -21,13 +21,15 @@ struct net_loop;
  * Thread: loop */
 typedef uint64_t net_on_turn(void *arg);
 
-/* on_turn may be NULL. arg is borrowed. Errors: ERR_IO  no descriptors left */
+/* Creates a loop that does not run yet. It will call on_turn(arg) after each batch of events. on_turn may be NULL, and
+ * arg is borrowed. Errors: ERR_IO  no descriptors left */
 MUST_USE enum err net_loop_new(net_on_turn *on_turn, void *arg, struct net_loop **ret_loop, struct why *why);
-/* The loop must not run any more. Runs the functions that net_post has queued. loop may be NULL. */
+/* Frees a loop that has stopped, after running the jobs that are still queued. loop may be NULL. */
 void net_loop_free(struct net_loop *loop);
 
-/* Run the loop until on_turn returns 0 or net_loop_stop is called: in the calling thread, or in a new one. */
+/* Runs the loop in the calling thread, until on_turn returns 0 or net_loop_stop is called. */
 void net_loop_run(struct net_loop *loop);
+/* Calls net_loop_run in a new thread. */
 MUST_USE enum err net_loop_start(struct net_loop *loop, const char *thread_name, struct why *why);
 void net_loop_join(struct net_loop *loop); /* does nothing if it was not started */
 

@@ -89,9 +89,8 @@ static void close_idle_install_link(struct net_peer *peer, uint64_t now_ms)
 
 static void drop_peer(struct net *net, uint32_t at);
 
-/* Checks the peers that have connected although this node's member table lacks them (is_newer). Drops those that have
- * disconnected. Reports each of the others through the callback on_called, at every check, so that the user of this
- * module knows that its table may still be out of date. */
+/* Looks after the newer peers: nodes of this cluster that have connected although this node's member table lacks them.
+ * They are kept only while they are connected. */
 static void check_newer_peers(struct net *net)
 {
     /* Go backwards, because dropping a peer moves those after it. */
@@ -100,12 +99,13 @@ static void check_newer_peers(struct net *net)
         if (!peer->is_newer)
             continue;
 
+        /* While a newer peer is connected, keep reminding the user of this module that the table may be outdated. */
         bool is_connected = peer->in[index_of_lane(HELLO_LANE_MAIN)] != NULL;
         if (is_connected && net->events.on_called != NULL)
             net->events.on_called(peer->id, peer->name, &net->identity, net->events.arg);
 
-        /* The lookup of a host name runs in a thread that cannot be stopped. The peer stays until that ends, so that
-         * the limit on newer peers also limits these threads. */
+        /* Do not drop the peer while a thread resolves its host name. That thread cannot be stopped, so a node that
+         * reconnects again and again could otherwise pile up any number of threads. */
         bool is_resolving = net_peer_outlet(peer, HELLO_LANE_MAIN)->lookup != NULL;
         if (!is_connected && !is_resolving)
             drop_peer(net, at);
@@ -138,8 +138,8 @@ static bool is_printable(struct bytes text)
     return utf8_is_valid(text) && !utf8_has_control(text);
 }
 
-/* Checks the texts that go into this node's HELLO. They come from the configuration, so a fault in them is an error.
- * The other options are asserted. */
+/* Checks the options of net_start. The texts come from the configuration, so a bad one returns an error. A bad value in
+ * the other options is a bug of the caller, and fails an assertion. */
 static enum err check_options(const struct net_options *options, struct why *why)
 {
     assert(options->self > 0 && options->self <= WIRE_NODE_ID_MAX);
@@ -308,6 +308,7 @@ static void insert_peer(struct net *net, struct net_peer *peer)
     while (at > 0 && net->peers[at - 1]->id > peer->id)
         at--;
 
+    /* Only this thread changes the array, but other threads read it (net_get_status). */
     mutex_lock(&net->lock);
     memmove(&net->peers[at + 1], &net->peers[at], (net->peers_count - at) * sizeof(net->peers[0]));
     net->peers[at] = peer;
@@ -408,8 +409,9 @@ void net_set_members(struct net *net, const struct net_member *members, uint32_t
         const struct net_member *member = find_member(members, count, peer->id);
         bool is_member = member != NULL && !member->is_removed && strcmp(member->name, peer->name) == 0;
 
-        /* A newer peer is dropped even if it is a member now, because its handshake could not be checked against the
-         * table. The loop below then adds it again, and it repeats the handshake. */
+        /* A peer with is_newer has connected while the old table lacked it, so its handshake was not checked against a
+         * table entry. Drop it even if it is a member now. The next loop adds it again, which forces a new
+         * handshake. */
         if (peer->is_newer || !is_member)
             drop_peer(net, at - 1);
         else
@@ -419,8 +421,8 @@ void net_set_members(struct net *net, const struct net_member *members, uint32_t
     /* Add a peer for each member that has none. */
     for (uint32_t i = 0; i < count; i++) {
         assert(members[i].id > 0 && members[i].id <= WIRE_NODE_ID_MAX);
-        /* Compare names too: if this node replaces a member, that member has another id but this node's name and
-         * address, so it is not a peer. */
+        /* This node must not connect to itself. If it replaces an old member, the table may still list that member
+         * under another id, but with this node's name and address. So compare the names too. */
         bool is_self = members[i].id == net->self || strcmp(members[i].name, net->name) == 0;
         if (members[i].is_removed || is_self || net_find_peer(net, members[i].id) != NULL)
             continue;
@@ -452,10 +454,11 @@ static struct net_outlet *outlet_for_sending(struct net *net, node_id to, enum h
     if (outlet->state == NET_OUTLET_OPEN)
         return outlet;
 
-    /* The INSTALL outlet connects on demand, and takes data while it connects, but not while it waits to retry. */
+    /* The outlet is not connected. MAIN then takes no data. But INSTALL connects only when there is something to send,
+     * so it must queue data meanwhile. It refuses data only in the pause after a failed attempt (BACKOFF). */
     if (lane == HELLO_LANE_INSTALL) {
         if (outlet->state == NET_OUTLET_OFF)
-            net_outlet_hurry(outlet);
+            net_outlet_hurry(outlet); /* starts to connect */
         if (outlet->state != NET_OUTLET_BACKOFF)
             return outlet;
     }
@@ -506,8 +509,8 @@ bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body
 
     /* Choose the priority on that connection: only the frames with which nodes compare their clocks overtake others. */
     enum net_lane queue = kind == FRAME_CLOCK ? NET_URGENT : NET_BULK;
-    return count_added(outlet,
-                       net_sendq_add_frame(&outlet->sendq, queue, kind, body, bytes_beyond_queue(outlet, queue)));
+    bool is_added = net_sendq_add_frame(&outlet->sendq, queue, kind, body, bytes_beyond_queue(outlet, queue));
+    return count_added(outlet, is_added);
 }
 
 bool net_is_sending(const struct net *net, node_id to)

@@ -149,9 +149,10 @@ void net_stop(struct net *net);
 MUST_USE enum err net_reload(struct net *net, struct why *why);
 uint16_t net_port(const struct net *net); /* port of the listener. Thread: any */
 
-/* Replaces the list of members: connects to new ones, disconnects from missing ones, and reconnects to those with
- * a new address or another incarnation. An incarnation or boot of 0 does not change a known one. Must not be called
- * from on_peer_up or on_peer_down: use net_post (loop.h). */
+/* Call this when the member table has changed. It connects to new members, and disconnects from nodes that are no
+ * longer members. It reconnects to a member that has a new address or a new data directory (`incarnation`). If a
+ * member's `incarnation` or `boot` is 0, the value known so far is kept.
+ * Must not be called from on_peer_up or on_peer_down: use net_post (loop.h). */
 void net_set_members(struct net *net, const struct net_member *members, uint32_t count);
 
 /* Sets the cluster that this node's data directory now belongs to, and this node's id in it. Forgets each peer's
@@ -163,9 +164,9 @@ void net_set_identity(struct net *net, const struct cluster_identity *identity, 
 /* Adds a packet to the send queue of the peer; net_flush sends it. Returns false, and counts the packet as
  * dropped, if there is no connection or the lane is full. wire/packet.h describes valid packets. */
 MUST_USE bool net_send_packet(struct net *net, node_id to, enum net_lane lane, const struct raft_packet *packet);
-/* Like net_send_packet, for the body of another kind of frame (wire/frame.h): a REQUEST, RESPONSE, DIGESTS or
- * NOTIFICATION frame (lane BULK), a CLOCK frame (lane URGENT), or an INSTALL frame. Installs use a separate connection,
- * which is made on demand. */
+/* Queues a frame that is not a Raft message for the peer `to`; net_flush sends it. `kind` (wire/frame.h) is REQUEST,
+ * RESPONSE, DIGESTS, NOTIFICATION, CLOCK or INSTALL. Returns false, and drops the frame, if there is no connection or
+ * the queue is full. */
 MUST_USE bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body);
 /* Returns whether INSTALL frames for the peer are still queued, or not yet acknowledged by its kernel. These frames
  * copy a slot's data to a replica that is far behind. Other frames do not count. */
@@ -187,8 +188,9 @@ struct net_answer {
 /* Receives the result of net_probe. If no node answered, `answer` is NULL and `why` has the reason. Both are valid
  * only during the call. Thread: loop */
 typedef void net_on_probed(uint64_t number, const struct net_answer *answer, const struct why *why, void *arg);
-/* Finds out which node listens at host:port. Calls on_done once with the caller's `number`, unless net_stop comes
- * first. It waits for the lookup of the host, and then up to NET_HANDSHAKE_MS for each address. */
+/* Finds out which node listens at host:port. Returns at once, and calls on_done later, exactly once unless net_stop
+ * comes first. `number` is only passed on to on_done, so that the caller can tell its probes apart. A probe takes the
+ * time to resolve the host, plus up to NET_HANDSHAKE_MS for each of its addresses. */
 void net_probe(struct net *net, const char *address, uint64_t number, net_on_probed *on_done, void *arg);
 /* Time of the last data from the peer (clock_mono_ms), including pings; 0 if it is down. */
 uint64_t net_heard_ms(const struct net *net, node_id id);
@@ -238,6 +240,7 @@ struct net_status {
     uint64_t refused_there;              /* handshakes refused by peers */
     uint64_t certificate_expiry_s;       /* when the TLS certificate expires, as Unix time; 0: no TLS */
 };
+/* Copies the state and the statistics of the module and of each peer. */
 void net_get_status(struct net *net, struct net_status *ret);
 
 #endif

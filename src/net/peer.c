@@ -70,6 +70,7 @@ static void outlet_back_off(struct net_outlet *outlet, const char *detail)
     net_sendq_clear(&outlet->sendq);
     outlet->state = NET_OUTLET_BACKOFF;
 
+    /* backoff_ms doubles with each failure. The first few failures are not worth a warning. */
     bool has_failed_repeatedly = outlet->backoff_ms >= WARN_FROM_MS;
 
     /* The delay is random, so that nodes do not retry in step. */
@@ -148,8 +149,8 @@ static void on_addresses(const struct net_addresses *found, const struct why *wh
     struct net_outlet *outlet = arg;
     outlet->lookup = NULL;
 
-    /* peer->known has the result of the last successful lookup. If there was none, only the address that the peer
-     * connects from is left. */
+    /* After a failed lookup, the addresses of the last successful one (peer->known) are used. If there are none, the
+     * last resort is the IP address from which the peer has connected to this node, if it has. */
     if (found == NULL && outlet->peer->known.count == 0) {
         outlet->addresses.count = 0;
         if (outlet_add_source_address(outlet))
@@ -236,7 +237,8 @@ static bool is_from_own_cluster(const struct net *net, const struct hello *hello
     return has_same_name && (cluster_identity_is_same(own, theirs) || is_only_self_blank);
 }
 
-/* Handles the other side's refusal of this node's HELLO, and closes the link. */
+/* This node has connected to a peer's address, and the node there has refused its HELLO. Logs the reason, tells the
+ * owner, and closes the link. on_outlet_closed then arranges the next attempt. */
 static void outlet_handle_refusal(struct net_outlet *outlet, const struct hello_reply *reply)
 {
     struct net_link *link = outlet->link;
@@ -247,20 +249,19 @@ static void outlet_handle_refusal(struct net_outlet *outlet, const struct hello_
               "peer=%" PRIu64 " address=%s error=%s detail=%s", peer_id_of(outlet), link->remote, err_slug(reply->err),
               LOG_QUOTED(why.text));
 
-    /* Decide what follows when the link has closed: the next address, or, with is_refused, a wait. If the peer itself
-     * has refused, its other addresses would not help. But another node may have taken over this address, and then the
-     * peer may be at the next one. */
+    /* With is_refused set, on_outlet_closed waits for backoff_ms instead of trying the peer's next address. Another
+     * address is worth trying only if some other node has answered at this one. */
     bool has_expected_name = strcmp(reply->hello.name, outlet->peer->name) == 0;
     outlet->is_refused = has_expected_name || !outlet_find_next_address(outlet);
     outlet->backoff_ms = NET_BACKOFF_MAX_MS;
 
-    /* The owner believes a refusal that is reported with is_by_peer, even if it says that this node was removed from
-     * the cluster. So set that flag only if the refusal comes from this node's own cluster. */
+    /* is_by_peer tells the owner to trust the reason, even if it is "you were removed from the cluster". A node of
+     * another cluster must not have that power, so its refusal is reported as if this node had refused it. */
     bool is_by_peer = is_from_own_cluster(link->net, &reply->hello);
     net_report_refused(link->net, outlet->peer->id, is_by_peer, reply->err, why.text);
 
-    /* A relative is a cluster that shares its origin with this one through a restore. The two must not both serve, so
-     * the owner must know. */
+    /* A restore from a backup creates a new cluster, a "relative" of the old one. Only one of them may serve clients.
+     * So tell the owner if the refusing node belongs to a relative of this cluster. */
     const struct net_events *events = &link->net->events;
     if (events->on_relative != NULL && net_greet_is_relative(link, &reply->hello))
         events->on_relative(outlet->peer->id, &reply->hello.identity, reply->hello.standing, events->arg);
@@ -282,7 +283,7 @@ static void outlet_open(struct net_outlet *outlet, const struct hello_reply *rep
     log_info("net", "connected to a peer", "peer=%" PRIu64 " address=%s lane=%s", peer_id_of(outlet),
              outlet->link->remote, lane_name(outlet->lane));
 
-    /* An install outlet has queued frames while it was connecting. */
+    /* Send the frames that were queued while connecting. Only an INSTALL outlet can have any. */
     net_sendq_seal(&outlet->sendq);
     net_link_pump(outlet->link, &outlet->sendq);
     update_up_state(peer, /* is_gone */ false);
@@ -338,24 +339,26 @@ static void on_outlet_closed(struct net_link *link, enum net_close cause, const 
     if (cause == NET_CLOSE_GARBAGE)
         COUNT(peer->garbage, 1);
 
-    /* An open link has broken. The delay is reset only if the link has lasted, so that a peer that keeps closing it
-     * is not flooded. */
+    /* An open link has broken, so reconnect after a delay. Go back to the shortest delay only if the link was open for
+     * NET_STEADY_MS. Otherwise a peer that keeps closing links would be flooded with new ones. */
     if (outlet->state == NET_OUTLET_OPEN) {
         log_warn("net", "lost the link to a peer", "peer=%" PRIu64 " address=%s lane=%s detail=%s", peer_id_of(outlet),
                  link->remote, lane_name(outlet->lane), LOG_QUOTED(why->text));
         if (clock_mono_ms() >= outlet->opened_ms + NET_STEADY_MS)
             outlet->backoff_ms = NET_BACKOFF_MIN_MS;
         outlet_back_off(outlet, /* detail */ NULL);
-        update_up_state(peer, cause == NET_CLOSE_GONE);
+        update_up_state(peer, /* is_gone */ cause == NET_CLOSE_GONE);
         return;
     }
 
-    /* The link never opened. Try the next address, or wait. A refusal is in the log already. */
+    /* The link never opened. Try the peer's next address, unless the handshake was refused. */
     if (!outlet->is_refused && outlet_find_next_address(outlet)) {
         outlet->address_at++;
         outlet_try_addresses(outlet);
         return;
     }
+
+    /* Start over after a delay. A refusal has been logged already, so it needs no text. */
     outlet_back_off(outlet, outlet->is_refused ? NULL : why->text);
 }
 
@@ -366,13 +369,15 @@ static const struct net_link_owner outlet_owner = {
     .on_closed = on_outlet_closed,
 };
 
-/* Starts to connect to the address at address_at. If that fails at once, goes on to the next address, and last to
- * the one that the peer connects from. Backs off if none is left. A later failure arrives in on_outlet_closed. */
+/* Starts to connect to the peer, trying outlet->addresses from the index address_at on. Returns as soon as one attempt
+ * is under way; if that fails later, on_outlet_closed continues. If all fail at once, backs off. */
 static void outlet_try_addresses(struct net_outlet *outlet)
 {
     struct net *net = outlet->peer->net;
     struct why why = {0};
     outlet->state = NET_OUTLET_CONNECTING;
+
+    /* At the end of the list, outlet_add_source_address may append one more: the IP that the peer connects from. */
     for (; outlet->address_at < outlet->addresses.count || outlet_add_source_address(outlet); outlet->address_at++) {
         const struct net_address *address = &outlet->addresses.items[outlet->address_at];
         if (net_link_connect(net, &outlet_owner, address, &outlet->link, &why) == OK) {
@@ -466,16 +471,15 @@ void net_peer_update(struct net_peer *peer, const struct net_member *member)
     uint64_t known_incarnation = COUNT_OF(peer->incarnation);
     peer->is_leaving = member->is_leaving;
 
-    /* The member table may name another data directory for the peer than the one known here. The table then wins. On
-     * both sides, the incarnation 0 means that no directory is known. */
+    /* The table decides which data directory (incarnation) the peer must have. 0 means unknown. */
     if (member->incarnation != 0 && member->incarnation != known_incarnation) {
-        /* If another directory was known, the start counter and the open connections belong to that one. */
+        /* This node has known the peer with another directory. Forget its start counter, and close its links. */
         if (known_incarnation != 0)
             net_peer_reset(peer);
         COUNT_SET(peer->incarnation, member->incarnation);
     }
 
-    /* Both handshakes and the table tell of starts of the peer. Keep the latest one. */
+    /* A handshake may already have shown a later start of the peer than the table has. Never go back. */
     if (member->boot > COUNT_OF(peer->boot))
         copy_boot_and_nonce(peer, member);
 
@@ -563,6 +567,7 @@ static void note_hello(struct net_peer *peer, const struct hello *hello, uint16_
     memcpy(peer->nonce, hello->nonce, sizeof(peer->nonce));
     peer->has_nonce = true;
 
+    /* peer->info is the description that the owner gets in on_peer_up. Other threads read it too, hence the lock. */
     mutex_lock(&net->lock);
     peer->info.incarnation = hello->incarnation;
     peer->info.boot = hello->boot;
@@ -600,17 +605,19 @@ void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, cons
     link->lane = lane;
     net_link_open(link);
 
-    /* A link to an earlier process of the peer is dead, even if no error has shown that yet. And since the peer is
-     * evidently running, the main outlet need not wait for its back-off. */
+    /* Now the other direction. outlet->boot is the peer's start counter at the time when the outlet opened. If the peer
+     * has restarted since, that link is dead, even if no error has shown it yet. */
     for (unsigned i = 0; i < NET_OUTLETS; i++) {
         struct net_outlet *outlet = &peer->outlets[i];
         if (outlet->state == NET_OUTLET_OPEN && outlet->boot != COUNT_OF(peer->boot))
             outlet_restart(outlet);
     }
+
+    /* The peer is evidently running. If this node is waiting to reconnect to it, stop waiting. */
     net_outlet_hurry(net_peer_outlet(peer, HELLO_LANE_MAIN));
 
-    /* If a MAIN link was replaced, data may have been lost with it, so the owner must see the peer go down and come up
-     * again. The first call reports it as down, because the new link is not yet in peer->in. */
+    /* Frames may have been lost with an old MAIN link. The owner learns of that by seeing the peer go down and come up.
+     * So update the state twice: first without the new link, which reports "down" if the peer was up, then with it. */
     if (lane == HELLO_LANE_MAIN)
         update_up_state(peer, /* is_gone */ is_restarted);
     peer->in[index_of_lane(lane)] = link;
@@ -637,7 +644,7 @@ void net_peer_detach_incoming(struct net_peer *peer, struct net_link *link, enum
                   LOG_QUOTED(why->text));
     }
 
-    update_up_state(peer, cause == NET_CLOSE_GONE);
+    update_up_state(peer, /* is_gone */ cause == NET_CLOSE_GONE);
 }
 
 /* Checks that all packets name the peer as their sender, and this node as their receiver. */
@@ -668,7 +675,8 @@ static enum err receive_packets(struct net_peer *peer, struct net_link *link, co
         for (uint32_t i = 0; i < in.packets_count && !link->is_closed; i++)
             net->events.on_packet(&in.packets[i], net->events.arg);
     } else if (cluster_identity_is_none(&net->identity)) {
-        /* A blank node does not know the real ids yet, so the peer is not at fault. Only drop the packets. */
+        /* A packet names the wrong sender or receiver, which normally closes the link. But this node has no cluster
+         * yet, so its own idea of the ids may be the wrong one. Drop the packets, and keep the link. */
         err = OK;
     }
 

@@ -178,7 +178,7 @@ void net_probe(struct net *net, const char *address, uint64_t number, net_on_pro
     probe->on_done = on_done;
     probe->arg = arg;
     list_append(&net->probes, &probe->item);
-    net_timer_init(&probe->timer, net->loop, report_and_free, probe);
+    net_timer_init(&probe->timer, net->loop, report_and_free, probe); /* end_soon starts this timer */
 
     /* For a host name, on_addresses continues after the lookup. */
     probe->lookup = net_address_resolve(net->loop, address, on_addresses, probe, &probe->addresses, &err, &probe->why);

@@ -98,7 +98,7 @@ bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane which, const st
     if (!lane_has_space(lane, packet_max_bytes(packet) + FRAME_HEADER_BYTES, already_bytes))
         return false;
 
-    /* Add the packet to the open frame, if it fits. */
+    /* Add the packet to the open frame, if it fits. A frame is sealed once it has reached NET_FRAME_SOFT_BYTES. */
     if (lane->is_open && packet_out_add(&lane->out, packet)) {
         if (lane->buf.len >= NET_FRAME_SOFT_BYTES)
             lane_seal(lane);
@@ -153,7 +153,7 @@ static void free_moved(const void *data, size_t len, void *arg)
     free(arg);
 }
 
-/* Moves the lane's oldest sealed frames to `out`, which takes ownership of their memory. Returns their size. */
+/* Moves the first buffer in the lane's list of sealed frames to `out`, which will free it. Returns its size. */
 static size_t lane_move_first(struct net_sendq_lane *lane, struct evbuffer *out)
 {
     struct net_sealed *sealed = lane->first;

@@ -118,8 +118,8 @@ static int verify_own_certificate(SSL_CTX *context)
     return fault;
 }
 
-/* Checks that the certificate in a new context names this node and is valid. An expired certificate is only logged,
- * because the node can still serve clients. But it is refused if it would replace a valid certificate. */
+/* Checks this node's own certificate after it was loaded into `context`, at the start or at a reload. It must name this
+ * node, and be valid. */
 static enum err check_own_certificate(const struct net_tls *tls, SSL_CTX *context, struct why *why)
 {
     char seen[NAME_SIZE];
@@ -130,7 +130,9 @@ static enum err check_own_certificate(const struct net_tls *tls, SSL_CTX *contex
                        tls->certificate, tls->cluster_id, tls->self);
     }
 
-    /* tls->expiry_s is still that of the certificate in use, or 0 at the first load. */
+    /* Expiry is the one fault that is only logged, because the node can still serve clients. But a reload must not
+     * replace a valid certificate with an expired one. tls->expiry_s is the expiry of the certificate in use so far, or
+     * 0 at the start. */
     int fault = verify_own_certificate(context);
     bool replaces_valid_one = tls->expiry_s > clock_wall_ms() / 1000;
     if (fault == X509_V_ERR_CERT_HAS_EXPIRED && !replaces_valid_one) {
@@ -192,10 +194,11 @@ static int check_against_list(X509_CRL *list, X509 *certificate, X509 *authority
     return X509_CRL_get0_by_cert(list, &entry, certificate) == 1 ? X509_V_ERR_CERT_REVOKED : X509_V_OK;
 }
 
-/* Checks each certificate of a verified chain against all revocation lists of its issuer in the store of `check`.
- * Returns X509_V_OK or the first fault. OpenSSL's own check is not enough: it selects a single list, by the name of
- * the authority, and while an authority is replaced by one with the same name, that can be the list of the other
- * one. */
+/* Checks whether a certificate in `chain` is revoked. Returns X509_V_OK or the first fault. In the chain, each
+ * certificate is followed by the authority that has signed it. `check` supplies the revocation lists.
+ *
+ * OpenSSL's own check looks at only one list for each authority name. But while an authority is being replaced, the old
+ * and the new one may have the same name, and a list each. So this function looks at all lists with the name. */
 static int check_chain_against_lists(X509_STORE_CTX *check, STACK_OF(X509) * chain)
 {
     int fault = X509_V_OK, count = sk_X509_num(chain);
@@ -392,9 +395,10 @@ bool net_tls_is_revoked(struct net_tls *tls, struct ssl_st *session, struct why 
      * a revocation: by now the certificate may have expired, or its authority may be gone. */
     STACK_OF(X509) *chain = SSL_get0_verified_chain(session);
     if (tls->revoked == NULL || sk_X509_num(chain) < 1)
-        return false;
+        return false; /* no revocation file is configured, or no certificate was verified yet */
 
-    /* Take a reference to the store, because a reload may free the context meanwhile. */
+    /* The context's X509_STORE holds the revocation lists. Take a reference to it, because a reload in another thread
+     * may free the context. */
     mutex_lock(&tls->lock);
     X509_STORE *store = SSL_CTX_get_cert_store(tls->context);
     (void)X509_STORE_up_ref(store);

@@ -41,10 +41,10 @@ struct swept_channel {
     uint8_t type;
     struct window_row **candidates; /* owned, with the rows */
     uint32_t count, capacity;
-    struct map *unseen;    /* owned; from_uid -> candidate, for those of whom no message was found */
-    uint64_t next_seq;     /* none of `unseen` has a message below this seq */
-    uint32_t listed_count; /* the last command has covered this many candidates, from the end of the array */
-    bool is_left_out;      /* nothing can be done in this channel, or a row of it is damaged */
+    struct map *unseen;     /* owned; from_uid -> candidate, for those of whom no message was found */
+    uint64_t next_seq;      /* none of `unseen` has a message below this seq */
+    uint32_t visited_count; /* the last command has covered this many candidates, from the end of the array */
+    bool is_left_out;       /* nothing can be done in this channel, or a row of it is damaged */
 };
 
 struct msg_sweep {
@@ -85,6 +85,7 @@ static void begin_channel(struct swept_channel *channel, struct channel name)
     buf_append_bytes(&channel->id, name.id);
 }
 
+/* Frees the state of the current channel, if there is one. The sweep then has no current channel. */
 static void end_channel(struct swept_channel *channel)
 {
     for (uint32_t i = 0; i < channel->count; i++)
@@ -106,7 +107,8 @@ static enum err check_candidate(struct step *step, const struct window_row *send
     const struct row_user_channel *row = &sender->row;
     *ret = false;
 
-    /* A row is removed to hide that the user has written in the channel. That is futile if its id names the user. */
+    /* The purpose of removing a user row is to hide that the user has written in the channel. If the channel's id
+     * contains the user's name, as in "dm-ann-bob", that hides nothing. So the row stays. */
     if (sender_is_in_id(sender->channel, sender->from_uid))
         return OK;
 
@@ -115,13 +117,14 @@ static enum err check_candidate(struct step *step, const struct window_row *send
         return OK;
     }
 
-    /* The row stays while the user's first message does. The channel row often tells without a read whether it is
-     * deleted: all seqs up to first_deleted_end are. */
+    /* What remains is to find out whether the user's first message is deleted. The channel's metadata (view->row) often
+     * tells that without a read. All messages from seq 1 to first_deleted_end are deleted. */
     if (row->first_seq <= view->row.first_deleted_end) {
         *ret = true;
         return OK;
     }
-    /* Each delete writes the channel row, so a message after that row's last_seq was never deleted. */
+    /* Every delete brings last_seq in the metadata up to date, but a new message does not. So a message with a higher
+     * seq has arrived after the last delete, and still exists. */
     if (row->first_seq > view->row.last_seq)
         return OK;
 
@@ -175,13 +178,14 @@ static enum err choose_candidates(struct step *step)
 
 /* ---- stage 2: the messages -------------------------------------------------------------------- */
 
-/* Reads the channel's messages from next_seq on, and removes their senders from the unseen candidates, until none is
- * left or the step has done its work. Sets *ret_is_at_end if it has reached the end of the channel. */
+/* Stage 2: reads the channel's messages from next_seq on. A candidate who has sent one of them must keep the user row,
+ * and is removed from `unseen`. Stops when `unseen` is empty, at the step's work limit, or after the channel's last
+ * message. Only in the last case is *ret_is_at_end true. */
 static enum err strike_out_senders(struct step *step, bool *ret_is_at_end)
 {
     struct swept_channel *channel = &step->sweep->current;
     const struct view *view = &step->view;
-    struct deleted_ranges deleted;
+    struct deleted_ranges deleted; /* lets the iterator jump over deleted seqs */
     deleted_ranges_open(&deleted, view_rows(view), (struct range){channel->next_seq, MSG_SEQ_MAX});
     struct store_iter *iter = store_iter_messages(view->store, view->snapshot, view->slot, view->channel,
                                                   channel->next_seq, MSG_SEQ_MAX, /* descending */ false);
@@ -204,30 +208,30 @@ static enum err strike_out_senders(struct step *step, bool *ret_is_at_end)
 
 /* ---- stage 3: the commands -------------------------------------------------------------------- */
 
-/* Puts the next candidates that are still unseen into the step's command. All messages of the channel in the step's
- * snapshot must have been read. */
+/* Stage 3: builds one DROP_SENDERS command in step->ret. Stage 2 has read the channel to its end, so the candidates
+ * that are still unseen have no message. The owner of the sweep submits the command, and calls msg_sweep_confirm if it
+ * succeeds. Only that call removes the candidates from their array, so a failed command can be built again. */
 static enum err list_candidates(struct step *step)
 {
     struct msg_sweep *sweep = step->sweep;
     struct swept_channel *channel = &sweep->current;
     struct view *view = &step->view;
-    enum err err = view_load_bounds(view, /* why */ NULL);
+    enum err err = view_load_bounds(view, /* why */ NULL); /* sets view->last_seq, for the command */
     if (err != OK)
         return err;
 
-    uint32_t users_count = 0, listed_count = 0;
+    uint32_t users_count = 0;   /* the users that the command names */
+    uint32_t visited_count = 0; /* those, and the candidates that the loop skips */
 
-    /* The candidates stay in the array until the caller confirms the command (msg_sweep_confirm), so that a failed
-     * command can be made again. Confirming removes the last listed_count of them, so take them from the end.
-     * listed_count includes those that are passed over here; users_count only those that the command names. */
-    while (listed_count < MIN(channel->count, (uint32_t)DROP_SENDERS_MAX)) {
-        listed_count++;
-        struct bytes name = channel->candidates[channel->count - listed_count]->from_uid;
+    /* Go backwards, because msg_sweep_confirm removes the visited candidates from the end of the array. */
+    while (visited_count < MIN(channel->count, (uint32_t)DROP_SENDERS_MAX)) {
+        visited_count++;
+        struct bytes name = channel->candidates[channel->count - visited_count]->from_uid;
         if (map_find(channel->unseen, name) == NULL)
-            continue;
+            continue; /* stage 2 has found a message of this user */
 
-        /* The user may have been erased since the window was filled. The command would then write the erased name to
-         * the Raft log again. So check that the row still exists. */
+        /* Check that the user row still exists. Since the window was filled, a request may have erased all traces of
+         * the user. Commands are stored in the Raft log, so this one would bring the name back to the disk. */
         err = store_get_user_channel(view->store, view->snapshot, view->slot, name, view->channel,
                                      &(struct row_user_channel){0});
         if (err == OK)
@@ -238,9 +242,9 @@ static enum err list_candidates(struct step *step)
 
     step->ret->command = (struct command_drop_senders){view->channel, view->last_seq, sweep->users, users_count};
     step->work = STEP_WORK; /* a step has one command at most */
-    channel->listed_count = listed_count;
+    channel->visited_count = visited_count;
 
-    /* A command without users is not proposed, so the caller will not confirm it. Remove these candidates now. */
+    /* If all were skipped, the owner has nothing to submit or to confirm. Remove the visited candidates now. */
     if (users_count == 0)
         msg_sweep_confirm(sweep);
     return OK;
@@ -249,7 +253,7 @@ static enum err list_candidates(struct step *step)
 void msg_sweep_confirm(struct msg_sweep *sweep)
 {
     struct swept_channel *channel = &sweep->current;
-    for (; channel->listed_count > 0; channel->listed_count--) {
+    for (; channel->visited_count > 0; channel->visited_count--) {
         struct window_row *sender = channel->candidates[--channel->count];
         (void)map_remove(channel->unseen, sender->from_uid);
         free(sender);
@@ -267,7 +271,8 @@ static enum err examine_channel(struct step *step)
     if (err != OK)
         return err;
 
-    /* Without a delete, every sender still has a message. */
+    /* Leave the channel out if it is gone, if it has no deleted message (every sender then still has one), or if a
+     * legal hold covers it. */
     channel->is_left_out =
         !view->exists || view->row.deleted_count == 0 || holds_covering(&step->holds, view->channel) != NULL;
     if (channel->is_left_out)
@@ -289,7 +294,9 @@ static enum err examine_channel(struct step *step)
     return err == OK && is_at_end ? list_candidates(step) : err;
 }
 
-/* Examines channels until the window is empty, or the step has done its work. */
+/* The main loop of a step. Takes the channels of the window through the three stages, one channel after the other,
+ * until the window is empty or the step reaches its work limit. An unfinished channel stays in sweep->current for the
+ * next step. */
 static enum err examine_window(struct step *step)
 {
     struct msg_sweep *sweep = step->sweep;
@@ -300,19 +307,21 @@ static enum err examine_window(struct step *step)
         for (; channel->is_left_out && step->work < STEP_WORK && has_row_of_channel(sweep); step->work++)
             free(window_take(&sweep->window));
 
-        /* When nothing is left to do in the current channel, go on to the next one, or to the next window. */
+        /* The current channel is finished when it has neither candidates nor rows in the window. Go on to the next. */
         bool has_current_channel = channel->id.len > 0;
         bool has_candidates = has_current_channel && !channel->is_left_out && map_count(channel->unseen) > 0;
         if (!has_candidates && !has_row_of_channel(sweep)) {
             end_channel(channel);
             if (window_peek(&sweep->window) == NULL) {
+                /* The next step begins to fill a new window. If this was the last window, the sweep is done. */
                 step->ret->is_done = !window_advance(&sweep->window);
                 return OK;
             }
             begin_channel(channel, window_peek(&sweep->window)->channel);
         }
 
-        /* A damaged row may be a message of any candidate, so no user row of that channel may be changed. */
+        /* ERR_CORRUPT means that some stored data of the channel is unreadable. It could be a message of any candidate.
+         * So leave the channel out, report the damage, and continue with the other channels. */
         enum err err = channel->is_left_out ? OK : examine_channel(step);
         if (err == ERR_CORRUPT)
             channel->is_left_out = step->ret->has_damage = true;
@@ -351,7 +360,7 @@ enum err msg_sweep_step(struct msg_sweep *sweep, struct msg_swept *ret, struct w
     *ret = (struct msg_swept){0};
 
     /* If the caller has not confirmed the last command, its candidates are listed again. */
-    sweep->current.listed_count = 0;
+    sweep->current.visited_count = 0;
 
     enum err err = sweep->window.is_filled ? examine_in_snapshot(sweep, ret)
                                            : window_fill(&sweep->window, sweep->msg->store, sweep->slot, STEP_WORK);

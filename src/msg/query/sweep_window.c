@@ -130,7 +130,8 @@ enum err window_fill(struct sweep_window *window, struct store *store, uint32_t 
 
     window->read_count += count;
 
-    /* The pass ends with the index. The next window begins after the highest row of this one. */
+    /* Fewer rows than `limit` mean that the whole index has been read. If some rows did not fit into this window
+     * (has_more), remember its highest row: the next window takes only rows above it. */
     window->is_filled = err == OK && count < limit;
     if (window->is_filled && window->has_more)
         replace_with_copy(&window->previous_highest, window_peek(window));
@@ -144,8 +145,8 @@ bool window_advance(struct sweep_window *window)
     if (!window->has_more)
         return false;
 
-    /* The last pass has counted the rows of the index. Enlarge the window so that about PASSES windows cover them.
-     * The upper limit keeps the arithmetic on heap positions within 32 bits. */
+    /* Each window costs a read of the whole index, which has read_count rows. If the index is large, enlarge the window
+     * so that about PASSES windows cover it. UINT32_MAX / 4 keeps heap positions from overflowing. */
     window->rows_max = (uint32_t)MIN(MAX(window->read_count / PASSES, window->rows_max), UINT32_MAX / 4);
     free(window->last_read);
     window->last_read = NULL;

@@ -29,12 +29,14 @@ struct sweep_window {
     bool has_more;                /* the pass has left out rows for a later window */
 };
 
-/* Continues the pass that fills the window, for at most `limit` rows. Errors: as store_iter_done */
+/* Reads up to `limit` more rows of the index, and keeps those that belong in the window. Call it repeatedly until
+ * window->is_filled is set. Errors: as store_iter_done */
 MUST_USE enum err window_fill(struct sweep_window *window, struct store *store, uint32_t slot, uint32_t limit);
 /* Returns the next row of a filled window, or NULL if it is empty. Rows come in descending order of channel and
  * user, so the rows of a channel follow each other. */
 const struct window_row *window_peek(const struct sweep_window *window);
-struct window_row *window_take(struct sweep_window *window); /* removes that row; the caller owns it */
+/* Removes the highest row from the window, which must not be empty, and returns it. The caller frees it. */
+struct window_row *window_take(struct sweep_window *window);
 /* Begins the next window, after all rows were taken. Returns false if this was the last one. */
 bool window_advance(struct sweep_window *window);
 void window_done(struct sweep_window *window);
