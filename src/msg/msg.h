@@ -89,11 +89,12 @@ MUST_USE enum err msg_get_page(struct msg *msg, const struct msg_page_query *que
 /* See msg/changes.h. Errors: ERR_BAD_PARAMETER  a channel is in another slot; ERR_UNREADY  the history is 0 */
 MUST_USE enum err msg_get_changes(struct msg *msg, const struct msg_changes_query *query, struct arena *arena,
                                   struct msg_changes *ret, struct why *why);
-/* See msg/feed.h. Errors: ERR_BAD_PARAMETER  the position is invalid or ahead of the slot; ERR_UNKNOWN_HISTORY */
+/* Returns the next events for a reader at query->progress, and in ret->next the progress for its next query (see
+ * msg/feed.h). Errors: ERR_BAD_PARAMETER if the progress is invalid or ahead of the slot; ERR_UNKNOWN_HISTORY */
 MUST_USE enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct arena *arena,
                                struct feed_batch *ret, struct why *why);
 /* Reads one message.
- * Errors: ERR_SEQ_NOT_FOUND  seq is above the last seq
+ * Errors: ERR_SEQ_NOT_FOUND  no message has ever had this seq
  *         ERR_SEQ_DELETED    *ret_delete_index is the log index of the delete, or 0 if its record was removed */
 MUST_USE enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, struct arena *arena,
                                   struct msg_message *ret, uint64_t *ret_delete_index, uint64_t *ret_applied_index,
@@ -115,11 +116,14 @@ MUST_USE enum err msg_get_channel(struct msg *msg, struct channel channel, struc
 /* Like msg_get_channel, but works if the last message is damaged: it reports the last message before the damage. */
 MUST_USE enum err msg_get_damaged_channel(struct msg *msg, struct channel channel, struct arena *arena,
                                           struct msg_channel *ret, struct why *why);
+/* Returns one page of the channels of query->slot. ret->more says whether another page follows. */
 MUST_USE enum err msg_list_channels(struct msg *msg, const struct msg_channels_query *query, struct arena *arena,
                                     struct msg_channels *ret, struct why *why);
+/* Returns one page of the delete records of query->slot that match the query, oldest first. */
 MUST_USE enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query, struct arena *arena,
                                    struct msg_deletes *ret, struct why *why);
-/* Adds up the first `max` delete records of the slot above since_index and up to through_index. */
+/* Counts the delete records of the slot with a log index in (since_index, through_index], and the messages that they
+ * have deleted. Stops after `max` records. */
 MUST_USE enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since_index, uint64_t through_index,
                                   uint64_t max, struct msg_deletes_sum *ret, struct why *why);
 /*
@@ -152,7 +156,7 @@ struct blob *msg_withhold(struct msg *msg, uint32_t slot, struct bytes encoded);
 /* Finds the messages of a selection in one slot. If *ret has `more`, call it again with ret->next and ret->next_seq. */
 MUST_USE enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *query, struct arena *arena,
                                    struct msg_selected *ret, struct why *why);
-/* Returns delete jobs of a slot. */
+/* Returns the delete jobs of a slot that belong to the list query->list (enum msg_jobs_list). */
 MUST_USE enum err msg_list_delete_jobs(struct msg *msg, const struct msg_jobs_query *query, struct arena *arena,
                                        struct msg_delete_jobs *ret, struct why *why);
 /* Returns up to `limit` of the users that a slot blocks, beginning after the name `after`, which may be empty. */
@@ -163,7 +167,9 @@ MUST_USE enum err msg_list_consumers(struct msg *msg, struct arena *arena, struc
 /* Finds, for each consumer of the query, the oldest delete in the slot that the consumer has not confirmed. */
 MUST_USE enum err msg_find_lags(struct msg *msg, uint32_t slot, const struct msg_lags_query *query, struct arena *arena,
                                 struct msg_lags *ret, struct why *why);
-/* Returns the retention rules of a slot. query may be NULL. */
+/* Returns the retention rules of a slot. `query` may be NULL, or ask for a dry run as well: with query->counts, this
+ * counts the messages that query->rule would delete; with query->lifted, those that would be deleted without the legal
+ * hold of that name. */
 MUST_USE enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg_rules_query *query,
                                 struct arena *arena, struct msg_rules *ret, struct why *why);
 struct msg_forgets_query {
@@ -186,9 +192,11 @@ struct msg_forgets {
  * users. */
 MUST_USE enum err msg_plan_forgets(struct msg *msg, const struct msg_forgets_query *query, struct arena *arena,
                                    struct msg_forgets *ret, struct why *why);
-/* Answers any of the queries above. Also fills ret->err and ret->text on failure. Returns ret->err. */
+/* Answers a query of any kind, by calling the function for query->kind. On failure, the error and its text are in
+ * ret->err and ret->text too. Returns ret->err. */
 MUST_USE enum err msg_ask(struct msg *msg, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
                           struct why *why);
+/* Reports how far this replica has applied the log of a slot, and the slot's digest and counts at that point. */
 MUST_USE enum err msg_get_slot_state(struct msg *msg, uint32_t slot, struct msg_slot_state *ret, struct why *why);
 /* Visits the channels that got messages or deletes, or were forgotten, in the applied entries (after, through]. Reads
  * only memory. Returns false if the changes are not known, because the entries are too old, or because this replica got
@@ -209,7 +217,8 @@ MUST_USE enum err msg_recompute(struct msg *msg, uint32_t slot, struct msg_check
 /* Called about every 256 KiB with the number of bytes read so far. It may wait to limit the rate. Returns false to
  * end the check. */
 typedef bool msg_on_check_progress(uint64_t bytes_read, void *arg);
-/* Like msg_recompute, for a snapshot of the caller (NULL: a new one). ERR_INTERRUPTED: on_progress ended the check. */
+/* Like msg_recompute, but calls on_progress regularly, which can slow the check down or end it (ERR_INTERRUPTED). Reads
+ * from `snapshot`, or from a new snapshot if that is NULL. */
 MUST_USE enum err msg_recompute_paced(struct msg *msg, uint32_t slot, struct store_snapshot *snapshot,
                                       msg_on_check_progress *on_progress, void *arg, struct msg_check *ret,
                                       struct why *why);

@@ -68,11 +68,10 @@ struct msg_expired {
     struct retention_rules rules;
 };
 
-/*
- * Checks channels for expired messages in one snapshot, with a bounded amount of work. All of *ret is in arena. If a
- * block of channel rows is damaged, the scan skips the rest of the slot.
- * Errors: ERR_CORRUPT  the rules or the applied index cannot be read; ERR_DISK_FAILED
- */
+/* Finds the expired messages of some channels, and returns the commands that delete them, for the leader to propose. It
+ * checks query->channels, and with query->scans also the next few channels of the slot. If a block of channel rows is
+ * damaged, that scan skips the rest of the slot. All of *ret is in arena. Errors: ERR_CORRUPT if the rules or the
+ * applied index cannot be read; ERR_DISK_FAILED */
 MUST_USE enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query, struct arena *arena,
                                    struct msg_expired *ret, struct why *why);
 

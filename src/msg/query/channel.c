@@ -80,7 +80,8 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
         if (count == capacity)
             channels = arena_grow(arena, channels, count, &capacity, sizeof(*channels));
         err = view_load_row(view, store_iter_channel(iter), store_iter_channel_row(iter), why);
-        /* If the last message is damaged, the query may accept the channel as it was before that message. */
+        /* ERR_CORRUPT means that the channel's last message is damaged. With takes_damaged, the caller wants the
+         * channel listed anyway, as it was at its last readable message. */
         if (err == ERR_CORRUPT && query->takes_damaged)
             err = view_load_readable(view, why);
         if (err == OK) {
@@ -151,7 +152,8 @@ enum err msg_get_slot_state(struct msg *msg, uint32_t slot, struct msg_slot_stat
         .channels_count = state.channels,
         .dedup_rows = dedup_rows,
 
-        /* A new slot has one implicit generation. Report 0 until a command has started one. */
+        /* state.generations is never empty: until a command starts the first generation, it holds a default one that is
+         * not stored. Do not count that one. */
         .dedup_generations = state.has_generations_row ? state.generations_count : 0,
         .dedup_started_ms = state.generations[state.generations_count - 1].started_ms,
     };

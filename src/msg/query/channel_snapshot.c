@@ -37,11 +37,13 @@ struct channel_rows view_rows(const struct view *view)
     return (struct channel_rows){view->store, view->snapshot, view->slot, view->channel, &view->row};
 }
 
-/* Sets the view's first_seq, last_seq, last_timestamp_ms and totals from the last message, or from the channel row if
- * that is at least as new. */
+/* Sets the bounds of the view. `last` is the newest message that the store has for the channel (seq 0: none). */
 static void set_bounds(struct view *view, struct found_message last)
 {
     const struct row_channel *row = &view->row;
+
+    /* Normally the channel ends with `last`. But if its newest messages were deleted, only the channel row still knows
+     * where it ends. */
     if (last.seq <= row->last_seq)
         last = (struct found_message){
             .seq = row->last_seq, .timestamp_ms = row->last_timestamp_ms, .totals = row->totals_at_last};
@@ -111,7 +113,8 @@ enum err view_move(struct view *view, struct channel channel, struct why *why)
 
 bool view_move_cached(struct view *view, struct msg *msg, struct channel channel)
 {
-    /* The cache changes while the snapshot does not. `version` tells head_copy which state the snapshot has. */
+    /* The cache can be newer than the view's snapshot. head_copy detects that from the snapshot's version, and
+     * fails. */
     struct head_version version = {view->heads_epoch, view->applied.index};
     struct found_message last;
     if (!head_copy(msg, view->slot, channel, version, &view->value.raw, &view->row, &last))
@@ -149,9 +152,9 @@ enum err view_open(struct msg *msg, struct channel channel, struct view *ret, st
 
 enum err view_open_slot(struct msg *msg, uint32_t slot, struct view *ret, struct why *why)
 {
-    /* view_move_cached may later take a channel's state from the cache instead of the snapshot. That would be wrong if
-     * the slot's rows were replaced as a whole in between. Each replacement raises heads_epoch, so remember its value.
-     * Read it before taking the snapshot, or a replacement between the two steps would go unnoticed. */
+    /* heads_epoch rises whenever all rows of a slot are replaced. The view remembers it, so that view_move_cached never
+     * mixes an old snapshot with heads that were cached after a replacement. Read it before taking the snapshot, or a
+     * replacement between the two steps would go unnoticed. */
     *ret = (struct view){.store = msg->store, .slot = slot, .heads_epoch = atomic_load(&msg->heads_epoch)};
     ret->snapshot = store_snapshot_new(msg->store);
     store_value_init(&ret->value);
@@ -236,9 +239,10 @@ enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64
             err = sum_deleted_seqs(view, (struct range){range.end + 1, view->last_seq}, &deleted_outside, ranges_read,
                                    why);
 
-        /* The total includes the seqs before first_seq, 1 to first_deleted_end, which belong to neither side. */
-        uint64_t deleted_above_first = view->row.deleted_count - view->row.first_deleted_end;
-        deleted_inside = deleted_above_first - deleted_outside;
+        /* deleted_count also includes the seqs 1 to first_deleted_end. They lie below first_seq, where neither side
+         * reaches, so leave them out. */
+        uint64_t deleted_on_both_sides = view->row.deleted_count - view->row.first_deleted_end;
+        deleted_inside = deleted_on_both_sides - deleted_outside;
     }
 
     *ret = seqs_inside - deleted_inside;
@@ -268,15 +272,16 @@ enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *
     if (is_cheap_to_count(view, range.start))
         return view_count(view, range, ret, ranges_read, why);
 
-    /* An exact count could read too many deleted ranges. So cut `range` short after more than MSG_UNREAD_EXACT of them,
-     * and count only that part. At least one message lies between two deleted ranges, so that part has at least
-     * MSG_UNREAD_EXACT messages. */
+    /* Add up the deleted seqs in `range`, to subtract them from its length. */
     uint64_t deleted_seqs = 0, ranges_count = 0;
     struct store_iter *iter = rows_iter_deleted(view_rows(view), range.start, range.end, /* descending */ false);
     while (store_iter_next(iter)) {
         struct range found = {store_iter_seq(iter), store_iter_deleted_row(iter)->end};
         deleted_seqs += range_overlap(range, found);
         ranges_count++;
+
+        /* Too many deleted ranges: count only up to here. There is a message between any two of them, so the result is
+         * at least MSG_UNREAD_EXACT. */
         if (ranges_count > MSG_UNREAD_EXACT && found.end < range.end) {
             *ret_is_lower_bound = true;
             range.end = found.end;
@@ -303,7 +308,8 @@ enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_
         if (err != OK && err != ERR_NOT_FOUND)
             return view_fault(view, err, "a message", middle, why);
 
-        /* The channel row has the longest deleted range, so the search can jump over it without a read. */
+        /* If the search continues upward, it does so at `next`. As a shortcut, skip the rest of the channel's longest
+         * deleted range if `middle` is inside it. */
         struct range longest = view->row.longest_deleted;
         bool is_in_longest = middle >= longest.start && middle <= longest.end;
         uint64_t next = is_in_longest ? longest.end + 1 : middle + 1;
@@ -372,6 +378,7 @@ void view_channel(const struct view *view, const struct holds *holds, struct are
     };
     retention_decode(view->row.retention, ret);
 
+    /* List the ranges of skipped seqs. The list has the same size limit as the ranges of a delete. */
     uint32_t count = skipped_count(view->row.skipped);
     ret->skipped_count = MIN(count, DELETE_RANGES_MAX);
     struct range *skipped = arena_alloc(arena, ret->skipped_count * sizeof(*skipped));

@@ -56,8 +56,8 @@ struct row_check {
     msg_on_check_progress *on_progress; /* may be NULL */
     void *arg;
     uint64_t bytes, reported_bytes;
-    uint64_t edited_messages; /* messages with an edit */
-    uint64_t seq_index_rows;  /* the number of rows that the index from seqs to delete records must have */
+    uint64_t edited_messages;         /* messages with an edit */
+    uint64_t expected_seq_index_rows; /* the number of rows that the index from seqs to delete records must have */
     /* cache: hashes of the (channel, user) pairs that were found in the index of users */
     uint64_t checked_pairs[USER_CACHE_SIZE];
 };
@@ -80,7 +80,7 @@ struct channel_check_walk {
     uint64_t last_timestamp_ms, last_message_id;
     uint64_t deleted_count, deleted_bytes, previous_range_end;
     /* the deleted ranges that the channel row should cache; only row_channel_note_deleted_range sets its fields */
-    struct row_channel expected_cache;
+    struct row_channel expected_row;
     struct store_iter *edits; /* owned; NULL: no message had an edit so far */
     uint64_t edited_count;
     bool has_reached_last_seq; /* the walk has reached last_seq of the channel row */
@@ -192,6 +192,8 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
     walk->deleted_ranges = store_iter_deleted(check->store, check->snapshot, check->slot, walk->channel, 1, MSG_SEQ_MAX,
                                               /* descending */ false);
     next_deleted_range(walk);
+
+    /* If the channel row was written before the first message, its last_seq is 0, and the walk is there already. */
     check_row_totals(check, walk);
     return OK;
 }
@@ -200,6 +202,8 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
 static void walk_deleted_range(struct row_check *check, struct channel_check_walk *walk)
 {
     const struct row_deleted *deleted_range = &walk->deleted_range;
+    /* The range must begin exactly at next_seq. It must not follow another range directly, because the two would have
+     * been merged. */
     if (deleted_range->start > deleted_range->end || deleted_range->start < walk->next_seq) {
         report_inconsistency(check, walk->channel, "deleted range %" PRIu64 "-%" PRIu64 " overlaps",
                              deleted_range->start, deleted_range->end);
@@ -210,10 +214,13 @@ static void walk_deleted_range(struct row_check *check, struct channel_check_wal
         report_inconsistency(check, walk->channel, "deleted range %" PRIu64 " touches the one before",
                              deleted_range->start);
     }
+
+    /* A deleted range stores the running totals before its first seq and at its last seq. */
     if (!totals_is_equal(deleted_range->before_start, walk->totals))
         report_inconsistency(check, walk->channel, "totals before deleted range %" PRIu64, deleted_range->start);
 
-    row_channel_note_deleted_range(&walk->expected_cache, deleted_range);
+    /* Recompute what the channel row should say about deleted ranges. end_walk compares it with the stored row. */
+    row_channel_note_deleted_range(&walk->expected_row, deleted_range);
     walk->deleted_count += deleted_range->end - deleted_range->start + 1;
     walk->deleted_bytes += deleted_range->at_end.bytes - deleted_range->before_start.bytes;
     walk->totals = deleted_range->at_end;
@@ -233,7 +240,8 @@ static bool next_edit_matches(struct store_iter *edits, uint64_t seq, const stru
     return indexed->log_index == edit->log_index && totals_is_equal(indexed->excess, edit->excess);
 }
 
-/* Checks the edit of message `seq` against the index of edited messages and the channel row. */
+/* Called by walk_message for a message that was edited. Checks that the index of edited messages lists it, and corrects
+ * the sums of the walk for the changed payload. */
 static void walk_edit(struct row_check *check, struct channel_check_walk *walk, uint64_t seq,
                       const struct row_edit *edit)
 {
@@ -242,16 +250,17 @@ static void walk_edit(struct row_check *check, struct channel_check_walk *walk, 
         walk->edits = store_iter_edits(check->store, check->snapshot, check->slot, walk->channel, 1, MSG_SEQ_MAX);
     if (!next_edit_matches(walk->edits, seq, edit))
         report_inconsistency(check, walk->channel, "the index lacks the edit of message %" PRIu64, seq);
+    /* An edit also writes the channel row, so the row cannot be older than the edit. */
     if (edit->log_index > walk->row.log_index)
         report_inconsistency(check, walk->channel, "the edit of message %" PRIu64 " is above the channel row", seq);
 
-    /* Suppose that an edit has grown a message from 10 to 14 bytes: its excess is 4. The stored running totals still
-     * count 10, but the caller will add the current 14 to walk->totals. Subtract the excess, so that the two agree. */
+    /* The excess is the edited message minus the original one: 4 bytes if it grew from 10 to 14. Running totals count
+     * the original, but walk_message is about to add the edited message. So subtract the excess. */
     walk->totals.bytes -= edit->excess.bytes;
     walk->totals.digest = hash128_sub(walk->totals.digest, edit->excess.digest);
 
-    /* The size of a channel is totals.bytes - deleted_bytes. To raise it by those 4 bytes, the edit has lowered
-     * deleted_bytes in the channel row. Do the same here, because end_walk compares the two. */
+    /* The size of a channel is totals.bytes - deleted_bytes. An edit cannot change the totals, so it adds its excess to
+     * the size by subtracting it from deleted_bytes. Do the same in the walk's count. */
     walk->deleted_bytes -= edit->excess.bytes;
     walk->edited_count++;
     check->edited_messages++;
@@ -271,17 +280,20 @@ static void walk_message(struct row_check *check, struct channel_check_walk *wal
     if (seq > walk->next_seq)
         report_inconsistency(check, walk->channel, "hole from %" PRIu64 " to %" PRIu64, walk->next_seq, seq);
 
+    /* The totals so far plus this message must give the running totals in its row. */
     if (row->edit.log_index != 0)
         walk_edit(check, walk, seq, &row->edit);
     walk->totals.bytes += row->body.payload.len;
     walk->totals.digest = hash128_add(walk->totals.digest, hash);
     if (!totals_is_equal(walk->totals, row->totals)) {
         report_inconsistency(check, walk->channel, "totals do not continue at %" PRIu64, seq);
-        walk->totals = row->totals;
+        walk->totals = row->totals; /* so that the later messages do not all fail too */
     }
 
     if (row->timestamp_ms < walk->last_timestamp_ms || row->message_id <= walk->last_message_id)
         report_inconsistency(check, walk->channel, "timestamp or id falls at %" PRIu64, seq);
+
+    /* A message id contains the slot and the log index of the entry that stored the message. */
     if (message_id_slot(row->message_id) != check->slot || message_id_log_index(row->message_id) > check->applied.index)
         report_inconsistency(check, walk->channel, "message %" PRIu64 " is above the applied index", seq);
 
@@ -291,10 +303,11 @@ static void walk_message(struct row_check *check, struct channel_check_walk *wal
     check_row_totals(check, walk);
 }
 
-/* Checks the remaining deleted ranges, and compares the channel row with what the walk has counted. Closes the
- * iterators of the walk. */
+/* Finishes the check of a channel after its last message: compares the channel row with what the walk has counted.
+ * Closes the iterators of the walk. */
 static enum err end_walk(struct row_check *check, struct channel_check_walk *walk, struct why *why)
 {
+    /* Deleted ranges can follow the last message. */
     while (walk->has_deleted_range)
         walk_deleted_range(check, walk);
 
@@ -307,11 +320,11 @@ static enum err end_walk(struct row_check *check, struct channel_check_walk *wal
                              walk->deleted_count, walk->row.deleted_count);
     }
 
-    /* The channel row has copies of the first and of the longest deleted range. They must be those that the walk has
-     * found. */
-    struct range stored = walk->row.longest_deleted, found = walk->expected_cache.longest_deleted;
+    /* To save searches, the channel row has copies of the first and of the longest deleted range. The walk has
+     * recomputed both in expected_row. */
+    struct range stored = walk->row.longest_deleted, found = walk->expected_row.longest_deleted;
     bool has_same_longest = found.start == stored.start && found.end == stored.end;
-    if (walk->expected_cache.first_deleted_end != walk->row.first_deleted_end || !has_same_longest)
+    if (walk->expected_row.first_deleted_end != walk->row.first_deleted_end || !has_same_longest)
         report_inconsistency(check, walk->channel, "the channel row names other deleted ranges");
 
     if (walk->row.log_index > check->applied.index)
@@ -328,8 +341,9 @@ static enum err end_walk(struct row_check *check, struct channel_check_walk *wal
     return err == OK ? OK : read_error(check, err, "deleted ranges", why);
 }
 
-/* Checks that the index of users leads to message `seq`, if it has a sender. The sender's row for this channel must
- * exist, must begin at or before seq, and must not be marked as idle, which means that the user has no message left. */
+/* Checks that message `seq` can be found by its sender, from_uid. For that, the sender needs a user row for this
+ * channel, with a first_seq at or before seq. The row must not be marked as idle, which says "this user has no message
+ * left here". */
 static enum err check_sender_row(struct row_check *check, struct channel channel, uint64_t seq, struct bytes from_uid,
                                  struct why *why)
 {
@@ -507,8 +521,8 @@ static enum err check_deleted_ranges(struct row_check *check, struct why *why)
     return loop_result(check, err, iter_err, "deleted ranges", why);
 }
 
-/* Checks that an index has the expected number of rows, because the digest does not cover indexes. Reading the whole
- * index also finds damaged blocks of the store's files that contain only removed rows. Closes iter. */
+/* Checks that the index which `iter` reads has expected_rows rows. An index needs this check because it is not part of
+ * the digest. `name` names the index in error texts. Closes iter. */
 static enum err check_index(struct row_check *check, struct store_iter *iter, uint64_t expected_rows, const char *name,
                             struct why *why)
 {
@@ -526,11 +540,11 @@ static enum err check_index(struct row_check *check, struct store_iter *iter, ui
     return loop_result(check, err, iter_err, name, why);
 }
 
-/* Adds the delete records to the digest, and checks them against the floor and the applied index. */
+/* Adds the records of the delete log to the digest. Checks that no record is too old or too new to exist. */
 static enum err check_delete_log(struct row_check *check, const struct slot_state *state, struct why *why)
 {
-    /* Records at or below the floor are normally removed. But those of deletes that a client has requested can be kept
-     * longer. Count them, to verify the stored count, state->floor.kept_count. */
+    /* kept_count counts the records at or below the floor. Such records can exist because those of deletes by clients
+     * may be kept longer than the others. The slot stores this count too, and the two must agree. */
     uint64_t kept_count = 0;
     enum err err = OK;
     struct store_iter *iter =
@@ -540,8 +554,11 @@ static enum err check_delete_log(struct row_check *check, const struct slot_stat
         add_to_digest(check, row_delete_record_hash(check->slot, record));
         check->ret->delete_records++;
         kept_count += record->log_index <= state->floor.index;
-        check->seq_index_rows += store_count_delete_blocks(record);
 
+        /* Each record also has rows ("blocks") in an index by seq. run_check later verifies their total. */
+        check->expected_seq_index_rows += store_count_delete_blocks(record);
+
+        /* The record is wrong if it should have been removed already, or if its log entry has not been applied yet. */
         if (floor_removes(state->floor, record) || record->log_index > check->applied.index)
             report_inconsistency(check, record->channel, "delete record %" PRIu64 " out of bounds", record->log_index);
         err = report_progress(check, record->ranges_count * sizeof(*record->ranges), why);
@@ -626,7 +643,7 @@ static enum err check_jobs(struct row_check *check, struct why *why)
     if (err != OK)
         return err;
 
-    /* The digest does not cover the indexes, so count their rows. */
+    /* Count the actual rows of all job indexes. JOB_INDEX_BLOCKING is the first value of the enum. */
     for (enum job_index index = JOB_INDEX_BLOCKING; iter_err == OK && index <= JOB_INDEX_LAST; index++)
         iter_err = store_visit_jobs(check->store, check->snapshot, check->slot, jobs_all_of(index), count_job_entry,
                                     &index_rows);
@@ -682,7 +699,8 @@ static enum err sum_slot_values(struct row_check *check, struct slot_state *ret_
     for (size_t i = 0; err == OK && i < ARRAY_LEN(store_replicated_keys); i++) {
         enum store_slot_key key = store_replicated_keys[i];
 
-        /* STORE_SLOT_STATE is not part of the digest. check_counts and check_dedup compare it with the rows. */
+        /* The counts in STORE_SLOT_STATE are not part of the digest. check_counts and check_dedup verify them
+         * instead. */
         if (key == STORE_SLOT_STATE)
             continue;
 
@@ -742,7 +760,7 @@ static enum err run_check(struct row_check *check, struct why *why)
                           check->edited_messages, "index of edited messages", why);
     if (err == OK)
         err = check_index(check, store_iter_delete_blocks(check->store, check->snapshot, check->slot),
-                          check->seq_index_rows, "index of deleted seqs", why);
+                          check->expected_seq_index_rows, "index of deleted seqs", why);
 
     if (err == OK)
         err = check_dedup(check, &state, why);

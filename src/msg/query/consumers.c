@@ -36,15 +36,15 @@ static enum err find_oldest_unconfirmed(struct msg *msg, const struct store_snap
 
         records_read++;
 
-        /* A record normally names its channel. If that name was erased since, the record could be about any of several
-         * channels, and it counts if the consumer may have read one of them. */
+        /* The delete counts if its channel matches the consumer's filter. If the channel's name was erased since, it is
+         * enough that the channel could have matched. */
         const struct selection possible_channels = selection_of_record(record->channel, record->trace);
 
-        /* The search gives up after RECORDS_MAX records. A later one may match the filter, so "no lag" could be wrong.
-         * Report the time of this record instead. */
+        /* To bound the work, give up after RECORDS_MAX records and report the time of the last one. That may overstate
+         * the lag, but never hides one. */
         bool gives_up = records_read == RECORDS_MAX;
         if (gives_up || consumer_is_concerned(filter, progress->id, &possible_channels))
-            *ret_ms = MAX(record->deleted_at_ms, MSG_LAG_UNKNOWN_MS); /* 0 would mean that there is none */
+            *ret_ms = MAX(record->deleted_at_ms, 1); /* never 0, which means "no lag" */
     }
     return store_iter_done(iter);
 }

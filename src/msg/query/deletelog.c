@@ -11,7 +11,7 @@
  */
 #include "msg/query/view.h"
 
-enum { SEEN_MAX = 2000 }; /* limit on the records that one query reads */
+enum { RECORDS_READ_MAX = 2000 }; /* limit on the records that one query reads */
 
 void delete_record_copy(struct arena *arena, uint32_t slot, const struct row_delete_record *row,
                         struct msg_delete_record *ret)
@@ -71,9 +71,10 @@ static enum err collect_records(struct msg *msg, const struct store_snapshot *sn
         const struct row_delete_record *row = store_iter_delete_record(iter);
         bool is_wanted = matches_query(query, row);
 
-        /* Records that do not match count too, so that a narrow filter cannot make one query read the whole log. */
+        /* Stop if the page is full. Also stop after RECORDS_READ_MAX records, wanted or not, so that a narrow filter
+         * cannot make one query read the whole log. */
         bool is_full = bytes > MSG_LIST_MAX_BYTES || (is_wanted && count == limit);
-        more = is_full || records_read == SEEN_MAX;
+        more = is_full || records_read == RECORDS_READ_MAX;
         if (more)
             break;
         records_read++;
@@ -116,6 +117,8 @@ enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query
     store_snapshot_free(msg->store, snapshot);
 
     if (err == OK) {
+        /* Tell the caller above which log index the list is complete. Requested deletes can be kept longer than the
+         * others, so they have their own floor. */
         found.floor = query->only_requested ? state.floor.requested : state.floor.index;
         found.applied_index = applied.index;
         *ret = found;
@@ -126,7 +129,8 @@ enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query
 enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since_index, uint64_t through_index, uint64_t max,
                          struct msg_deletes_sum *ret, struct why *why)
 {
-    /* The floor serves only to skip records that are gone. They stay gone, so the two reads need no common snapshot. */
+    /* Stepping over removed records is slow, so use the floor to begin after them. This needs no snapshot: if the floor
+     * rises meanwhile, the loop only begins earlier than necessary. */
     struct floor floor;
     enum err err = slot_read_floor(msg->store, /* snapshot */ NULL, slot, &floor, why);
     if (err != OK)
@@ -166,7 +170,8 @@ static enum err get_record(struct msg *msg, const struct store_snapshot *snapsho
     if (err == OK) {
         delete_record_copy(arena, slot, &row, ret);
     } else if (err == ERR_NOT_FOUND) {
-        /* The record may have existed if its log index is not above the floor. */
+        /* Tell the caller why it is missing. At or below the floor, the record may have been removed as too old. Above
+         * the floor, it has never existed. */
         struct slot_state state;
         err = slot_read_state(msg->store, snapshot, slot, &state, why);
         if (err == OK && log_index <= state.floor.index)

@@ -141,6 +141,7 @@ static enum err add_record(struct feed_walk *walk, const struct row_delete_recor
         return OK;
     }
 
+    /* The record of an edit has the seq of the edited message as its range. */
     if (delete_is_edit(&row->origin) && row->ranges_count > 0)
         return add_edit(walk, row->channel, row->ranges[0].start, why);
 
@@ -177,8 +178,9 @@ static bool is_needless(const struct feed_walk *walk, const struct recent_change
     return change->channel.id.len == 0 || message_id_at(walk, change, change->count - 1u) <= walk->progress.sent_id;
 }
 
-/* The recent_visitor of follow_or_begin_scan: copies a change to the struct collected_changes in `arg` if the reader
- * needs it. Stops the visit after max_items changes. */
+/* Called by recent_visit for each recent change, oldest first. Copies the change to the struct collected_changes in
+ * `arg` if the reader needs it. Returns false, which ends the visit, when max_items changes are collected and another
+ * one is needed. */
 static bool collect_change(void *arg, const struct recent_change *change)
 {
     struct collected_changes *collected = arg;
@@ -227,7 +229,8 @@ static enum err follow_messages(struct feed_walk *walk, const struct recent_chan
     for (uint32_t i = 0; i < change->count && !is_full(walk); i++) {
         struct row_message row;
 
-        /* The previous query may have stopped within this change. Message ids ascend, and sent_id is its last one. */
+        /* Skip the messages that the previous query has already sent. sent_id is the id of the last of them, and ids
+         * ascend. */
         if (message_id_at(walk, change, i) <= walk->progress.sent_id)
             continue;
         walk->progress.sent_id = message_id_at(walk, change, i);
@@ -246,18 +249,19 @@ static enum err follow_messages(struct feed_walk *walk, const struct recent_chan
     return OK;
 }
 
-/* Turns the collected changes into events, and advances the reader's log index past the entries that are complete. */
+/* Turns the recent changes that collect_change has chosen into events, until the batch is full. Advances the reader's
+ * log index to the last entry whose events are all in the batch. */
 static enum err follow_changes(struct feed_walk *walk, const struct collected_changes *collected, struct why *why)
 {
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < collected->count && !is_full(walk); i++) {
         const struct recent_change *change = &collected->changes[i];
         walk->progress.index = change->index - 1; /* the earlier entries are complete; this one may not fit */
-        bool is_delete = change->count == 0;
+        bool is_delete = change->count == 0;      /* `count` is the number of new messages */
         err = is_delete ? follow_delete(walk, change->index, why) : follow_messages(walk, change, why);
     }
 
-    /* If all changes have fit, the reader is also past the later entries that do not concern it. */
+    /* If everything has fit, the reader has all that it needs up to through_index, the last entry that was examined. */
     if (!is_full(walk))
         walk->progress.index = collected->through_index;
     return err;
@@ -344,8 +348,8 @@ struct channel_batch {
     uint32_t count;
 };
 
-/* Lists the next channels of the scan, at most max_items. For each one it fills a struct msg_reader, which names the
- * channel and the position after which its changes are wanted. The caller passes these to msg_get_changes. */
+/* Prepares the input of msg_get_changes for the phase CHANNELS: the next channels, at most max_items. ret->readers[i]
+ * names a channel and the position after which its changes are wanted. ret->numbers[i] is its channel number. */
 static enum err list_batch(struct feed_walk *walk, struct channel_batch *ret, struct why *why)
 {
     const struct feed_query *query = walk->query;
@@ -354,15 +358,15 @@ static enum err list_batch(struct feed_walk *walk, struct channel_batch *ret, st
     ret->numbers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->numbers));
     ret->count = 0;
 
-    /* progress->at is the last channel of the previous query. If only a part of its changes has fit, scan.position says
-     * where to continue, and that channel comes first. Otherwise the position is all zero, including `history`. */
+    /* If the previous query stopped in the middle of a channel (progress->at), finish that channel first. The query has
+     * then saved a position. A position with history 0 means that none is saved. */
     if (progress->at.id.len > 0 && progress->scan.position.history != 0) {
         ret->readers[0] =
             (struct msg_reader){.channel = copy_channel(walk, progress->at), .position = progress->scan.position};
         ret->numbers[ret->count++] = progress->scan.number;
     }
 
-    /* In the later channels, the reader needs all changes after its log index. Its seqs there are not known. */
+    /* Add the channels after progress->at. For each, ask for all changes after the reader's log index. */
     struct store_iter *iter = open_channels(walk, query->filter, progress->at);
     while (ret->count < query->max_items && store_iter_next(iter)) {
         ret->readers[ret->count] = (struct msg_reader){.channel = copy_channel(walk, store_iter_channel(iter)),
@@ -373,7 +377,8 @@ static enum err list_batch(struct feed_walk *walk, struct channel_batch *ret, st
     return close_channels(walk, iter, why);
 }
 
-/* Adds the events for the changes of one channel, and moves the scan to that channel. */
+/* For the phase CHANNELS: turns the changes of one channel into events, and records how far the scan has come. `number`
+ * is the channel number. */
 static void add_channel_events(struct feed_walk *walk, struct channel channel, uint64_t number,
                                const struct msg_change *change)
 {
@@ -389,7 +394,8 @@ static void add_channel_events(struct feed_walk *walk, struct channel channel, u
     for (uint32_t i = 0; i < change->messages_count; i++)
         add_event(walk, (struct feed_event){FEED_MESSAGE, channel, number, .message = &change->messages[i]});
 
-    /* The next query continues within this channel if it has more changes. A zero position means: after it. */
+    /* If the channel has more changes, the next query continues in it at change->next. Otherwise the position is
+     * zeroed, and the next query begins with the following channel. */
     walk->progress.at = channel;
     walk->progress.scan.number = number;
     walk->progress.scan.position = change->more ? change->next : (struct msg_position){0};
@@ -402,8 +408,9 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
     struct feed_scan *scan = &walk->progress.scan;
     struct channel_batch batch;
 
-    /* A client's cursor has only the number of the channel at which the scan stands. Channels are listed by name, so
-     * look the name up. The number 0 means that the phase has just begun. */
+    /* scan->number and progress.at are the number and the name of the channel at which the previous query stopped
+     * (number 0: none yet). The scan continues by name. But a client that resumes from a cursor has only the number, so
+     * look the name up. */
     bool lacks_name = scan->number != 0 && walk->progress.at.id.len == 0;
     enum err err = lacks_name ? find_scan_channel_name(walk, why) : OK;
     if (err == OK)
@@ -411,8 +418,8 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
     if (err != OK)
         return err;
 
-    /* No channel is left, so this phase is complete. With `repairs`, no records have told the reader of forgotten
-     * channels, so the phase NUMBERS must follow if there were any. */
+    /* No channel is left, which normally ends the scan. But with `repairs` the reader has missed delete records. If a
+     * channel was forgotten after the reader's log index, the phase NUMBERS must still tell it so. */
     if (batch.count == 0) {
         bool has_forgotten = scan->repairs && walk->state.last_forget_index > walk->progress.index;
         begin_phase(walk, has_forgotten ? FEED_NUMBERS : FEED_NO_SCAN);
@@ -429,11 +436,13 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
     struct msg_changes changes;
     err = msg_get_changes(walk->msg, &changes_query, walk->arena, &changes, why);
 
-    /* The scan remembers the position in only one channel, so it must stop at the first one that is incomplete. */
     for (uint32_t i = 0; err == OK && i < changes.count; i++) {
+        /* msg_get_changes rejects a position that is from another history of the cluster, or ahead of this replica. */
         if (changes.items[i].err != OK || changes.items[i].is_behind)
             return why_set(why, ERR_BAD_PARAMETER, "'cursor' has an invalid position in slot %u", query->slot);
         add_channel_events(walk, batch.readers[i].channel, batch.numbers[i], &changes.items[i]);
+
+        /* Stop at the first channel whose changes did not all fit, because the scan can save only one position. */
         if (changes.items[i].more || walk->count >= FEED_ITEMS_MAX)
             break;
     }
@@ -461,20 +470,24 @@ static enum err list_numbers(struct feed_walk *walk, struct buf *ret, struct why
     return close_channels(walk, iter, why);
 }
 
-/* The phase NUMBERS: sends the gaps between the numbers of the existing channels, as one FEED_FORGET. For the channels
- * 3 and 7, it begins with 1-2 and 4-6. scan->number is the channel number up to which that is done. */
+/* The phase NUMBERS: makes the reader drop the channels that were forgotten. Their delete records are gone, so it sends
+ * all channel numbers that are not in use, as a FEED_FORGET event. If only the channels 3 and 7 exist, these are 1-2,
+ * 4-6, and 8 up to the highest number that can have been assigned. */
 static enum err scan_numbers(struct feed_walk *walk, struct why *why)
 {
     struct feed_scan *scan = &walk->progress.scan;
+
+    /* Earlier queries have covered the numbers up to scan->number. List the numbers in use above it, ascending. The
+     * list ends with a sentinel, which closes the last gap. One query handles only a batch of them. */
     struct buf list = BUF_INIT;
     enum err err = list_numbers(walk, &list, why);
     const uint64_t *numbers = (const void *)list.data;
     size_t numbers_count = list.len / sizeof(*numbers);
-    size_t numbers_used = MIN(numbers_count, (size_t)walk->query->max_items * GAPS_PER_ITEM);
+    size_t batch_count = MIN(numbers_count, (size_t)walk->query->max_items * GAPS_PER_ITEM);
 
-    struct range *gaps = arena_alloc(walk->arena, numbers_used * sizeof(*gaps));
+    struct range *gaps = arena_alloc(walk->arena, batch_count * sizeof(*gaps));
     uint32_t count = 0;
-    for (size_t i = 0; i < numbers_used; i++) {
+    for (size_t i = 0; i < batch_count; i++) {
         if (numbers[i] > scan->number + 1)
             gaps[count++] = (struct range){scan->number + 1, numbers[i] - 1};
         scan->number = MAX(scan->number, numbers[i]);
@@ -482,7 +495,7 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
 
     if (count > 0)
         add_event(walk, (struct feed_event){.kind = FEED_FORGET, .ranges = gaps, .ranges_count = count});
-    if (numbers_used == numbers_count)
+    if (batch_count == numbers_count)
         begin_phase(walk, FEED_NO_SCAN);
     buf_done(&list);
     return err;
@@ -490,19 +503,21 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
 
 /* ---- the query ---------------------------------------------------------------------------------- */
 
-/* For a reader without a scan: sends the recent changes from memory if they reach back to the reader's log index.
- * Otherwise begins a scan, or sets needs_scan if the query forbids that. */
+/* Serves a reader that is not in the middle of a scan. Normally it sends the recent changes from memory. If the reader
+ * is too far behind for that, it begins a scan. */
 static enum err follow_or_begin_scan(struct feed_walk *walk, struct why *why)
 {
     struct collected_changes collected = {.walk = walk, .through_index = walk->view.applied.index};
 
-    /* The recent changes name a delete only by its log index, so they serve only while the delete log has its
-     * record. */
+    /* Two things must reach back to the reader's log index: the recent changes (otherwise recent_visit returns false),
+     * and the delete log, from which follow_changes reads the details of each delete. */
     bool has_records = walk->state.floor.index <= walk->progress.index;
     if (has_records && recent_visit(walk->msg->recent, walk->view.slot, walk->progress.index, collected.through_index,
                                     collect_change, &collected))
         return follow_changes(walk, &collected, why);
 
+    /* A reader can scan only one slot at a time, so the caller may forbid a new scan. Then only report that this slot
+     * needs one. */
     walk->needs_scan = !walk->query->may_scan;
     if (walk->needs_scan)
         return OK;
@@ -526,8 +541,8 @@ static void restart_scan_if_replica_is_behind(struct feed_walk *walk)
             MAX(walk->progress.scan.last_forget_index, walk->state.last_forget_index);
 }
 
-/* Checks the reader's progress, and adds the next events: from the current phase of its scan, if it has one. A query
- * with max_items 0 asks only for the check. */
+/* Adds the reader's next events to `walk`. Fails if the reader's cursor claims a log index that this replica has not
+ * applied. A query with max_items 0 only validates the cursor in this way, and gets no events. */
 static enum err read_events(struct feed_walk *walk, struct why *why)
 {
     struct view *view = &walk->view;
@@ -541,6 +556,7 @@ static enum err read_events(struct feed_walk *walk, struct why *why)
     if (err != OK)
         return err;
 
+    /* The reader may have begun its scan on another replica, which had applied more of the log. */
     restart_scan_if_replica_is_behind(walk);
     switch ((enum feed_phase)walk->progress.scan.phase) {
     case FEED_NO_SCAN:

@@ -21,9 +21,9 @@
 #include "msg/query/view.h"
 
 /* Reads the message row of seq. The view needs only its channel row (view_open_row).
- * Errors: ERR_SEQ_NOT_FOUND  seq is 0 or was never used, or the channel does not exist
+ * Errors: ERR_SEQ_NOT_FOUND  seq is 0 or was skipped, or the channel does not exist
  *         ERR_SEQ_DELETED    *ret_deleted_range is the deleted range that contains seq
- *         ERR_NOT_FOUND      no row: the slot is damaged unless seq is above the last one */
+ *         ERR_NOT_FOUND      seq has no row and is not deleted: it is above the last seq, or its row is lost */
 static enum err find_row(struct view *view, uint64_t seq, struct row_message *ret, struct range *ret_deleted_range,
                          struct why *why)
 {
@@ -219,7 +219,8 @@ enum err msg_get_seqs(struct msg *msg, const struct msg_query *query, struct are
     for (uint32_t i = 0; err == OK && i < count && picker.next_seq == 0; i++) {
         bool is_repeated = i > 0 && sorted[i] == sorted[i - 1];
 
-        /* query->number is the seq at which the previous answer has stopped. */
+        /* A full answer sets picker->next_seq, which ends this loop. The client then asks again with that seq in
+         * query->number, and already has the seqs below it. */
         if (sorted[i] >= query->number && !is_repeated)
             err = pick_seq(&picker, sorted[i], why);
     }
@@ -230,8 +231,8 @@ enum err msg_get_seqs(struct msg *msg, const struct msg_query *query, struct are
 }
 
 /* ---- by client_msg_no -------------------------------------------------------------------------- */
-/* Adds the messages of query->from_uid with the client_msg_no query->names[0], found by their dedup rows. Visiting
- * the generations from oldest to newest gives ascending seqs. Seqs below query->number were in earlier answers. */
+/* Adds the messages that query->from_uid has sent with the client_msg_no query->names[0]. Each generation can have one
+ * dedup row for this pair, which gives the seq of a message. */
 static enum err pick_from_dedup(struct picker *picker, const struct msg_query *query, struct why *why)
 {
     struct view *view = picker->view;
@@ -239,6 +240,8 @@ static enum err pick_from_dedup(struct picker *picker, const struct msg_query *q
     struct hash128 id = row_dedup_id(view->channel, query->from_uid, query->names[0]);
     enum err err = slot_read_state(view->store, view->snapshot, view->slot, &state, why);
 
+    /* The oldest generation comes first, so the seqs ascend, as pick_seq requires. picker->next_seq is set when the
+     * answer is full. The client then asks again with that seq in query->number, so lower seqs are left out. */
     for (uint32_t i = 0; err == OK && i < state.generations_count && picker->next_seq == 0; i++) {
         struct row_dedup row;
         err =
@@ -276,6 +279,7 @@ static enum err pick_from_rows(struct picker *picker, const struct msg_query *qu
     arena_init(&arena);
     enum err err = view_get_page(view, &page_query, &arena, &page, why);
 
+    /* Keep the matches. If the answer becomes full, add_message sets picker->next_seq to the seq to continue at. */
     for (uint32_t i = 0; i < page.messages_count && picker->next_seq == 0; i++) {
         const struct msg_message *message = &page.messages[i];
         const struct bytes *name = &message->body.client_msg_no;

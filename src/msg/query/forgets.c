@@ -102,9 +102,8 @@ static enum err find_channels(struct forget_planner *planner, struct msg_forgets
     return err;
 }
 
-/*
- * Finds the candidates through the user rows of the selected users, so that it does not read all channels of the slot.
- */
+/* Finds the candidates for a job that selects by user. The user rows of those users lead to their channels, so the
+ * other channels are not read. If rows remain for another plan, sets ret->more and ret->last. */
 static enum err find_channels_of_users(struct forget_planner *planner, struct msg_forgets *ret, struct why *why)
 {
     struct view *view = &planner->view;
@@ -153,7 +152,8 @@ static bool is_selected_user(const struct selection *selection, struct bytes fro
     return false;
 }
 
-/* Collects the users of each candidate, in one pass over the index of users. */
+/* Collects the users who have written in each candidate, so that its FORGET command can remove their user rows. Reads
+ * the whole index of users once. */
 static enum err find_users(struct forget_planner *planner, struct why *why)
 {
     const struct view *view = &planner->view;
@@ -167,7 +167,9 @@ static enum err find_users(struct forget_planner *planner, struct why *why)
         if (candidate == NULL)
             continue;
 
-        /* A command can name FORGET_USERS_MAX users. One place is kept for the selected user. */
+        /* If the job selects channels by their users, keep the first such user apart: make_commands adds that user
+         * last. A command can name FORGET_USERS_MAX users, which leaves one less for the others. Users that do not fit
+         * are left for a later plan. */
         if (candidate->selected_user.len == 0 && is_selected_user(&planner->query->selection, from_uid))
             candidate->selected_user = arena_copy(planner->arena, from_uid);
         else if (candidate->count < FORGET_USERS_MAX - 1)
@@ -187,7 +189,7 @@ static void make_commands(const struct forget_planner *planner, struct msg_forge
     struct command_forget *commands = arena_zero(planner->arena, map_count(planner->by_name) * sizeof(*commands));
     ret->commands = commands;
     for (struct channel_to_forget *candidate = planner->first; candidate != NULL; candidate = candidate->next) {
-        /* With users in the selector, only their channels are forgotten. */
+        /* If the job selects by user, skip a channel in which none of its users has written. */
         if (planner->query->selection.from_uid.len > 0 && candidate->selected_user.len == 0)
             continue;
         if (holds_covering(&planner->holds, candidate->channel) != NULL) {
@@ -195,9 +197,9 @@ static void make_commands(const struct forget_planner *planner, struct msg_forge
             continue;
         }
 
-        /* A command removes the user rows of the users that it names. If the channel has too many users for one
-         * command, a later plan must remove the rest. That plan finds the channel through the row of the selected user,
-         * so this row must go last: name that user only when all others fit. */
+        /* A command removes the user rows of the users that it names. If not all users fit, a later plan must find the
+         * channel again, and it does so through the row of selected_user. So add selected_user only to the channel's
+         * final command. */
         if (candidate->selected_user.len > 0 && !candidate->has_more_users)
             add_user(planner->arena, candidate, candidate->selected_user);
         commands[ret->count++] = (struct command_forget){.channel = candidate->channel,
@@ -220,6 +222,8 @@ static enum err read_slot(struct forget_planner *planner, struct why *why)
     err = slot_read_state(view->store, view->snapshot, view->slot, &state, why);
     if (err != OK)
         return err;
+
+    /* Every plan reads the whole index of users, so make plans large: about PLANS_PER_SLOT of them cover the slot. */
     planner->channels_max = (uint32_t)MIN(MAX(state.channels / PLANS_PER_SLOT, PLAN_CHANNELS_MIN), UINT32_MAX);
     return view_read_holds(view, planner->arena, &planner->holds, why);
 }

@@ -33,12 +33,10 @@ enum { EXAMINED_MAX = 2000 };
  * looks for such deletes until it has passed this many records of others. */
 enum { OTHERS_AFTER_CANCEL_MAX = 16 };
 
-/* The row of a running or cancelled job may not count the job's latest deletes. This finds them in the delete log, and
- * adds them to the counts in *item. It also raises item->last_index, the log index that consumers must confirm.
- *
- * cancel_index shortens the search for a cancelled job: it is the log index of the CANCEL command. Only deletes that
- * were already proposed can follow that command, so the search ends after OTHERS_AFTER_CANCEL_MAX later records that
- * are not the job's. With UINT64_MAX, it reads to the end of the log. */
+/* Brings the counts in *item up to date for a running or cancelled job. The job's row can lag behind its deletes, so
+ * this adds the later ones from the delete log. It also raises item->last_index, the log index that consumers must
+ * confirm. cancel_index is UINT64_MAX to read the whole rest of the log, or the log index at which the job was
+ * cancelled, to stop soon after that. */
 static enum err count_deletes(struct job_source source, uint64_t cancel_index, struct msg_delete_job *item)
 {
     uint64_t counted_index = job_counted_index(item->log_index, item->last_index);
@@ -47,6 +45,9 @@ static enum err count_deletes(struct job_source source, uint64_t cancel_index, s
     for (uint32_t others_after_cancel = 0; others_after_cancel < OTHERS_AFTER_CANCEL_MAX && store_iter_next(iter);) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         bool is_of_job = bytes_is_equal(record->origin.request_id, item->job);
+
+        /* Deletes that were under way when the job was cancelled follow closely. After OTHERS_AFTER_CANCEL_MAX
+         * unrelated records, assume that no more will come. */
         if (!is_of_job && record->log_index > cancel_index)
             others_after_cancel++;
 
@@ -68,8 +69,8 @@ static enum err count_deletes(struct job_source source, uint64_t cancel_index, s
     if (err == OK)
         err = slot_read_state(source.store, source.snapshot, source.slot, &state, /* why */ NULL);
 
-    /* If the floor has passed the job's beginning, the loop could not see the records up to the floor. Any of them may
-     * have removed selected messages, so consumers must confirm all of them. */
+    /* The job began at item->log_index. If the floor is above that, records from the job's lifetime may be gone, and
+     * the loop has missed them. To be safe, consumers must confirm everything up to the floor. */
     if (err == OK && state.floor.index > item->log_index)
         item->last_index = MAX(item->last_index, state.floor.index);
     return err;
@@ -165,13 +166,17 @@ static bool stop_at_recent_proof(void *arg, const struct row_proof *row)
     return !old->has_recent && row->purged < old->query->max_index;
 }
 
-/* Lowers proven->erased and proven->purged to what they were before the recent proofs. */
+/* Turns *proven back to what the slot had proven before the period query->recent. The callers thereby treat an entry
+ * that was proven only recently as not proven yet, which gives clients time to fetch its result. */
 static enum err ignore_recent_proofs(struct store *store, const struct store_snapshot *snapshot,
                                      const struct msg_awaited_query *query, struct msg_proven *proven)
 {
     enum err err = OK;
     for (enum purge_scope scope = 0; err == OK && scope < PURGE_SCOPES; scope++) {
         uint64_t *purged = scope == PURGE_ERASURES ? &proven->erased : &proven->purged;
+
+        /* Visit the proofs above the floor, oldest first, until one is recent. old.purged is then the log index that
+         * the earlier proofs have reached, or the floor if there were none. */
         struct old_proofs old = {query, .purged = query->floor};
         err = store_visit_proofs(store, snapshot, query->slot, scope, query->floor + 1, stop_at_recent_proof, &old);
         if (old.has_recent)
@@ -226,9 +231,11 @@ static struct msg_delete_job describe_job(struct job_page_search *listing, const
         item.is_applied_everywhere = row->ended_index <= listing->proven.applied;
         item.is_purged_everywhere = row->ended_index <= proven_purged(listing->proven, purge_scope_of(row->erases));
 
-        /* The slot keeps the history of clients' deletes only above floor.requested. A job that has ended earlier
-         * is kept only because of a block or a legal hold. */
+        /* Ended jobs are normally removed when floor.requested passes them. A job that a block or a legal hold has kept
+         * beyond that is reported as old. */
         item.is_old = row->ended_index <= listing->floor.requested;
+
+        /* is_confirmed needs the job's channel, to tell which consumers the job concerns. */
         if (listing->err == OK)
             listing->err = find_recorded_channel(listing->source, &item);
         item.is_confirmed = is_confirmed(listing->query, &item);
@@ -261,8 +268,9 @@ static enum err list_with_ids(struct job_page_search *listing)
         const struct row_delete_job *row = &found.rows[0];
         struct msg_delete_job *item = add_item(listing, row);
 
-        /* Only the row of a finished job has complete counts. For other jobs, count in the delete log. A cancelled job
-         * can be old, with many records after it, so a query for several jobs stops soon after the CANCEL. */
+        /* The row of a running or cancelled job may lack its latest deletes, so count those in the delete log. For a
+         * job that was cancelled long ago, reading to the end of the log is slow. A query for one job does so anyway. A
+         * query for several jobs stops soon after each cancellation. */
         bool stops_after_cancel = row->state == DELETE_JOB_CANCELLED && query->ids_count > 1;
         if (!delete_job_is_finished(row->state))
             err = count_deletes(listing->source, stops_after_cancel ? row->ended_index : UINT64_MAX, item);
@@ -279,7 +287,7 @@ static enum err list_running(struct job_page_search *listing)
     return err;
 }
 
-/* Whether a job belongs to the list that the query asks for. Only for the lists that come in pages. */
+/* Whether a job that was found for the current page really belongs to the list that the query asks for. */
 static bool is_listed(struct job_page_search *listing, const struct row_delete_job *row)
 {
     const struct msg_jobs_query *query = listing->query;
@@ -296,7 +304,7 @@ static bool is_listed(struct job_page_search *listing, const struct row_delete_j
     case MSG_JOBS_OPEN:
         /* A job is open while it runs, may be missing in another slot (is_partial), or waits to be settled. */
         return is_running || row->is_partial || (is_finished && !is_settled);
-    default: /* the other lists have every job that their iterator or index supplies */
+    default: /* for the other lists, the search finds only jobs that belong to them */
         return true;
     }
 }
@@ -353,14 +361,16 @@ static enum err add_candidates(struct job_page_search *listing, struct job_range
     return store_visit_jobs(source.store, source.snapshot, source.slot, range, add_candidate, listing);
 }
 
-/* Returns the log index up to which the ended jobs of this scope are settled, and so need not be examined. For the list
- * MSG_JOBS_UNAPPLIED, it is enough that all nodes have applied their ends. */
+/* Returns the log index up to which ended jobs of this purge scope need nothing more, so that the listing can skip
+ * them. */
 static uint64_t settled_index(const struct job_page_search *listing, enum purge_scope scope)
 {
     const struct msg_jobs_query *query = listing->query;
+    /* This list asks only whether all nodes have applied the end of a job. */
     if (query->list == MSG_JOBS_UNAPPLIED)
         return listing->proven.applied;
 
+    /* For the other lists, all nodes must have purged the job, and all consumers must have confirmed it. */
     uint64_t ret = proven_purged(listing->proven, scope);
     for (uint32_t i = 0; i < query->consumers_count; i++)
         ret = MIN(ret, query->consumers[i].confirmed);
@@ -376,18 +386,20 @@ static bool add_unless_settled_erasure(void *arg, const struct job_entry *entry)
     return is_settled || add_candidate(arg, entry);
 }
 
-/* Collects from the indexes the jobs that may belong to the list. A job can be collected twice. A "partial" job is
- * one that some other slot may lack. */
+/* Fills listing->candidates with the jobs that may belong to the requested list. It reads only indexes; the caller then
+ * reads the rows and decides. A job that is in two indexes is collected twice. */
 static enum err find_candidates(struct job_page_search *listing)
 {
     enum msg_jobs_list list = listing->query->list;
+    /* Two lists have an index of their own: the jobs that a legal hold has stopped, and the partial jobs, which may not
+     * have reached all slots. */
     if (list == MSG_JOBS_HELD)
         return add_candidates(listing, jobs_all_of(JOB_INDEX_HELD));
 
     if (list == MSG_JOBS_PARTIAL)
         return add_candidates(listing, jobs_all_of(JOB_INDEX_PARTIAL));
 
-    /* UNAPPLIED, AWAITED and OPEN remain. All have running and ended jobs. OPEN has the partial ones too. */
+    /* The lists UNAPPLIED, AWAITED and OPEN draw on the running and the ended jobs. OPEN adds the partial jobs. */
     enum err err = OK;
     if (list == MSG_JOBS_OPEN)
         err = add_candidates(listing, jobs_all_of(JOB_INDEX_PARTIAL));
@@ -397,7 +409,8 @@ static enum err find_candidates(struct job_page_search *listing)
     if (err != OK)
         return err;
 
-    /* Of the ended jobs, only those that are not settled yet can belong to the list. */
+    /* Ended jobs matter only until they are settled, so begin after the index up to which all are. Erasures can be
+     * settled beyond that index, because they are purged sooner. The visitor leaves those out. */
     struct job_source source = listing->source;
     struct job_range ended = jobs_changed_after(settled_index(listing, PURGE_ALL));
     return store_visit_jobs(source.store, source.snapshot, source.slot, ended, add_unless_settled_erasure, listing);
@@ -441,9 +454,8 @@ static enum err list_unfinished(struct job_page_search *listing)
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
-/* Adds the first candidate that is running or not purged everywhere to the answer; with `backwards`, the last one.
- * Only the end of a job counts, and no later change of its row. Otherwise each renewal of a held job, and each
- * unblocked user, would make an old job awaited again. */
+/* Goes through listing->candidates, from the last one if `backwards`, until it finds a job that is running or is not
+ * yet purged on all nodes. Adds that one job to the answer. */
 static enum err add_first_unpurged(struct job_page_search *listing, bool backwards)
 {
     uint32_t count = listing->candidates_count;
@@ -454,6 +466,8 @@ static enum err add_first_unpurged(struct job_page_search *listing, bool backwar
         if (err != OK)
             return err == ERR_NOT_FOUND ? ERR_CORRUPT : err; /* a job that is in an index must have a row */
 
+        /* Compare ended_index, not changed_index. The row of a purged job can change again, for example when its user
+         * is unblocked, and the job must still count as purged. */
         uint64_t purged = proven_purged(listing->proven, purge_scope_of(row.erases));
         if (row.state == DELETE_JOB_RUNNING || row.ended_index > purged) {
             add_item(listing, &row);
@@ -463,13 +477,16 @@ static enum err add_first_unpurged(struct job_page_search *listing, bool backwar
     return OK;
 }
 
-/* Answers MSG_JOBS_AWAITED. The awaited jobs are those that would not be purged everywhere without the recent proofs.
- * Reads their index entries, but usually only two rows. */
+/* Answers MSG_JOBS_AWAITED. A job is awaited while a client may still wait for its result: it runs, or its purge is not
+ * proven yet, or was proven only recently. The caller needs only the period in which these jobs began, so the answer
+ * has just the newest and the oldest of them (the same job twice if there is only one). */
 static enum err list_awaited(struct job_page_search *listing)
 {
     /* Look at all stored proofs, not only at those above the floor. The floor waits for the last change of a job, such
      * as the unblocking of its user. So it can have passed the end of a job whose only proof is recent. */
     struct job_source source = listing->source;
+
+    /* Without the recent proofs in listing->proven, the awaited jobs are simply the unpurged ones. */
     const struct msg_awaited_query proofs = {
         .slot = source.slot, .floor = 0, .max_index = UINT64_MAX, .recent = listing->query->recent};
     enum err err = ignore_recent_proofs(source.store, source.snapshot, &proofs, &listing->proven);
@@ -478,6 +495,7 @@ static enum err list_awaited(struct job_page_search *listing)
     if (listing->candidates_count > 0)
         qsort(listing->candidates, listing->candidates_count, sizeof(*listing->candidates), compare_highest_first);
 
+    /* The candidates are now sorted newest first. Take one job from each end. */
     if (err == OK)
         err = add_first_unpurged(listing, /* backwards */ false);
     if (err == OK)
@@ -728,18 +746,19 @@ enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query
     struct msg_proven proven = {0};
     enum err err = slot_read_proven(msg->store, /* snapshot */ NULL, query->slot, &proven, /* why */ NULL);
 
-    /* A client can fetch a certificate only after the purge is proven, and needs some time to do so. So an entry with a
-     * recent proof must be found just like one without a proof. To that end, both searches below use long_proven: what
-     * the slot had proven before its recent proofs. */
+    /* An entry stays awaited while its proof is recent. So search with long_proven, which leaves the recent proofs
+     * out. */
     struct msg_proven long_proven = proven;
     if (err == OK)
         err = ignore_recent_proofs(msg->store, /* snapshot */ NULL, query, &long_proven);
 
+    /* Find the first awaited job. */
     struct unpurged_job job = {long_proven, .max_index = query->max_index};
     if (err == OK)
         err = find_unpurged_job(msg->store, query->slot, query->floor, &job);
 
-    /* A single delete or edit that erases has a certificate too. Only one before that job can change the result. */
+    /* Find the first awaited delete or edit, if there is one before that job. The delete log is empty up to
+     * query->front. */
     uint64_t after_index = MAX(query->front, long_proven.erased);
     uint64_t through_index = job.found_index != 0 ? job.found_index : query->max_index;
     uint64_t record_index = 0;
@@ -777,25 +796,26 @@ static bool note_first_job(void *arg, const struct row_delete_job *row)
     return false;
 }
 
-/* Finds the first entry that waits for a proof, if the slot is proven up to `index`: the first delete record, or change
- * of an ended job, above that log index. */
+/* Finds the first log entry above `index` that needs a proof. Two kinds of entries need one: a delete, and an entry
+ * that ends a job or changes an ended job. Sets ret->index to its log index, or to 0 if there is none. */
 static enum err find_first_above(struct job_source source, struct floor floor, uint64_t index, struct first_entry *ret)
 {
     *ret = (struct first_entry){.proven_index = index};
     if (index == UINT64_MAX)
         return OK;
 
+    /* First look at the ended jobs. If one has changed above `index`, note_first_job sets ret->index. */
     enum err err = walk_ended((struct ended_walk){source, note_first_job, .arg = ret}, index);
     if (err != OK)
         return err;
 
-    /* A record counts only if it comes before that job. */
+    /* Then look for a delete record that is earlier still. */
     uint64_t last_index = ret->index != 0 ? ret->index : UINT64_MAX;
     uint64_t first_index = floor_skip_removed(floor, index) + 1;
     struct store_iter *iter =
         store_iter_delete_log(source.store, source.snapshot, source.slot, /* channel */ NULL, first_index, last_index);
     if (store_iter_next(iter))
-        ret->index = store_iter_seq(iter);
+        ret->index = store_iter_seq(iter); /* the record's log index */
     return store_iter_done(iter);
 }
 
@@ -818,6 +838,7 @@ enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *
         err = find_first_above(source, state.floor, state.proven.purged, &unpurged);
     store_snapshot_free(msg->store, snapshot);
 
+    /* erase_index is the log index up to which erasures are due to be purged. */
     bool has_unproven_erasure = state.erase_index > state.proven.erased;
     *ret = (struct msg_unproven){.proven = state.proven,
                                  .unapplied = unapplied.index,

@@ -91,7 +91,8 @@ static void reverse_ranges(struct range *items, uint32_t count)
     }
 }
 
-/* Lists the part of a deleted range that lies in the window, without the seqs that were never used. */
+/* Adds to the page's list of deleted seqs the part of deleted_range that lies in the window. Skipped seqs are left out,
+ * because they never had a message. */
 static void list_deleted_in_window(struct pager *pager, struct range deleted_range)
 {
     struct bytes skipped = pager->view->row.skipped;
@@ -146,7 +147,7 @@ static bool skip_deleted_range(struct pager *pager)
     uint64_t edge = pager->descending ? MAX(range.start, pager->from) : MIN(range.end, pager->to);
     step_past(pager, edge);
 
-    /* After a short deleted range, stepping to the next row is faster than a seek. */
+    /* The message iterator must pass the range too. Make it seek if the range is long; otherwise stepping is faster. */
     if (range.end - range.start >= SEEK_MIN_SEQS)
         pager->must_seek = true;
     return true;
@@ -167,7 +168,8 @@ static enum err seek_message(struct pager *pager, struct why *why)
 
     bool has_row = store_iter_next(pager->rows);
     if (has_row && store_iter_seq(pager->rows) != pager->at) {
-        /* The iterator has stopped at the row of a deleted message that is still in the store. */
+        /* The rows of deleted messages can still be in the store, and the step may have landed on one. Seek to the
+         * wanted seq. */
         store_iter_seek(pager->rows, pager->at);
         has_row = store_iter_next(pager->rows);
     }
@@ -175,8 +177,8 @@ static enum err seek_message(struct pager *pager, struct why *why)
     if (!has_row) {
         enum err err = store_iter_done(pager->rows);
         pager->rows = NULL;
-        /* An iterator that was already open has stepped over the rows of deleted messages, and the damage may be in one
-         * of those. Retry once with a new iterator, which starts right at pager->at. */
+        /* The damage may be in a deleted message that the iterator had to step over, and not in the wanted one. So
+         * retry once with a new iterator, which starts right at pager->at. */
         if (err == ERR_CORRUPT && !is_new_iter)
             return seek_message(pager, why);
         return view_fault(pager->view, err == OK ? ERR_CORRUPT : err, "a message", pager->at, why);
@@ -264,7 +266,8 @@ static enum err walk_window(struct pager *pager, struct why *why)
         if (skip_deleted_range(pager))
             continue;
 
-        /* Test the limit only after the deleted ranges, so that `more` means that a message follows. */
+        /* pager->at is not deleted, so a message follows. Stop before it if the page has enough messages, or enough
+         * damaged seqs (which use the same limit as deleted ranges). */
         if (pager->messages_count == pager->limit || pager->damaged_seqs == MSG_PAGE_MAX_DELETED) {
             pager->more = true;
             return OK;
@@ -366,7 +369,7 @@ static enum err run_descending(struct pager *pager, struct why *why)
     if (err != OK)
         return err;
 
-    /* Read the same seqs in ascending order, which is faster. */
+    /* The page covers the seqs from low_seq to pager->to. Read them upwards, with a copy of the pager. */
     struct pager ascending_pager = *pager;
     ascending_pager.descending = false;
     ascending_pager.from = low_seq;
@@ -375,7 +378,8 @@ static enum err run_descending(struct pager *pager, struct why *why)
     if (err != OK)
         return err;
 
-    /* If max_bytes has cut the page short, the newest messages are missing. Read again in descending order. */
+    /* If the copy has stopped early, usually at max_bytes, it lacks the newest messages, which this page must have.
+     * Discard it, and read downwards with the original pager. */
     if (ascending_pager.more)
         return run_pager(pager, why);
 
@@ -396,9 +400,9 @@ static enum err find_window_end(struct pager *pager, uint64_t until_ms, uint64_t
     if (err != OK)
         return err;
 
-    /* Deleted seqs have no timestamp, so the window includes those that follow its last message. If 5 is the last
-     * message in time and 6-8 are deleted, it ends at 8. If no message is in time (seq 0), only the deleted seqs at the
-     * start of the window remain. */
+    /* Extend the window over the deleted seqs that follow the message just found, because their times are unknown. If
+     * that message is 5, and 6-8 are deleted, the window ends at 8. If every message is later than until_ms,
+     * last_in_time_seq is 0, and the loop begins at the start of the window. */
     *ret_to = pager->to;
     uint64_t next_seq = last_in_time_seq != 0 ? last_in_time_seq + 1 : pager->from;
     while (next_seq <= pager->to) {
@@ -473,16 +477,17 @@ static void fill_page(const struct pager *pager, bool descending, struct msg_pag
     };
 }
 
-/* For a channel whose last messages are damaged, so that their number is unknown: adds the first damaged seq to the
- * page, if the page reaches it. page->last_seq is the last seq that can be read. */
+/* Tells the reader that the channel goes on after page->last_seq, its last readable message, but is damaged there.
+ * Nobody knows how many messages follow, so this adds only the next seq to page->damaged. It does so only if the page
+ * reaches the end of the readable messages. */
 static void list_damaged_tail(const struct msg_page_query *query, struct arena *arena, struct msg_page *page)
 {
     uint64_t seq = page->last_seq + 1;
     bool includes_readable_end = query->to_seq == 0 || query->to_seq >= page->last_seq; /* 0: no upper bound */
     bool is_in_window = includes_readable_end && query->from_seq <= seq;
 
-    /* A window can take several pages, and the damage belongs on the one with the highest seqs. When reading upwards,
-     * that is the last page. A page that is read downwards always begins with the highest seqs of its window. */
+    /* If the window takes several pages, report the damage only on the page with the highest seqs. Normally that is the
+     * last page. With `descending` or `newest`, the page is taken from the top of the window, so it is this one. */
     bool has_end_of_window = !page->more || query->descending || query->newest;
     bool reaches_tail = is_in_window && has_end_of_window;
     if (!reaches_tail || page->damaged_count == MSG_PAGE_MAX_DELETED)

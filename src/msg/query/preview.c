@@ -135,7 +135,9 @@ static enum err count_deleted(const struct preview *preview, uint64_t *ret_count
         return err;
     }
 
-    struct deleted_ranges deleted_ranges; /* .at is the current one */
+    /* The requested and the deleted ranges both ascend, so one pass adds up their overlaps. deleted_ranges_reach moves
+     * deleted_ranges.at to the first deleted range that ends at or after the given seq. */
+    struct deleted_ranges deleted_ranges; /* an iterator */
     open_deleted_ranges(preview, &deleted_ranges);
     *ret_count = 0;
     for (uint32_t i = 0; i < preview->count; i++) {
@@ -225,9 +227,9 @@ static struct delete_demand demand_of_keep_or_before(const struct view *view, co
     return demand;
 }
 
-/* The second step for a request "keep the newest N" or "delete before a time". The first step has put the visible
- * messages to delete into the preview, as at most one range. This sets *ret to the request's demand. It then replaces
- * that range in two cases: if the request brings its own ranges, and if it erases. */
+/* Completes the preview of a request "keep the newest N" or "delete before a time". On entry, the preview has the range
+ * of visible messages that the request selects now, if any. Sets *ret to the request's demand. Normally the range stays
+ * as it is. */
 static enum err complete_keep_or_before(struct preview *preview, const struct msg_delete_request *request,
                                         struct delete_demand *ret, struct why *why)
 {
@@ -237,13 +239,14 @@ static enum err complete_keep_or_before(struct preview *preview, const struct ms
         return err;
     *ret = demand_of_keep_or_before(preview->view, request, seq_before_kept);
 
-    /* With has_plan, the request lists the ranges that an earlier preview has found, and these are to be deleted. */
+    /* The client has previewed this delete before, and has sent back the ranges that it saw. Use those instead. */
     if (request->has_plan)
         return resolve_ranges(preview, request, why);
     if (!request->erase)
         return OK;
 
-    /* An erase must also purge the messages that were deleted earlier, which may still be in the files. */
+    /* An erase must also cover the messages that were deleted earlier, because their bytes may still be in the files.
+     * So replace the range with one from seq 1 up to just before the first kept message. */
     preview->count = 0;
     return seq_before_kept == 0 ? OK : add_range(preview, 1, seq_before_kept, /* clamp */ false, why);
 }
@@ -283,7 +286,8 @@ static enum err fill_result(const struct preview *preview, struct msg_delete_res
     ret->end_seq = preview->ranges[preview->count - 1].end;
     ret->deleted_count = seqs_count - ret->already_deleted;
 
-    /* Seqs that a restore has skipped are stored as deleted ranges, but never had messages. */
+    /* A restore can skip seqs, which are then stored as deleted ranges. They never had messages, so do not report them
+     * as already deleted. */
     for (uint32_t i = 0; i < preview->count; i++)
         ret->already_deleted -= skipped_in(preview->view->row.skipped, preview->ranges[i]);
     return err;
@@ -304,6 +308,7 @@ static enum err preview_delete(struct view *view, const struct msg_delete_reques
         return OK;
     }
 
+    /* Turn the request into ranges of seqs. "Keep the newest N" and "before a time" also have a demand. */
     struct preview preview = {.view = view};
     uint32_t capacity = MAX(request->ranges_count, 1);
     preview.ranges = arena_alloc(arena, (capacity + 1) * sizeof(*preview.ranges));
@@ -314,14 +319,15 @@ static enum err preview_delete(struct view *view, const struct msg_delete_reques
 
     if (err == ERR_END_BEYOND_LAST) { /* not a failure of the query: the result reports the last seq */
         *ret = (struct msg_delete_result){.err = err, .last_seq = view->last_seq};
-        /* A demand keeps an undo from bringing messages back. A refused request must not have that effect. */
+        /* The request is refused, so its demand must not be recorded. */
         demand = (struct delete_demand){0};
         err = OK;
     } else if (err == OK) {
         err = fill_result(&preview, ret, why);
     }
 
-    /* A channel without seqs may be a forgotten one. The demand then concerns the messages that it once had. */
+    /* A channel that seems never to have had a message may have been forgotten. There is nothing to delete, but an undo
+     * could bring its old messages back, so the request may still need a demand. */
     if (err == OK && view->last_seq == 0)
         err = find_demand_of_forgotten(view, request, &demand, why);
     ret->demand = demand;

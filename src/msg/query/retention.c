@@ -123,8 +123,8 @@ static enum err plan_max_age(struct limits_plan *plan, struct why *why)
     if (age_ms == 0)
         return OK;
 
-    /* Shortcut: usually even the oldest message has not expired. If that message is damaged, go on: the binary search
-     * may still succeed. */
+    /* Usually not even the oldest message is due. Then there is nothing to delete, and check_due notes in plan->due_ms
+     * when it will be. If the oldest message is damaged, go on: a later one may show that it has expired. */
     struct row_message first;
     enum err read_err = store_get_message(view->store, view->snapshot, view->slot, view->channel, view->first_seq,
                                           &view->scratch, &first);
@@ -133,9 +133,11 @@ static enum err plan_max_age(struct limits_plan *plan, struct why *why)
     if (read_err != OK && read_err != ERR_CORRUPT)
         return view_fault(view, read_err, "a message", view->first_seq, why);
 
+    /* Delete up to the last message that is older than max_age. */
     uint64_t before_ms = plan->now_ms - MIN(age_ms, plan->now_ms);
     enum err err = view_last_before(view, view->first_seq, view->last_seq, before_ms, &through_seq, why);
-    /* Unless it is damaged, the oldest message has expired. So a search that finds none means damage. */
+    /* A readable oldest message is due at this point, so the search would have found at least that one. If it has found
+     * nothing, report the oldest message as damaged. */
     if (err == OK && through_seq == 0)
         err = view_fault(view, ERR_CORRUPT, "a message", view->first_seq, why);
     plan_delete(plan, through_seq, "max_age", /* is_by_size */ false);
@@ -172,9 +174,9 @@ struct breaks {
     bool has_deleted_range, has_edit;
     uint32_t edits_count; /* edits visited so far */
     struct range seqs;    /* of the current break */
-    /* before, at_end: the running totals of bytes before the break and at its end. bytes: the current size of the
-     * break, 0 for a deleted range. */
-    uint64_t before, at_end, bytes;
+    /* total_before, total_at_end: the running totals of bytes before the break and at its end. bytes: the current size
+     * of the break, 0 for a deleted range. */
+    uint64_t total_before, total_at_end, bytes;
 };
 
 static bool deleted_range_is_next(const struct breaks *breaks)
@@ -184,15 +186,15 @@ static bool deleted_range_is_next(const struct breaks *breaks)
     return !breaks->has_edit || store_iter_seq(breaks->deleted_ranges) < store_iter_seq(breaks->edits);
 }
 
-/* Moves to the next break, a deleted range or an edited message, and sets its seqs and sizes in *breaks.
- * ERR_NOT_FOUND: there are no more. */
+/* Moves *breaks to the channel's next deleted range or edited message, whichever comes first. At such a "break", the
+ * running totals do not give the current size, so this reports both. ERR_NOT_FOUND: there are no more breaks. */
 static enum err next_break(struct view *view, struct breaks *breaks)
 {
     if (deleted_range_is_next(breaks)) {
         const struct row_deleted *deleted_range = store_iter_deleted_row(breaks->deleted_ranges);
         breaks->seqs = (struct range){deleted_range->start, deleted_range->end};
-        breaks->before = deleted_range->before_start.bytes;
-        breaks->at_end = deleted_range->at_end.bytes;
+        breaks->total_before = deleted_range->before_start.bytes;
+        breaks->total_at_end = deleted_range->at_end.bytes;
         breaks->bytes = 0;
         breaks->has_deleted_range = store_iter_next(breaks->deleted_ranges);
         return OK;
@@ -208,30 +210,29 @@ static enum err next_break(struct view *view, struct breaks *breaks)
 
     breaks->seqs = (struct range){seq, seq};
     breaks->bytes = row.body.payload.len;
-    breaks->at_end = row.totals.bytes;
+    breaks->total_at_end = row.totals.bytes;
 
     /* The running totals count the message with the size that it had before any edit. */
     uint64_t original_bytes = breaks->bytes - row.edit.excess.bytes;
-    breaks->before = breaks->at_end - original_bytes;
+    breaks->total_before = breaks->total_at_end - original_bytes;
     breaks->edits_count++;
     breaks->has_edit = store_iter_next(breaks->edits);
     return OK;
 }
 
-/* Finds the lowest seq such that deleting up to it frees at least bytes_to_free payload bytes; 0: none. To bound the
- * work, it stops after EDITS_MAX edited messages. It then returns the seq that it has reached, and sets *due_ms to
- * 0, so that the next check follows at once. */
+/* For the limit max_bytes: finds the lowest seq such that deleting all messages up to it frees at least bytes_to_free
+ * payload bytes; 0: none. If there is too much to read, it returns a lower seq, and sets *due_ms to 0 so that the next
+ * check continues at once. */
 static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, uint64_t *ret_seq, uint64_t *due_ms,
                                     struct why *why)
 {
     enum { EDITS_MAX = 2000 };
 
-    /* The difference of two running totals is the size of the messages between them, unless a "break" lies there: a
-     * deleted range or an edited message. So take the channel as breaks, and "runs" of messages between them. Subtract
-     * their sizes from bytes_to_free in seq order, until one is large enough. To free 100 bytes from a run of 60, a
-     * deleted range and a run of 90, search the second run for the seq that frees 40.
-     *
-     * The current run reaches to the end of the channel, unless the loop stops at an earlier one. */
+    /* A "run" is consecutive messages that are neither deleted nor edited. Its size is the difference of the running
+     * totals at its ends. Runs are separated by "breaks": deleted ranges and edited messages. The loop passes one run
+     * and one break at a time, and subtracts their sizes from bytes_to_free, until it comes to a run that is large
+     * enough. find_in_run then searches that run. If the breaks run out, it is the last run, which ends with the
+     * channel. */
     uint64_t run_start = 1, run_end = view->last_seq;
     uint64_t total_before = 0, total_at_end = view->totals.bytes; /* the running totals at the two ends of the run */
     struct breaks breaks = {.deleted_ranges = rows_iter_deleted(view_rows(view), 1, run_end, /* descending */ false)};
@@ -248,24 +249,24 @@ static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, u
         if (err != OK)
             break;
 
-        uint64_t run_bytes = breaks.seqs.start > run_start ? breaks.before - total_before : 0;
+        uint64_t run_bytes = breaks.seqs.start > run_start ? breaks.total_before - total_before : 0;
         if (run_bytes >= bytes_to_free) { /* the run before this break frees enough */
             run_end = breaks.seqs.start - 1;
-            total_at_end = breaks.before;
+            total_at_end = breaks.total_before;
             break;
         }
 
         /* If the run and the break together free enough, the delete ends with the break. */
         if (run_bytes + breaks.bytes >= bytes_to_free) {
             *ret_seq = breaks.seqs.end;
-        } else if (breaks.edits_count == EDITS_MAX) {
+        } else if (breaks.edits_count == EDITS_MAX) { /* each edit costs a read: leave the rest for the next check */
             *ret_seq = breaks.seqs.end;
             *due_ms = 0;
         }
 
         bytes_to_free -= run_bytes + breaks.bytes;
         run_start = breaks.seqs.end + 1;
-        total_before = breaks.at_end;
+        total_before = breaks.total_at_end;
     }
 
     enum err ranges_err = store_iter_done(breaks.deleted_ranges), edits_err = store_iter_done(breaks.edits);
@@ -328,6 +329,9 @@ static enum err make_plan(struct limits_plan *plan, struct why *why)
     const struct retention *limits = &plan->limits;
     const struct view *view = plan->view;
     plan->due_ms = MSG_NEVER;
+
+    /* The delete is applied later. planned_for records what the plan assumes, so that the delete has no effect if that
+     * is no longer true. */
     plan->planned_for = (struct command_limits){.max_age_ms = limits->max_age_ms,
                                                 .max_messages = limits->max_messages,
                                                 .max_bytes = limits->max_bytes,
@@ -335,7 +339,8 @@ static enum err make_plan(struct limits_plan *plan, struct why *why)
     if (view->first_seq == 0)
         return OK;
 
-    /* An idle channel loses all its messages. The delete applies only if no message has arrived since (last_seq). */
+    /* A channel that has had no new message for max_idle loses all its messages. That assumes that no message arrives
+     * before the delete is applied, so record the last seq too. */
     if (is_idle(plan)) {
         plan_delete(plan, view->last_seq, "max_idle", /* is_by_size */ false);
         plan->planned_for.last_seq = view->last_seq;
@@ -447,8 +452,8 @@ static void drop_ttl(struct ttl_walk *walk, const struct row_ttl *row)
     drops->rows = checker->drops;
 }
 
-/* The store_ttl_visitor of check_ttls, which gets the rows in the order of their expiry. Adds an expired message to
- * walk->seqs. If the message is already deleted, drops its row instead. Also lowers the time of the next check. */
+/* Called for each ttl row of a channel, earliest expiry first; returns false to stop. Collects the expired messages in
+ * walk->seqs, for check_ttls to delete. Also lowers due->due_ms, the time of the channel's next check. */
 static bool check_ttl_row(void *arg, const struct row_ttl *row)
 {
     struct ttl_walk *walk = arg;
@@ -458,14 +463,15 @@ static bool check_ttl_row(void *arg, const struct row_ttl *row)
     uint64_t ttl_ms = row->ttl_s * UINT64_C(1000);
     uint64_t timestamp_ms = row->expires_ms - ttl_ms;
 
-    /* The next check must begin at the first row that this one sees, because that row may still be there. */
+    /* Remember the expiry of the earliest row. The next check reads the index from there. */
     due->ttl_from_ms = MIN(due->ttl_from_ms, row->expires_ms);
     if (row->expires_ms >= now_ms) { /* not expired yet, and neither are the later rows */
         due->due_ms = MIN(due->due_ms, row->expires_ms + retention_grace_ms(ttl_ms) + 1);
         return false;
     }
 
-    /* At the limit of this check, delete what was found, and check again at once. */
+    /* Stop if enough rows were handled, in this channel or in the whole call. Have the collected messages deleted now.
+     * The due time is in the past, so the next check follows at once. */
     if (walk->rows_handled == CHANNEL_TTLS_MAX || checker->ttls >= checker->ttls_max) {
         walk->is_due = true;
         due->due_ms = MIN(due->due_ms, row->expires_ms);
@@ -475,8 +481,8 @@ static bool check_ttl_row(void *arg, const struct row_ttl *row)
     walk->rows_handled++;
     checker->ttls++;
 
-    /* A delete does not remove the ttl rows of its messages. The deleted range that was found last often saves a
-     * search. */
+    /* The message may be gone already, because a delete leaves ttl rows behind. Then only the row must be dropped. To
+     * save a search, first try walk->deleted, the deleted range that was found for an earlier row. */
     bool is_deleted = !checker->view.exists || (row->seq >= walk->deleted.start && row->seq <= walk->deleted.end);
     if (!is_deleted)
         walk->err = view_find_deleted_range(&checker->view, row->seq, &is_deleted, &walk->deleted, walk->why);
@@ -499,8 +505,8 @@ static enum err check_ttls(struct checker *checker, struct msg_expired_channel *
     struct ttl_walk walk = {.checker = checker, .due = &item->due, .why = why};
     uint64_t from_ms = item->due.ttl_from_ms;
 
-    /* ttl_from_ms is the expiry time from which a check reads the index. The walk sets it to that of the first row that
-     * it finds, for the next check. After an error, the old value stays. */
+    /* ttl_from_ms is a bookmark: the channel has no ttl row that expires earlier, so the walk begins there. Reset it,
+     * so that check_ttl_row can lower it to the first row that it finds. If the walk fails, restore it. */
     item->due.ttl_from_ms = MSG_NEVER;
     ranges_init(&walk.seqs);
     enum err err =
@@ -509,11 +515,12 @@ static enum err check_ttls(struct checker *checker, struct msg_expired_channel *
     if (err != OK)
         item->due.ttl_from_ms = from_ms;
 
+    /* Expired messages wait until the walk finds them due, so that one delete covers many. */
     if (walk.is_due && walk.seqs.count > 0)
         add_delete(checker, item, walk.seqs.items, walk.seqs.count, DELETE_REASON_TTL);
 
-    /* A delete of so many ranges may be applied only in part, so the channel must be checked again at once. Any due
-     * time in the past does that. ttl_from_ms is one, because the first row has expired. */
+    /* A delete with many ranges may be applied only in part. Have the channel checked again at once, by making it due
+     * at a time in the past: the expiry of its first ttl row. */
     if (walk.is_due && walk.seqs.count > WHOLE_DELETE_RANGES)
         item->due.due_ms = MIN(item->due.due_ms, item->due.ttl_from_ms);
     ranges_done(&walk.seqs);
@@ -534,7 +541,8 @@ static enum err check_channel(struct checker *checker, struct msg_expired_channe
                               struct why *why)
 {
     const struct view *view = &checker->view;
-    /* A channel under a legal hold needs no next check either: when a hold is lifted, all channels are checked. */
+    /* Nothing may be deleted under a legal hold. No next check is scheduled: lifting a hold has all channels
+     * checked. */
     if (holds_covering(&checker->ret->rules.holds, view->channel) != NULL)
         return OK;
 
@@ -547,8 +555,8 @@ static enum err check_channel(struct checker *checker, struct msg_expired_channe
     else if (err == OK)
         err = note_damage(item, check_ttls(checker, item, why));
 
-    /* The commands will change the channel, so it needs another check soon. Wait MSG_AGAIN_MS, so that one delete
-     * covers many sends. But keep a due time that has passed already: it means that this check has left work undone. */
+    /* If this check has produced commands, check again after MSG_AGAIN_MS, to see what they have left. But if the
+     * channel is due already, this check has left work undone, and the next one must not wait. */
     if (item->commands_count > 0 && item->due.due_ms > checker->query->now_ms)
         item->due.due_ms = checker->query->now_ms + MSG_AGAIN_MS;
     return err;
@@ -602,7 +610,8 @@ static bool may_have_ttls(const struct view *view, struct arena *arena, struct n
     return true;
 }
 
-/* Checks the next channels of the slot, and sets ret->next if more may follow. */
+/* Checks the channels after query->after, as one step of a pass over the whole slot. Sets ret->next if more may
+ * follow. */
 static enum err scan_channels(struct checker *checker, struct why *why)
 {
     struct view *view = &checker->view;
@@ -610,8 +619,8 @@ static enum err scan_channels(struct checker *checker, struct why *why)
     struct store_iter *iter = store_iter_channels(view->store, view->snapshot, view->slot, CHANNEL_TYPE_ANY, BYTES_NONE,
                                                   checker->query->after);
     store_iter_skip_damaged(iter);
-    struct next_ttls next;
-    find_next_ttls(view, checker->query->after, checker->arena, &next);
+    struct next_ttls next_with_ttls; /* lets may_have_ttls skip the channels without ttl rows */
+    find_next_ttls(view, checker->query->after, checker->arena, &next_with_ttls);
 
     enum err err = OK;
     for (uint32_t channels_read = 1; err == OK && store_iter_next(iter); channels_read++) {
@@ -619,14 +628,14 @@ static enum err scan_channels(struct checker *checker, struct why *why)
         view->channel = item->due.channel;
         view->exists = true;
         view->row = *store_iter_channel_row(iter);
-        err = check_channel(checker, item, may_have_ttls(view, checker->arena, &next), why);
+        err = check_channel(checker, item, may_have_ttls(view, checker->arena, &next_with_ttls), why);
 
         /* Keep the channel in the result only if it will need a check, or is damaged. */
         if (item->due.due_ms == MSG_NEVER && !item->is_damaged)
             ret->count--;
 
-        /* The first query->count channels of the result were asked for by name, and do not count towards
-         * SCAN_CHANNELS. */
+        /* Stop when this scan has read SCAN_ROWS channels, or has kept SCAN_CHANNELS. The result already had
+         * query->count channels before the scan. */
         if (channels_read == SCAN_ROWS || ret->count - checker->query->count == SCAN_CHANNELS) {
             ret->next = view->channel;
             break;
@@ -655,8 +664,8 @@ enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query
         struct msg_expired_channel *item =
             add_item(&checker, query->channels[i].channel, query->channels[i].ttl_from_ms);
 
-        /* All channels of this call share one command, which can drop DROP_TTLS_MAX ttl rows. A channel with a backlog
-         * could use it up and starve the others. So reserve some rows for each channel that follows. */
+        /* One call handles at most DROP_TTLS_MAX ttl rows in all, because the stale ones must fit into one command.
+         * Reserve some of these for the channels that follow, so that a channel with a backlog cannot starve them. */
         uint32_t later_channels = query->count - 1 - i;
         uint32_t reserved_rows = MIN(later_channels * TTLS_RESERVED, DROP_TTLS_MAX / 2);
         checker.ttls_max = DROP_TTLS_MAX - reserved_rows;
@@ -671,9 +680,8 @@ enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query
 }
 
 /* ---- rules, and their dry run ------------------------------------------------------------------ */
-/* For the dry run of a rule: adds the messages that the rule would delete in the view's channel to *ret. A real check
- * spares a freshly imported channel for a while (protects_imports). The dry run does not, because the rule would still
- * delete those messages later. */
+/* For the dry run of a rule: counts in *ret the messages that query->rule would delete in the view's channel. Messages
+ * that a legal hold protects are counted separately. */
 static enum err count_rule_in_channel(struct view *view, const struct msg_rules_query *query, struct msg_rules *ret,
                                       struct why *why)
 {
@@ -706,8 +714,10 @@ static enum err count_rule_in_channels(struct view *view, const struct msg_rules
     enum err err = OK;
     for (uint32_t channels_read = 1; err == OK && ret->next.id.len == 0 && store_iter_next(iter); channels_read++) {
         struct channel channel = store_iter_channel(iter);
+        /* With is_one_channel, the prefix is the whole id of the wanted channel. That channel comes first if it
+         * exists. */
         if (query->is_one_channel && channel.id.len > query->rule.channel_prefix.len)
-            break; /* an id equal to the prefix sorts before all longer ids */
+            break;
 
         err = view_load_row(view, channel, store_iter_channel_row(iter), why);
         if (err == OK)
@@ -746,7 +756,8 @@ struct ttl_count {
     struct why *why;
 };
 
-/* Counts the message of a ttl row if it has expired, and is not deleted or counted already. A store_ttl_visitor. */
+/* For the dry run of lifting a hold: called for each ttl row of a channel, earliest expiry first. Counts the row's
+ * message if its ttl would delete it now. Returns false to stop. */
 static bool count_ttl(void *arg, const struct row_ttl *row)
 {
     struct ttl_count *count = arg;
@@ -773,18 +784,16 @@ static bool count_ttl(void *arg, const struct row_ttl *row)
     return count->err == OK;
 }
 
-/* Counts what check_channel would delete in the view's channel if the hold were lifted. The channel row must be loaded.
- * A real check spares a freshly imported channel for a while (protects_imports). This count does not, because those
- * messages would still be deleted later.
- *
- * reads_ttls is false if the channel is known to have no ttl rows.
- * `place` is zero unless an earlier query has stopped within this channel's ttl rows. It then says where to continue.
- * The place for the next query is left in lift->ret->ttls. */
+/* For the dry run of lifting a hold: counts in lift->ret the messages of the view's channel that its limits and ttls
+ * would then delete. The channel row must be loaded. reads_ttls is false if the channel is known to have no ttl rows. A
+ * channel with many ttl rows takes several queries: `place` is zero in the first, and then says where to continue. */
 static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, struct msg_ttl_place place,
                                      struct why *why)
 {
     struct view *view = lift->view;
     struct msg_rules *ret = lift->ret;
+
+    /* Nothing changes for a channel that the hold does not cover, or that another hold covers too. */
     if (!selection_has_channel(&lift->filter, view->channel) || holds_covering(&lift->others, view->channel) != NULL)
         return OK;
 
@@ -795,7 +804,7 @@ static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, s
     if (retention_is_none(&plan.limits) && !reads_ttls)
         return OK;
 
-    /* Count what the limits delete, unless an earlier query has begun this channel. */
+    /* Count what the limits delete. If this query resumes the channel, the first query has counted that already. */
     uint64_t messages = 0;
     enum err err = view_load_bounds(view, why);
     if (err == OK)
@@ -815,6 +824,9 @@ static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, s
 
     messages += ttls.messages;
     ret->messages += messages;
+
+    /* Count the channel only once in all its queries. Then tell the next query where to continue (0: the channel is
+     * complete). */
     if (messages > 0 && !place.is_counted)
         ret->channels++;
     ret->ttls = (struct msg_ttl_place){.from_ms = ttls.stop_ms, .is_counted = place.is_counted || messages > 0};
@@ -831,15 +843,16 @@ static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
     struct bytes prefix = filter->channel_id.len > 0 ? filter->channel_id : filter->channel_prefix;
     struct store_iter *iter = store_iter_channels(view->store, view->snapshot, view->slot,
                                                   type_filter_get(filter->channel_type), prefix, lift->query->after);
-    struct next_ttls next;
-    find_next_ttls(view, lift->query->after, lift->arena, &next);
+    struct next_ttls next_with_ttls; /* lets may_have_ttls skip the channels without ttl rows */
+    find_next_ttls(view, lift->query->after, lift->arena, &next_with_ttls);
 
     enum err err = OK;
     for (uint32_t channels_read = 1; err == OK && ret->next.id.len == 0 && store_iter_next(iter); channels_read++) {
         view->channel = store_iter_channel(iter);
         view->exists = true;
         view->row = *store_iter_channel_row(iter);
-        err = count_lifted_channel(lift, may_have_ttls(view, lift->arena, &next), (struct msg_ttl_place){0}, why);
+        err = count_lifted_channel(lift, may_have_ttls(view, lift->arena, &next_with_ttls), (struct msg_ttl_place){0},
+                                   why);
         bool has_stopped_in_channel = ret->ttls.from_ms != 0;
         if (channels_read == SCAN_CHANNELS || has_stopped_in_channel)
             ret->next = (struct channel){view->channel.type, arena_copy(lift->arena, view->channel.id)};

@@ -44,7 +44,7 @@ struct selected_search {
 };
 
 /* Makes a new iterator continue after damaged rows if the query asks for that. Returns iter; close it with end_iter. */
-static struct store_iter *allow_damage(const struct selected_search *walk, struct store_iter *iter)
+static struct store_iter *skip_damage_if_allowed(const struct selected_search *walk, struct store_iter *iter)
 {
     if (walk->query->skips_damaged)
         store_iter_skip_damaged(iter);
@@ -174,14 +174,17 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
     if (err != OK)
         return err;
 
-    struct store_iter *iter = allow_damage(walk, store_iter_messages(walk->store, walk->snapshot, walk->query->slot,
-                                                                     name, seq, MSG_SEQ_MAX, /* descending */ false));
+    struct store_iter *iter =
+        skip_damage_if_allowed(walk, store_iter_messages(walk->store, walk->snapshot, walk->query->slot, name, seq,
+                                                         MSG_SEQ_MAX, /* descending */ false));
     while (deleted_ranges_next_message(&deleted_ranges, iter, &seq)) {
         const struct row_message *row = store_iter_message(iter);
         if (is_too_new(walk->query, row))
             break;
 
         bool is_selected = walk->users == NULL || map_find(walk->users, row->body.from_uid) != NULL;
+
+        /* If the answer has no room for this message, stop. The next query begins with it. */
         ret->more = is_full(walk);
         if (!ret->more && is_selected)
             ret->more = !add_message(walk, &channel, store_iter_seq(iter), row);
@@ -196,14 +199,14 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
     if (channel.count > 0)
         add_channel(walk, channel);
 
-    /* Damage in the deleted ranges is ignored, as in open_deleted_ranges. */
+    /* The deleted ranges have only made the search faster, so damage in them is no error. */
     err = end_iter(walk, iter);
     enum err ranges_err = deleted_ranges_close(&deleted_ranges);
     return err == OK && ranges_err != ERR_CORRUPT ? ranges_err : err;
 }
 
-/* A job with forget_channels removes empty channels too, except those under a legal hold. If the query asks for the
- * counts of such a job, and the channel is both empty and held, adds it to held_empty_channels in the answer. */
+/* Serves the dry run of a delete job with forget_channels, which also removes empty channels. A legal hold prevents
+ * that, and the dry run reports how often. Counts the channel in held_empty_channels if it is both empty and held. */
 static enum err count_if_held_and_empty(struct selected_search *walk, struct channel name)
 {
     const struct msg_selection_query *query = walk->query;
@@ -237,8 +240,8 @@ static enum err visit_channel(struct selected_search *walk, struct channel chann
             err = count_if_held_and_empty(walk, channel);
     }
 
-    /* The answer may have become full just at the end of this channel. The next query always resumes within ret->next,
-     * so give it a seq above all messages: it finds nothing there, and goes on to the next channel. */
+    /* walk_messages sets `more` if the answer fills up in the middle of a channel. If it is full only now, the next
+     * query must begin with the following channel. Express that as "in this channel, after all its messages". */
     if (!ret->more && is_full(walk)) {
         ret->more = true;
         ret->next = channel;
@@ -259,9 +262,9 @@ static enum err walk_all_channels(struct selected_search *walk)
     const struct msg_selection_query *query = walk->query;
     const struct selection *selection = &query->selection;
     struct bytes prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
-    struct store_iter *iter =
-        allow_damage(walk, store_iter_channels(walk->store, walk->snapshot, query->slot,
-                                               type_filter_get(selection->channel_type), prefix, query->next));
+    struct store_iter *iter = skip_damage_if_allowed(walk, store_iter_channels(walk->store, walk->snapshot, query->slot,
+                                                                               type_filter_get(selection->channel_type),
+                                                                               prefix, query->next));
 
     enum err err = OK;
     while (err == OK && !walk->ret->more && store_iter_next(iter))
@@ -325,14 +328,15 @@ static enum err walk_channels_of_users(struct selected_search *walk)
 
     /* Open an iterator for each user who has a row left. */
     for (struct bytes names = query->selection.from_uid, name; err == OK && selection_next_user(&names, &name);) {
-        users[count].iter =
-            allow_damage(walk, store_iter_user_channels(walk->store, walk->snapshot, query->slot, name, query->next));
+        users[count].iter = skip_damage_if_allowed(
+            walk, store_iter_user_channels(walk->store, walk->snapshot, query->slot, name, query->next));
         err = next_user_row(walk, &users[count]);
         if (users[count].iter != NULL)
             count++;
     }
 
-    /* Visit the lowest channel, from the first message that any of the users has in it. */
+    /* Each round takes the lowest channel at which any iterator stands, and advances all iterators that stand there. It
+     * then reads that channel from the earliest message of those users. */
     while (err == OK && !walk->ret->more) {
         const struct user_rows *first = user_with_lowest_channel(users, count);
         if (first == NULL)
@@ -365,14 +369,15 @@ static enum err walk_channels(struct selected_search *walk)
     const struct msg_selection_query *query = walk->query;
     enum err err = OK;
 
-    /* walk->users is a set: its values only need to differ from NULL. */
+    /* selection.from_uid is a list of user names. Put them into a map for fast lookup. Only the keys matter; `walk` is
+     * a dummy value. */
     if (query->selection.from_uid.len > 0)
         walk->users = map_new();
     for (struct bytes names = query->selection.from_uid, name; selection_next_user(&names, &name);)
         map_put(walk->users, name, walk);
 
-    /* Finish the channel in which the previous answer has ended. query->next can come from a client, so check that
-     * it is selected. */
+    /* The previous answer may have ended in the middle of the channel query->next, so read the rest of its messages
+     * first. A client can pass any channel there, so check that the selection includes it. */
     bool resumes_channel = !walk->lists_channels_only && query->next.id.len > 0;
     if (resumes_channel && selection_has_channel(&query->selection, query->next))
         err = walk_messages(walk, query->next, query->next_seq);
@@ -426,7 +431,7 @@ enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *que
     if (err == OK)
         err = rules_read(msg->store, snapshot, query->slot, arena, &walk.rules, /* why */ NULL);
     if (err == OK && query->wants == MSG_SELECTED_COUNTS)
-        err = read_is_blocked(&walk);
+        err = read_is_blocked(&walk); /* the counts also say whether the user is blocked from sending */
     if (err == OK)
         err = walk_channels(&walk);
     store_snapshot_free(msg->store, snapshot);
