@@ -152,14 +152,16 @@ struct msg_spread_result {
     uint32_t jobs_cancelled;
 };
 
-/* Gives all slots of a restored store the same jobs, blocked users, retention rules and seq base. It may raise the
- * applied index of a slot. known_ms: for each slot, the time up to which the source that supplied
- * its state was current; 0: the slot had no such source. hold: the valid name of a legal hold on all channels, which
- * every slot gets in addition; empty: none.
+/* Gives all slots of a restored store the same jobs, blocked users, retention rules and seq base. They can differ
+ * because the slots were backed up at different times. Each job row that is written raises the applied index of its
+ * slot.
+ * known_ms: for each slot, the time up to which its restored state has all changes; 0: unknown.
+ * hold: if not empty, a legal hold with this name is put on all channels. The name must be valid.
  * Errors: those of msg_spread_check_hold, and of the store */
 MUST_USE enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_ms, struct bytes hold,
                              struct msg_spread_result *ret, struct why *why);
-/* Checks `hold` of msg_spread against slot 0, so that a restore can fail before it writes the other slots.
+/* Checks that msg_spread will be able to add a legal hold with the name `hold` (empty: none). It reads only the rules
+ * of slot 0, so that a restore can fail early, before it writes the other slots.
  * Errors: ERR_CONFLICT  the name is taken, or there are HOLDS_MAX holds; those of the store */
 MUST_USE enum err msg_spread_check_hold(struct store *store, struct bytes hold, struct why *why);
 

@@ -17,9 +17,9 @@
 
 struct blocked_user {
     struct list link;
-    struct bytes name;    /* follows `slots` in the same allocation */
-    uint32_t slots_count; /* the number of bits that are set; at least 1 */
-    uint8_t slots[];      /* one bit for each slot */
+    struct bytes name;      /* follows `slots` in the same allocation */
+    uint32_t blocked_count; /* the number of bits that are set in `slots`; at least 1 */
+    uint8_t slots[];        /* one bit for each slot */
 };
 
 struct blocks {
@@ -70,6 +70,7 @@ static bool is_blocked_in(const struct blocked_user *user, uint32_t slot)
 /* Adds a user who is not blocked in any slot yet. The caller must then set the bit of a slot. */
 static struct blocked_user *add_user(struct blocks *blocks, struct bytes name)
 {
+    /* One allocation holds the struct, then one bit for each slot, and then the name. */
     size_t bits_bytes = (blocks->slot_count + 7) / 8;
     struct blocked_user *user = alloc_zero(sizeof(*user) + bits_bytes + name.len);
     if (name.len > 0)
@@ -89,7 +90,7 @@ static void unblock(struct blocks *blocks, struct blocked_user *user, uint32_t s
         return;
 
     user->slots[slot / 8] &= (uint8_t)~(1u << slot % 8);
-    if (--user->slots_count > 0)
+    if (--user->blocked_count > 0)
         return;
 
     /* This was the last slot that blocked the user. */
@@ -109,7 +110,7 @@ void blocks_set(struct blocks *blocks, uint32_t slot, struct bytes from_uid, boo
         if (user == NULL)
             user = add_user(blocks, from_uid);
         user->slots[slot / 8] |= (uint8_t)(1u << slot % 8);
-        user->slots_count++;
+        user->blocked_count++;
     }
     unlock(blocks);
 }

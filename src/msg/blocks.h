@@ -11,10 +11,13 @@
 
 struct blocks;
 
+/* Creates a set in which no user is blocked. */
 struct blocks *blocks_new(uint32_t slot_count);
 void blocks_free(struct blocks *blocks);
+
+/* Blocks or unblocks the user from_uid in one slot. Does nothing if the user is already in that state. */
 void blocks_set(struct blocks *blocks, uint32_t slot, struct bytes from_uid, bool is_blocked);
-void blocks_clear(struct blocks *blocks, uint32_t slot); /* the slot then blocks no one */
+void blocks_clear(struct blocks *blocks, uint32_t slot); /* unblocks all users in the slot */
 bool blocks_has(struct blocks *blocks, uint32_t slot, struct bytes from_uid);
 bool blocks_is_empty(const struct blocks *blocks); /* whether no slot blocks anyone; takes no lock */
 

@@ -58,17 +58,18 @@ static enum err read_message(struct channel_rows rows, uint64_t seq, struct stor
 enum err rows_find_newest(struct channel_rows rows, struct store_value *value, struct found_message *ret)
 {
     uint64_t first_new_seq = rows.row->last_seq + 1;
-    /* The new messages, from first_new_seq on, have no deleted seqs between them. Normally a reverse iterator finds the
-     * last one. But in RocksDB it also reads the row before the one that it returns, even beyond its bounds. If there
-     * are fewer than two new messages, it may have to step over any number of tombstones to reach that row.
+    /* The messages from first_new_seq on are "new": none of them is deleted. A reverse iterator finds the last one. But
+     * RocksDB's reverse iterator also reads ahead to the previous row, even outside its bounds. With two or more new
+     * messages, that row is close by. With fewer, it can lie behind any number of tombstones.
      *
-     * So in a channel with deletes, use the iterator only if a second new message exists. Otherwise the result can only
-     * be first_new_seq, which is read directly. */
+     * So in a channel with deletes, first test whether a second new message exists. If not, read the first directly. */
     if (rows.row->deleted_count > 0) {
         enum err err = read_message(rows, first_new_seq + 1, value, ret);
         if (err == ERR_NOT_FOUND)
             return read_message(rows, first_new_seq, value, ret);
-        if (err != OK && err != ERR_CORRUPT) /* a damaged message need not be the last one */
+
+        /* ERR_CORRUPT also shows that the second message exists, which is all that matters here. */
+        if (err != OK && err != ERR_CORRUPT)
             return err;
     }
 
@@ -85,8 +86,9 @@ enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_v
 {
     const struct row_channel *row = rows.row;
 
-    /* Above last_seq of the channel row nothing is deleted. So seq has a message there, or lies after the channel's
-     * last message. MSG_SEQ_MAX stands for the end of the channel, and is not worth a read. */
+    /* First try the messages that were sent after the channel row was written. None of them is deleted. So if seq has
+     * no message, it lies beyond the end of the channel, and the newest message is the answer. Callers pass MSG_SEQ_MAX
+     * to ask for the newest message, so that seq is not read. */
     enum err err = ERR_NOT_FOUND;
     if (seq > row->last_seq && seq < MSG_SEQ_MAX)
         err = read_message(rows, seq, value, ret);
@@ -98,7 +100,8 @@ enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_v
     if (err != ERR_NOT_FOUND)
         return err;
 
-    /* The channel row has copies of the longest and of the first deleted range, so passing them needs no read. */
+    /* The message must be at or before row->last_seq, where seqs can be deleted. Two deleted ranges can be skipped
+     * without a read, because the channel row has copies of them: the longest, and the one that begins at seq 1. */
     seq = MIN(seq, row->last_seq);
     bool is_in_longest = seq >= row->longest_deleted.start && seq <= row->longest_deleted.end;
     if (is_in_longest && seq > 0) /* a channel without deletes has the range 0 to 0 here */
@@ -106,14 +109,16 @@ enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_v
     if (seq <= row->first_deleted_end) /* all seqs from 1 to there are deleted */
         return ERR_NOT_FOUND;
 
+    /* If seq is deleted, try the one before it. Most deleted ranges have only one seq, and reading a message is cheaper
+     * than looking up the range. */
     err = read_message(rows, seq, value, ret);
-    if (err == ERR_NOT_FOUND) /* most deleted ranges have one seq, and a point read is cheaper than finding the range */
+    if (err == ERR_NOT_FOUND)
         err = read_message(rows, seq - 1, value, ret);
     if (err != ERR_NOT_FOUND)
         return err;
 
-    /* seq is inside a longer deleted range. Deleted ranges never touch, so the seq before that range must have a
-     * message. */
+    /* Both seqs are deleted, so look up their deleted range. Adjacent ranges are always merged, so the seq before the
+     * range must have a message. */
     struct row_deleted deleted_range;
     err = rows_find_deleted_range(rows, seq, &deleted_range);
     if (err == OK)

@@ -98,7 +98,7 @@ static void read_slots(struct codec *codec, struct feed_cursor *cursor)
 }
 
 /* Writes or reads the varints that come before the slots. */
-static void prefix_fields(struct codec *codec, struct feed_cursor *cursor)
+static void origin_and_count_fields(struct codec *codec, struct feed_cursor *cursor)
 {
     codec_u64(codec, &cursor->origin, UINT64_MAX);
     codec_u32(codec, &cursor->slot_count, SLOTS_MAX);
@@ -127,7 +127,7 @@ void feed_cursor_encode(struct buf *buf, const struct feed_cursor *cursor)
     buf_put_u8(buf, VERSION);
     buf_put_le64(buf, cursor->cluster);
     buf_put_le64(buf, cursor->filter);
-    prefix_fields(&codec, &copy);
+    origin_and_count_fields(&codec, &copy);
     write_slots(buf, cursor);
     feed_scan_fields(&codec, &copy.scan);
 
@@ -150,7 +150,7 @@ static bool has_valid_scan(const struct feed_cursor *cursor)
 enum err feed_cursor_decode(struct bytes encoded, uint32_t slot_count, struct arena *arena, struct feed_cursor *ret,
                             struct why *why)
 {
-    /* Later versions of the format have a higher first byte, so a lower one is no cursor at all. */
+    /* The first byte is the version of the format. No version below VERSION has ever existed. */
     if (encoded.len <= CRC_BYTES || encoded.len > FEED_CURSOR_MAX_BYTES || encoded.data[0] < VERSION)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' must be a cursor of GET /v1/changes");
 
@@ -165,7 +165,7 @@ enum err feed_cursor_decode(struct bytes encoded, uint32_t slot_count, struct ar
     struct codec codec = codec_reader(bytes_of(body.data + 1, body.len - 1), arena);
     struct feed_cursor cursor = {.cluster = reader_le64(&codec.in)};
     cursor.filter = reader_le64(&codec.in);
-    prefix_fields(&codec, &cursor);
+    origin_and_count_fields(&codec, &cursor);
     if (!codec.in.failed && cursor.slot_count != slot_count)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is of a cluster with %u slots; this one has %u",
                        cursor.slot_count, slot_count);

@@ -80,7 +80,8 @@ void feed_cursor_encode(struct buf *buf, const struct feed_cursor *cursor);
  */
 MUST_USE enum err feed_cursor_decode(struct bytes encoded, uint32_t slot_count, struct arena *arena,
                                      struct feed_cursor *ret, struct why *why);
-/* Writes or reads a scan inside another format. */
+/* Encodes *scan or decodes into it, depending on the direction of the codec. A value above its limit makes decoding
+ * fail. */
 void feed_scan_fields(struct codec *codec, struct feed_scan *scan);
 
 #endif

@@ -63,8 +63,9 @@ MUST_USE enum err msg_source_start(struct msg_source *source, enum msg_install_k
  */
 MUST_USE enum err msg_source_next(struct msg_source *source, struct bytes cursor, uint32_t max_rows, size_t max_bytes,
                                   struct chunk_out *chunk, struct buf *ret_cursor, bool *ret_done, struct why *why);
-/* Fills target, digest, counts and counts_count of an END frame. The caller fills the other fields. cursor is that
- * of the last chunk; ERR_BAD_FORMAT for any other. */
+/* Fills in the END frame, which follows the last chunk and lets the sink check that it has all rows. Sets target,
+ * digest, counts and counts_count; the caller sets the other fields.
+ * Errors: ERR_BAD_FORMAT  `cursor` is not the one that came with the last chunk */
 MUST_USE enum err msg_source_end(const struct msg_source *source, struct bytes cursor, struct chunk_end *ret,
                                  struct why *why);
 
@@ -88,12 +89,14 @@ struct msg_sink_info {
     uint64_t rows, bytes; /* received in this session */
 };
 
-/* Begins a session. Writes the open apply batch. Then adds the marker and the progress of the sink to batch, and for
- * FULL the removal of the whole state of the slot. The caller writes and syncs batch before it accepts the install.
- * Do not apply entries to the slot until the install is complete. A delta can replace an unfinished delta; FULL can
- * replace any install. On success the caller owns *ret.
- * Errors: ERR_CONFLICT  a delta is not possible: the applied index is not between base and target, or the slot has
- * an unfinished full install, or an unfinished delta with a later target */
+/* Begins to receive an install. Adds to `batch` the initial progress and options->marker, which marks the slot as being
+ * installed. For a full install, it also adds the removal of all rows of the slot. The caller writes and syncs `batch`
+ * before it accepts the install, and applies no entries to the slot until the install is complete. Entries that are
+ * already applied are flushed to the store first.
+ *
+ * A delta can replace an unfinished delta; a full install can replace any install. On success the caller owns *ret.
+ * Errors: ERR_CONFLICT  a delta is not possible: the applied index is not between base and target, or the slot has an
+ * unfinished full install, or an unfinished delta with a later target */
 MUST_USE enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options, struct store_batch *batch,
                                  struct msg_sink **ret, struct why *why);
 /* Continues an unfinished session after a restart. ERR_NOT_FOUND: the slot has none. */
@@ -118,9 +121,9 @@ void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_
  * Errors: ERR_CORRUPT  the rows are incomplete or differ from those of the source. batch is unchanged. */
 MUST_USE enum err msg_sink_finish(struct msg_sink *sink, const struct chunk_end *end, struct store_batch *batch,
                                   struct why *why);
-/* Drops this node's replica of a slot. Writes the open apply batch. Then adds to `batch` the removal of the slot's
- * whole state, and a new install marker, as if a full install had begun. Do not apply entries to the slot until a full
- * install is complete. */
+/* Discards this node's replica of a slot, and leaves the slot as if a full install had begun. Adds to `batch` the
+ * removal of all its rows, and `marker`, which marks the slot as being installed. Entries that are already applied are
+ * flushed to the store first. Apply no more entries to the slot until a full install is complete. */
 MUST_USE enum err msg_drop(struct msg *msg, uint32_t slot, struct bytes marker, struct store_batch *batch,
                            struct why *why);
 /* Frees the memory only: msg_sink_resume can continue the session. NULL is fine. */

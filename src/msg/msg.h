@@ -86,7 +86,9 @@ MUST_USE enum err msg_read_missing(struct msg *msg, uint32_t slot, struct bytes 
 /* Reads a page: consecutive messages of one channel, and the deleted ranges between them. */
 MUST_USE enum err msg_get_page(struct msg *msg, const struct msg_page_query *query, struct arena *arena,
                                struct msg_page *ret, struct why *why);
-/* See msg/changes.h. Errors: ERR_BAD_PARAMETER  a channel is in another slot; ERR_UNREADY  the history is 0 */
+/* For each reader of the query, finds the deletes, edits and new messages of its channel since its position
+ * (msg/changes.h). When the answer reaches max_bytes, the remaining readers are left out.
+ * Errors: ERR_BAD_PARAMETER  a channel is in another slot; ERR_UNREADY  the node has no cluster yet (history 0) */
 MUST_USE enum err msg_get_changes(struct msg *msg, const struct msg_changes_query *query, struct arena *arena,
                                   struct msg_changes *ret, struct why *why);
 /* Returns the next events for a reader at query->progress, and in ret->next the progress for its next query (see

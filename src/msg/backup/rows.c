@@ -10,6 +10,8 @@ enum err backup_row_decode(struct backup_row *row, uint32_t slot, struct buf *ra
 {
     const struct chunk_row *raw = &row->raw;
     enum err err;
+
+    /* A backup has only one kind of row from the family STORE_INDEXES: the rows that list edited messages. */
     row->is_edit = raw->family == STORE_INDEXES;
     if (row->is_edit)
         err = store_edit_decode(slot, raw->key, raw->value, &row->decoded);

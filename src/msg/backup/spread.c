@@ -65,12 +65,14 @@ static void note_job(struct spread *spread, const struct row_delete_job *row)
         map_put(spread->by_id, row->job, job);
     }
 
-    /* Prefer a row with the whole selection, which is needed to begin the job in a slot that lacks it. */
+    /* Keep one row, from which the second pass can begin the job in a slot that lacks it. Prefer a row whose selection
+     * still has its names. A slot in which the job has ended has removed them. */
     if (is_new || (has_whole_selection(row) && !has_whole_selection(&job->row))) {
         job->row = *row;
         job_keep(&spread->arena, &job->row); /* copies the row's strings */
     }
 
+    /* A cancellation in any slot applies to all slots, and so does the end of the user's block. */
     job->is_cancelled |= row->state == DELETE_JOB_CANCELLED;
     job->blocks &= row->blocks;
 }
@@ -124,8 +126,9 @@ static void put_job(struct spread *spread, const struct row_delete_job *old, str
     assert(old == NULL || old->state == DELETE_JOB_RUNNING || row.state == old->state);
     assert_in_tests(old == NULL || old->blocks || !row.blocks);
 
-    /* Each write gets a log index of its own, as if a command had made it. A new job's row has that index as its
-     * key. */
+    /* Normally a command in the slot's log changes a job, and the row stores the index of that command. A restore runs
+     * no commands, so it uses up the next index itself. The index at which a job begins, log_index, is the key of its
+     * row. */
     struct hash128 *digest = &spread->applied.digest;
     spread->applied.index++;
     row.changed_index = spread->applied.index;
@@ -135,7 +138,7 @@ static void put_job(struct spread *spread, const struct row_delete_job *old, str
     else
         *digest = hash128_sub(*digest, row_delete_job_hash(spread->slot, old));
 
-    /* Complete the row of an ended job as the command that ends a job would. */
+    /* If the job has ended, note when, unless the row already says so. Also remove the names from its selection. */
     if (row.state != DELETE_JOB_RUNNING) {
         if (row.ended_index == 0)
             row.ended_index = row.changed_index;
@@ -221,8 +224,8 @@ static enum err put_seq_base_and_rules(struct spread *spread, struct why *why)
     return err;
 }
 
-/* Second pass: writes the newest state to the current slot. known_ms: the time up to which the slot's source was
- * current. */
+/* Second pass: writes the newest seq base, rules and jobs to the current slot. known_ms: the restored slot has the
+ * changes that were made up to this time. */
 static enum err update_slot(struct spread *spread, uint64_t known_ms, struct arena *scratch, struct why *why)
 {
     struct job_rows jobs;
@@ -243,17 +246,18 @@ static enum err update_slot(struct spread *spread, uint64_t known_ms, struct are
         update_job(spread, job, &jobs.rows[i]);
     }
 
-    /* A job reaches all slots within MSG_JOB_BEGINS_WITHIN_MS. If this slot was read before then and lacks the job,
-     * begin it here. If it was read later, the job has ended here, and its row was removed. */
+    /* Now the jobs that only other slots have. A new job reaches all slots within MSG_JOB_BEGINS_WITHIN_MS. If this
+     * slot was backed up before that time was over, it may have missed the job, so begin the job here. If it was backed
+     * up later, it lacks the job only because the job has ended and its row has expired. */
     for (struct spread_job *job = spread->jobs; job != NULL; job = job->next) {
-        bool is_early = known_ms < job->row.began_ms + MSG_JOB_BEGINS_WITHIN_MS;
+        bool may_have_missed = known_ms < job->row.began_ms + MSG_JOB_BEGINS_WITHIN_MS;
         bool is_in_slot = job->seen_slot_plus_1 == spread->slot + 1;
-        if (!is_in_slot && is_early)
+        if (!is_in_slot && may_have_missed)
             begin_job(spread, job);
     }
 
-    /* A job gets its certificate of erasure only after each slot has purged its files. The marker asks for that
-     * purge. */
+    /* Deleted messages stay in the store's files until a purge rewrites them. A job is certified as erased only after
+     * each slot has run a purge, so write the marker that asks for one. */
     if (spread->jobs != NULL)
         store_put_purge_marker(spread->batch, spread->slot, STORE_SLOT_REMAINS,
                                (struct row_purge_marker){spread->applied.index, spread->now_ms});
@@ -293,7 +297,8 @@ enum err msg_spread_check_hold(struct store *store, struct bytes hold, struct wh
     return err;
 }
 
-/* Adds a hold on all channels to the newest rules. Every slot then has it before the node applies its first entry. */
+/* For `lethed restore --hold`: adds a legal hold on all channels to the rules that the second pass writes to every
+ * slot. So the hold is in force before the restored node can delete anything. */
 static enum err add_hold(struct spread *spread, struct bytes name, struct why *why)
 {
     struct retention_rules *rules = &spread->rules;
@@ -328,8 +333,9 @@ enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_
         arena_clear(&scratch);
     }
 
-    /* The retention limit max_idle empties a channel that has had no message for too long. The restore may have lost a
-     * channel's last messages, so that time must count from now. */
+    /* A rule with max_idle_ms empties a channel that has had no new message for that long. A restored channel can look
+     * idle only because the backup lacks its last messages. So set restored_ms, which makes the idle time start again
+     * now. */
     for (uint32_t i = 0; i < spread.rules.count; i++)
         if (spread.rules.items[i].limits.max_idle_ms != 0)
             spread.rules.restored_ms = MAX(spread.rules.restored_ms, now_ms);

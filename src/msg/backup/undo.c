@@ -42,7 +42,8 @@ struct undo *undo_new(const struct msg_undo *wanted, uint32_t slot)
         if (wanted->deletes[i].slot == slot)
             ranges_add(&undo->named_indexes, wanted->deletes[i].log_index, wanted->deletes[i].log_index);
 
-    /* The value is the address of the id, by which for_each_job notices an id that is named twice. */
+    /* The operator may name a job twice. The map then points to only one of the two array items, so that for_each_job
+     * can skip the other. */
     for (size_t i = 0; i < wanted->jobs_count; i++)
         map_put(undo->named_jobs, wanted->jobs[i], (void *)&wanted->jobs[i]);
     return undo;
@@ -84,34 +85,35 @@ static struct listed_channel *add_successor(struct msg_merge *merge, const struc
     return catalog_add_channel(merge->decider, old->name, &row);
 }
 
-/* Turns the seqs that a forgotten channel had used into deleted seqs of its successor, so that messages can return
- * to them. The successor has skipped these seqs, or has used none yet. old: the forgotten channel in the current
- * source. */
+/* Prepares a successor to take back the messages of a forgotten channel, which had the seqs 1 to last_seq. A message
+ * keeps its seq when it returns. So in the successor, these seqs must be deleted, but not skipped.
+ * old: the forgotten channel, as the current source has it. */
 static void adopt_seqs(struct msg_merge *merge, const struct undone_channel *channel, const struct listed_channel *old)
 {
     struct listed_channel *successor = channel->successor;
     struct row_channel *row = &successor->row;
     uint64_t last_seq = channel->forgotten.last_seq;
     if (row->last_seq == 0) {
-        /* The successor is empty, so it takes over the last seq and time, with all seqs deleted.
-         *
-         * It also needs an import_position. An import skips the messages up to that position, so that repeating it
-         * brings no deleted message back. The old position was lost with the channel. Use that of the first message
-         * (count 1) at the time of the forgetting, which covers all earlier times. */
+        /* The successor has never had a message. Make it look like the forgotten channel with all messages deleted. */
         row->last_seq = last_seq;
         row->last_timestamp_ms = MAX(old->row.last_timestamp_ms, channel->forgotten.time_ms);
+
+        /* An import ignores the messages up to import_position, so that repeating it brings no deleted message back.
+         * The old position was lost with the channel, so ignore all messages from before the channel was forgotten. */
         row->import_position = (struct import_position){.time_ms = channel->forgotten.time_ms, .count = 1};
         ranges_add(&successor->deleted, 1, last_seq);
     }
 
-    /* The successor keeps its skipped seqs above last_seq. Up to last_seq, only those that the old channel had
-     * skipped stay skipped. */
+    /* A successor with messages of its own began by skipping the seqs up to last_seq. So rebuild its list of skipped
+     * seqs. Above last_seq, keep what the successor has skipped. */
     struct ranges skipped = {0};
     for (uint32_t i = 0; i < skipped_count(row->skipped); i++) {
         struct range range = skipped_at(row->skipped, i);
         if (range.start <= range.end && range.end > last_seq)
             ranges_add(&skipped, MAX(range.start, last_seq + 1), range.end);
     }
+
+    /* Up to last_seq, take what the forgotten channel had skipped, as far as the list has room. */
     for (uint32_t i = 0; i < skipped_count(old->row.skipped) && skipped.count < SKIPPED_RANGES_MAX; i++) {
         struct range range = skipped_at(old->row.skipped, i);
         if (range.start <= range.end && range.end <= last_seq)
@@ -136,23 +138,23 @@ static enum err read_latest_ms(struct msg_merge *merge, struct undone_channel *c
     return merge_fault(merge, store_iter_done(iter), why);
 }
 
-/* Finds out whether a message of a forgotten channel may return. It may not if the seal of the name covers it
- * (store/forgotten.h). Nor may it if the name was used and forgotten again: the records of that channel have no
- * name, so what they have asked for is unknown. */
+/* Finds out whether a message of a forgotten channel may return. It must not if a request may have asked to delete it
+ * after the channel was forgotten. The slot keeps a row for each forgotten name, which tells this. The key of the row
+ * is a hash of the name, its pseudonym. */
 static enum err check_forgotten_name(struct msg_merge *merge, const struct undone_channel *channel,
                                      const struct backup_row *message, bool *ret_may_return, struct why *why)
 {
-    struct pseudonym space;
-    struct forgotten name;
+    struct pseudonym id_memory;
+    struct forgotten row;
     enum err err = store_get_forgotten(merge->options.store, /* snapshot */ NULL, merge->options.slot,
-                                       pseudonym_of(channel->name, merge->state.name_key, &space), &name);
+                                       pseudonym_of(channel->name, merge->state.name_key, &id_memory), &row);
 
-    bool is_sealed =
-        message->decoded.number <= name.sealed_seq || message->decoded.message.timestamp_ms < name.sealed_ms;
-    /* forgotten.index is 0 if the forgetting itself is not undone; then nothing returns. Otherwise compare the last
-     * seqs. `name` has that of the channel that was forgotten last under this name. If it differs from this channel's,
-     * the name was used and forgotten again. */
-    bool is_last_use = channel->forgotten.index != 0 && name.last_seq == channel->forgotten.last_seq;
+    /* Later requests have asked to delete all messages up to sealed_seq, and all from before sealed_ms. */
+    bool is_sealed = message->decoded.number <= row.sealed_seq || message->decoded.message.timestamp_ms < row.sealed_ms;
+    /* The record that forgot the channel must itself be undone (forgotten.index != 0). The channel must also be the
+     * last one that was forgotten under this name, in which case the row has its last seq. If a later channel was
+     * forgotten too, its records have lost the name, so nobody can tell what they asked to delete. */
+    bool is_last_use = channel->forgotten.index != 0 && row.last_seq == channel->forgotten.last_seq;
     *ret_may_return = is_last_use && !is_sealed;
     return merge_fault(merge, err, why);
 }
@@ -169,23 +171,24 @@ static enum err prepare_successor(struct msg_merge *merge, struct undone_channel
     return read_latest_ms(merge, channel, why);
 }
 
-/* Sets *ret to the restored channel that can take a message back, or to NULL if there is none. */
+/* Finds the channel of the restored store into which a deleted message returns. Normally this is the channel from which
+ * it was deleted. Sets *ret to NULL if no channel can take the message. */
 static enum err find_target(struct msg_merge *merge, struct undone_channel *channel, const struct backup_row *message,
                             struct listed_channel **ret, struct why *why)
 {
     struct listed_channel *target = catalog_find(merge->decider, message->decoded.channel);
     enum err err = OK;
 
-    /* If no channel has the name now, or one with another number has it, the message's channel was forgotten. The
-     * message can then return only into a successor. */
+    /* The message's channel was forgotten if its name is now unused, or belongs to a newer channel, which has another
+     * number. The message can then return only into the successor, which is created if necessary. */
     if (target == NULL || target->row.number != channel->number) {
         bool may_return = false;
         err = check_forgotten_name(merge, channel, message, &may_return, why);
         if (err == OK && may_return && channel->successor == NULL)
             err = prepare_successor(merge, channel, message->listed, why);
 
-        /* Times must ascend with seqs. The message gets a seq below the successor's own messages, so it must not be
-         * later than the first of them, whose time is latest_ms. */
+        /* In a channel, times must ascend with seqs. The message keeps its seq, which puts it before the successor's
+         * own messages. So its time must not exceed latest_ms, the time of the first of those messages. */
         bool is_in_order = message->decoded.message.timestamp_ms <= channel->latest_ms;
         target = may_return && is_in_order ? channel->successor : NULL;
     }
@@ -198,8 +201,8 @@ static enum err find_target(struct msg_merge *merge, struct undone_channel *chan
 
 /* ---- the messages of a source ---------------------------------------------------------------------- */
 
-/* Sets *ret to what the undo knows about the user `name` in a channel. The first call creates that entry, and reads
- * the user row into it. */
+/* Sets *ret to the entry in which the undo tracks the messages of the user `name` in a channel. Creates the entry if
+ * there is none. `name` is empty for messages without a sender. */
 static enum err find_sender(struct msg_merge *merge, const struct undone_channel *channel, struct bytes name,
                             struct sender **ret, struct why *why)
 {
@@ -214,7 +217,7 @@ static enum err find_sender(struct msg_merge *merge, const struct undone_channel
     if (*ret != NULL)
         return OK;
 
-    /* A log index of UINT64_MAX says that there is no user row. A message without a sender's name never has one. */
+    /* row.log_index stays UINT64_MAX if there is no user row. */
     struct sender *sender = arena_alloc(&undo->arena, sizeof(*sender));
     *sender = (struct sender){.next = undo->senders,
                               .name = arena_copy(&undo->arena, name),
@@ -226,6 +229,7 @@ static enum err find_sender(struct msg_merge *merge, const struct undone_channel
     if (name.len == 0)
         return OK;
 
+    /* undo_find_job needs the user row to tell whether a job has selected this user's messages. */
     struct row_user_channel row;
     enum err err = store_get_user_channel(merge->options.store, /* snapshot */ NULL, merge->options.slot, name,
                                           channel->name, &row);
@@ -298,7 +302,8 @@ static enum err judge_message(struct msg_merge *merge, struct undone_channel *ch
         return OK;
     }
 
-    /* The same holds for a job that is not undone, even if it only may select the message. */
+    /* It also stays deleted if a job that is not undone selects it. An ended job no longer has the names that it
+     * selected, so the answer can be uncertain. In that case too, the message stays deleted. */
     struct sender *sender = NULL;
     const struct row_delete_job *job = NULL;
     bool is_certain = false;
@@ -316,12 +321,14 @@ static enum err judge_message(struct msg_merge *merge, struct undone_channel *ch
         return OK;
     }
 
-    /* If the message was edited after this source, the text at hand is the replaced one. */
+    /* If the message was edited after this source was made, the source has the old text, which must not return. */
     if (ranges_has(&channel->later.edited, seq)) {
         count_kept(undo, channel, (struct msg_kept){.count = 1, .reason = MSG_KEPT_EDITED}, /* cause_index */ 0);
         return OK;
     }
 
+    /* The message returns if a channel can take it. That can fail if its channel was forgotten, and the name has been
+     * used since. */
     err = find_target(merge, channel, message, ret, why);
     if (err == OK && *ret == NULL)
         count_kept(undo, channel, (struct msg_kept){.count = 1, .reason = MSG_KEPT_NAME_USED}, /* cause_index */ 0);
@@ -372,20 +379,22 @@ enum err undo_end_source(struct msg_merge *merge, struct backup_scope scope, boo
 {
     struct undo *undo = merge->undo;
 
-    /* The next source is older, so it needs its own view of the records that came after it. */
+    /* channel->later caches the records that are newer than the source that has just ended. Drop them, so that
+     * undo_admit reads them again for the next source. */
     if (undo->has_read_later) {
         for (struct undone_channel *channel = undo->channels; channel != NULL; channel = channel->next)
             later_records_done(&channel->later);
         undo->has_read_later = false;
     }
 
-    /* Search the delete log for undone records (undo_survey) after the first source. If that is a differential backup,
-     * it has only the records after the log index complete_after. A later source that adds the older ones lowers that
-     * index, so search again whenever it has changed. */
+    /* undo_survey finds the undone records in the delete log. Run it after the first source, and again whenever a
+     * source has extended the log into the past. The log is complete after the index complete_after, so such a source
+     * has lowered that index. */
     bool has_more_records = undo->survey_count == 0 || undo->surveyed_after != merge->complete_after;
     enum err err = has_more_records ? undo_survey(merge, why) : OK;
 
-    /* A full source from before the first undone delete makes older sources unnecessary. */
+    /* The source has the changes between the log indexes scope.since and scope.index. If it has everything from the
+     * start, and was made before the first undone delete, an older source cannot bring more messages back. */
     bool is_full = is_whole && scope.since == 0;
     if (is_full && scope.index < undo->first_index)
         undo->has_read_all = true;
@@ -399,8 +408,8 @@ bool undo_needs_source(const struct undo *undo)
 
 /* ---- the end --------------------------------------------------------------------------------------- */
 
-/* Makes the user row of a sender cover the messages that have returned. There may be no row, because the undone job has
- * removed it. An existing row is extended. It loses its idle mark, which says that the user has no message left. */
+/* Writes the user row of a sender whose messages have returned to a channel. If the row still exists, it is extended to
+ * cover these messages. If an undone job has removed it, it is created again. */
 static enum err put_user_row(struct msg_merge *merge, const struct sender *sender, struct why *why)
 {
     uint32_t slot = merge->options.slot;
@@ -417,8 +426,8 @@ static enum err put_user_row(struct msg_merge *merge, const struct sender *sende
     }
     merge_add_hash(merge, row_user_channel_hash(slot, sender->channel, sender->name, &row));
     store_put_user_channel(merge->batch, slot, sender->name, sender->channel, &row);
-    /* Write the batch now, so that the next call sees the row. A forgotten channel and its successor have the same
-     * name, and can both need it. */
+    /* Write the batch now, because a later call may read this row from the store. That happens if the user gets
+     * messages back from both a forgotten channel and its successor, which have the same name. */
     return merge_write(merge, why);
 }
 
@@ -427,7 +436,8 @@ static void report_channel(struct msg_merge *merge, struct undone_channel *chann
 {
     const struct msg_merge_options *options = &merge->options;
 
-    /* `judged` has the seqs that were found in a source. No usable source has had the other deleted messages. */
+    /* The undone records have removed deleted_count messages, and `judged` has those that were found in a source. The
+     * rest stay deleted: no source had them, or the delete log does not reach back to the source that did. */
     uint64_t judged_count = ranges_size(&channel->judged);
     if (judged_count < channel->deleted_count) {
         const struct msg_kept unseen = {.count = channel->deleted_count - judged_count,
@@ -448,9 +458,9 @@ static void report_channel(struct msg_merge *merge, struct undone_channel *chann
 enum err undo_end(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
-    /* complete_after > 0 means that the sources have left a gap in the delete log. For example, a differential backup
-     * has the records after 100, and the full backup only those up to 80. undo_end_source does not search the records
-     * below such a gap for undone ones, so do that now. */
+    /* undo_survey finds the undone records in the delete log. Normally undo_end_source has already run it on all
+     * records. The exception is a log with a gap (complete_after > 0): for example, one backup has supplied the records
+     * after index 100, and an older one only those up to 80. The records below the gap are surveyed here. */
     enum err err = merge->complete_after > 0 ? undo_survey(merge, why) : OK;
     if (err == OK)
         err = undo_remove(merge, why);

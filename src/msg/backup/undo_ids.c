@@ -28,8 +28,8 @@ static bool is_of_named_job(const struct undo *undo, const struct row_delete_rec
 
 /* ---- jobs ------------------------------------------------------------------------------------------ */
 
-/* Checks that a named job can be undone, if a source has supplied it already. Lowers undo->first_index, below which
- * nothing is undone, to the job's beginning, because its records come after that. */
+/* Checks that a job which the operator has named can be undone. A job that is not in the new store passes, because a
+ * later source may still supply it. remove_job reports an id that no source knows. */
 static enum err check_named_job(struct msg_merge *merge, struct bytes id, struct arena *scratch, struct why *why)
 {
     struct job_rows found;
@@ -41,11 +41,14 @@ static enum err check_named_job(struct msg_merge *merge, struct bytes id, struct
     if (job->erases)
         return why_set(why, ERR_CONFLICT, "the job %.*s is an erasure, which cannot be undone", (int)id.len,
                        (const char *)id.data);
+
+    /* Up to the index floor.requested, the records of jobs have expired from the delete log. */
     if (job->log_index < merge->state.floor.requested)
         return why_set(why, ERR_CONFLICT,
                        "the job %.*s is too old: the delete log no longer has all that it has deleted", (int)id.len,
                        (const char *)id.data);
 
+    /* first_index is where searches for undone records start. All records of a job follow its beginning. */
     merge->undo->first_index = MIN(merge->undo->first_index, job->log_index);
     return OK;
 }
@@ -60,8 +63,9 @@ static enum err remove_job(struct msg_merge *merge, struct bytes id, struct aren
     if (err != OK)
         return merge_fault(merge, err, why);
 
-    /* A missing job means a wrong id only in slot 0, where every job begins: it may not have reached the other slots.
-     * And even slot 0 has all jobs only if no source is missing. The restore reports a missing source separately. */
+    /* Every job begins in slot 0, and reaches the other slots later. So only slot 0 can show that an id is wrong, and
+     * only if the sources have supplied all of its rows. In the other cases, a missing job is no error: there is just
+     * nothing to remove. */
     bool has_all_jobs = slot == 0 && merge->decider != NULL && !merge->result.lacks_old_records;
     if (found.count == 0 && has_all_jobs)
         return why_set(why, ERR_NOT_FOUND, "no source knows the job %.*s: check the id, and add a backup from after it",
@@ -82,7 +86,8 @@ static enum err for_each_job(struct msg_merge *merge,
     enum err err = OK;
     arena_init(&scratch);
     for (const struct bytes *id = wanted->jobs; err == OK && id != wanted->jobs + wanted->jobs_count; id++) {
-        /* For an id that is named several times, the map has the address of only one of the copies. */
+        /* The operator may have named a job twice. named_jobs maps the id to just one of its items in wanted->jobs, so
+         * skip the others. */
         bool is_repeated = map_find(merge->undo->named_jobs, *id) != id;
         if (!is_repeated)
             err = each(merge, *id, &scratch, why);
@@ -102,10 +107,12 @@ static enum err check_named_record(struct msg_merge *merge, const struct row_del
     if (delete_is_edit(&record->origin) || record->origin.erases)
         return why_set(why, ERR_CONFLICT, "%u-%" PRIu64 " is an %s, which cannot be undone", slot, record->log_index,
                        record->origin.erases ? "erasure" : "edit");
+
+    /* A record of a job can be undone only if the job is named too. A record without a request id is not of a job. */
     if (record->origin.request_id.len == 0 || is_of_named_job(merge->undo, record))
         return OK;
 
-    /* The request id may be that of a job which the operator has not named. */
+    /* The request id is either that of a plain delete, which is fine, or that of a job which is not named. */
     struct job_rows job;
     enum err err = jobs_find_id(job_source_of(merge, scratch), record->origin.request_id, &job, NULL);
     if (err != OK || job.count == 0)
@@ -128,8 +135,9 @@ static uint64_t first_part_of(const struct split_requests *split, uint64_t log_i
     return first == NULL ? log_index : *first;
 }
 
-/* Reads the whole delete log, and fills `split`. Checks that the named records can be undone, and adds the log index
- * of the first part of each one's request to *ret. */
+/* Finds the requests to which the named records belong, and checks that these records can be undone. A request can be
+ * split into several records (parts), and is identified by the log index of its first part. Adds these indexes to *ret.
+ * Also notes in `split` the first part of every split request in the log. */
 static enum err find_named_requests(struct msg_merge *merge, struct split_requests *split, struct ranges *ret,
                                     struct why *why)
 {
@@ -141,6 +149,8 @@ static enum err find_named_requests(struct msg_merge *merge, struct split_reques
                                                     /* channel */ NULL, 0, UINT64_MAX);
     while (err == OK && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
+
+        /* This record continues a request, so it has the same first part as the record at previous_index. */
         if (record->origin.previous_index != 0) {
             uint64_t *first_index = arena_alloc(&split->arena, sizeof(*first_index));
             *first_index = first_part_of(split, record->origin.previous_index);
@@ -195,7 +205,8 @@ static void note_undone(struct msg_merge *merge, const struct row_delete_record 
     struct undone_channel *channel = find_or_add_channel(merge, record);
     channel->deleted_count += record->deleted_count;
 
-    /* The last record of a forgotten channel covers all seqs that the channel had used. */
+    /* If this is the record that forgot the channel, note what is needed to bring the channel back. Such a record
+     * covers all seqs that the channel had used, so its last range ends at the channel's last seq. */
     if (record->trace.is_last && record->ranges_count > 0) {
         channel->forgotten.index = record->log_index;
         channel->forgotten.last_seq = MIN(record->ranges[record->ranges_count - 1].end, MSG_SEQ_MAX);
@@ -227,14 +238,16 @@ enum err undo_survey(struct msg_merge *merge, struct why *why)
     struct undo *undo = merge->undo;
     assert(store_batch_count(merge->batch) == 0); /* the reads below must see all rows */
 
-    /* Later sources can add records and jobs, so there can be several surveys. A new survey_count makes undo_find_job
-     * read the jobs again. surveyed_after says how far back the delete log is complete now; undo_end_source repeats the
-     * survey when that changes. */
+    /* The survey is repeated when a later source adds older records. Count the surveys, so that cached lists of jobs
+     * can be recognized as stale. Also note the log index back to which this one sees the whole delete log. */
     undo->survey_count++;
     undo->surveyed_after = merge->complete_after;
     if (undo->named_indexes.count == 0 && undo->wanted->jobs_count == 0)
         return OK;
 
+    /* One request can have several records, and naming one of them undoes all. So the log is read twice. The first pass
+     * collects the named requests, each as the log index of its first record. The second pass finds all records of
+     * these requests and of the named jobs. */
     struct split_requests split = {.first_of = map_new()};
     struct ranges requests = {0};
     arena_init(&split.arena);
@@ -270,7 +283,7 @@ static enum err check_all_found(struct msg_merge *merge, struct why *why)
     if (!has_unknown)
         return OK;
 
-    /* No record ever had the log index 0, so such an id is simply wrong. */
+    /* Records up to the floor may have expired. But log indexes begin at 1, so an id with 0 is simply wrong. */
     bool may_have_expired = index > 0 && index <= merge->state.floor.index;
     if (may_have_expired)
         return why_set(why, ERR_NOT_FOUND,
@@ -301,8 +314,8 @@ static enum err remove_records(struct msg_merge *merge, struct why *why)
         merge_sub_hash(merge, row_delete_record_hash(slot, record));
         merge->state.delete_records--;
 
-        /* Old records are removed up to the log index floor.index. But those of deletes that a client has requested
-         * can be kept longer than those of expiries and edits. kept_count counts the records that are kept so. */
+        /* Some records at or below the floor still exist, because those of clients' deletes can be kept longer than the
+         * rest. The slot counts them a second time, in kept_count. */
         if (record->log_index <= merge->state.floor.index)
             merge->state.floor.kept_count--;
         err = merge_write_if_full(merge, why);

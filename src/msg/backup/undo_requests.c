@@ -124,8 +124,8 @@ static void note_record(struct later_records *later, const struct row_delete_rec
         return;
     }
 
-    /* Both lists keep the first record for each seq. `removers` gets all records, and so tells which one has removed a
-     * message. `others` tells whether a delete that stays in force covers the message too. */
+    /* Two questions are asked later about a deleted message. `removers` tells which record has removed it: the first
+     * one that covers its seq. `others` tells whether a record that is not undone covers it too. */
     for (uint32_t i = 0; i < record->ranges_count; i++) {
         const struct claim claim = {record->ranges[i], record->log_index, is_undone, record->origin.erases};
         claims_add(&later->removers, claim);
@@ -133,9 +133,10 @@ static void note_record(struct later_records *later, const struct row_delete_rec
             claims_add(&later->others, claim);
     }
 
-    /* A retention limit asks for all older messages, but its record lists only those that were left. If an undone
-     * delete had removed 1 to 5, and the limit then 6 to 9, the limit wants 1 to 5 gone too. So it counts as a demand
-     * up to 9. The ttl (time to live) of single messages says nothing about older ones. */
+    /* A delete by a retention limit counts as a demand up to its last seq, although its record lists only the messages
+     * that still existed. For example, if an undone delete has removed 1 to 5, and the limit then 6 to 9, the limit
+     * wants 1 to 5 gone too. The exception is a message whose own time to live (ttl) has run out: that says nothing
+     * about older messages. */
     struct delete_demand demand = record->origin.demand;
     bool is_by_limit = delete_is_by_retention(&record->origin) &&
                        !bytes_is_equal(record->origin.reason, bytes_of_string(DELETE_REASON_TTL));
@@ -160,8 +161,9 @@ const struct claim *undo_find_record(const struct later_records *later, uint64_t
     return ret;
 }
 
-/* Returns a map from channel numbers to the undone channels that the current source has; the caller frees it. Also sets
- * the name of each such channel that was forgotten, and so has none yet. */
+/* Builds the map by which undo_read_later_records finds the channel of a record: channel number -> struct
+ * undone_channel. It has only the channels that have undone deletes and exist in the current source. The caller frees
+ * the map. */
 static struct map *map_source_channels(struct msg_merge *merge)
 {
     struct map *ret = map_new();
@@ -170,11 +172,14 @@ static struct map *map_source_channels(struct msg_merge *merge)
         struct undone_channel *channel = map_find_u64(merge->undo->by_number, in_source->row.number);
         if (channel == NULL)
             continue;
+
+        /* The name of a forgotten channel is unknown until an older source, like this one, supplies it. */
         if (channel->name.id.len == 0)
             channel->name = (struct channel){in_source->name.type, arena_copy(&merge->undo->arena, in_source->name.id)};
 
-        /* If the channel was forgotten, a new one with another number may have its name, and continue its seqs. Deletes
-         * in the new channel then ask for the old messages too, so both numbers lead to the same entry. */
+        /* Normally the channel has the same number in the source and in the decider. But if it was forgotten, a new
+         * channel with another number may have taken its name and continued its seqs. A request such as "delete all up
+         * to seq 100" in the new channel covers the old messages too. So map both numbers to this entry. */
         const struct listed_channel *in_decider = catalog_find(merge->decider, in_source->name);
         map_put_u64(ret, in_source->row.number, channel);
         if (in_decider != NULL)
@@ -235,13 +240,17 @@ static enum answer selects_channel(const struct row_delete_job *job, const struc
         !bytes_has_prefix(channel->name.id, selection->token_prefix))
         return NO;
 
-    /* If no condition is withheld, that was the whole test. Otherwise use what the job has noted at its end. */
+    /* If the job has not lost its channel id or prefix, that was the whole test. */
     if ((selection->withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) == 0)
         return YES;
-    if (job->channels == JOB_CHANNELS_NONE) /* its one channel is in another slot */
+
+    /* The job has selected a single channel by its id, and that channel belongs to another slot. */
+    if (job->channels == JOB_CHANNELS_NONE)
         return NO;
 
-    /* The job's list has only the channels that existed at its end. */
+    /* When the job ended, it listed the numbers of the channels that it had selected. The answer is unknown if there is
+     * no list, for example because there were too many. It is also unknown if this channel had been forgotten by then,
+     * because the job could not have listed it. */
     bool was_gone = channel->forgotten.index != 0 && channel->forgotten.index < job->ended_index;
     if (job->channels != JOB_CHANNELS_LISTED || was_gone)
         return MAYBE;
@@ -255,15 +264,22 @@ static enum answer selects_sender(const struct row_delete_job *job, const struct
     const struct selection *selection = &job->selection;
     if (selection->from_uid.len == 0 && (selection->withheld & SELECTION_FROM_UID) == 0)
         return YES; /* the job has no condition on users */
+
+    /* A message without a sender matches no condition on users. */
     if (sender->name.len == 0)
         return NO;
     if (selection->from_uid.len > 0) /* the job is running, or it blocks its user */
         return selection_has_user(selection->from_uid, sender->name) ? YES : NO;
 
-    /* The names are withheld. At its end, the job has removed the rows of its users from the index of users, or has
-     * listed them in left_rows. So a row that is older than the job, still there, and not listed is of another user. */
-    bool has_seen_row = job->lists_left_rows && sender->row.log_index < job->log_index;
-    if (has_seen_row && !list_has(job->left_rows, user_row_id(&sender->row)))
+    /* The job has ended and has lost the names of its users. But this user may still be ruled out by sender->row, the
+     * user's row for this channel in the index of users. When a job ends, it removes the rows of the users that it has
+     * selected, and lists in left_rows those that it has to leave. So if the row is older than the job, still exists,
+     * and is not listed, the job did not select this user.
+     *
+     * lists_left_rows says that the list is complete. A missing row has the log index UINT64_MAX, so it is never older
+     * than the job. */
+    bool can_use_row = job->lists_left_rows && sender->row.log_index < job->log_index;
+    if (can_use_row && !list_has(job->left_rows, user_row_id(&sender->row)))
         return NO;
     return MAYBE;
 }
@@ -310,12 +326,14 @@ static enum err add_jobs(struct msg_merge *merge, struct job_range range, struct
     return merge_fault(merge, err, why);
 }
 
-/* Fills undo->jobs with the jobs that may keep a message deleted: those that are not undone, and that are running,
- * are stopped by a legal hold, or have changed after the first undone delete. Does nothing if the list is current:
- * it is read once after each undo_survey, which runs when a source has added records and jobs. */
+/* Fills undo->jobs with the jobs that may also want a message deleted which the undo would bring back. These are the
+ * unfinished jobs (running, or stopped by a legal hold), and those that have changed since the first undone delete.
+ * Jobs that are themselves undone are left out. */
 static enum err read_jobs(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
+
+    /* The list is a cache. It is valid until a source adds more rows, which raises survey_count. */
     if (undo->jobs_survey == undo->survey_count)
         return OK;
 

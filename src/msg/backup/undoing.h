@@ -122,7 +122,9 @@ MUST_USE enum err undo_survey(struct msg_merge *merge, struct why *why);
 MUST_USE enum err undo_remove(struct msg_merge *merge, struct why *why);
 
 /* ---- undo_requests.c ------------------------------------------------------------------------------- */
-/* Fills `later` of the undone channels that the current source has. Its catalog must be complete. */
+/* Reads the delete records that are newer than the current source. They decide which of the source's messages may
+ * return. Each channel that has undone deletes gets its records in channel->later. The source must already have
+ * supplied its whole list of channels. */
 MUST_USE enum err undo_read_later_records(struct msg_merge *merge, struct why *why);
 void later_records_done(struct later_records *later);
 const struct claim *claims_find(const struct claims *claims, uint64_t seq); /* NULL: no record covers it */
@@ -130,8 +132,9 @@ const struct claim *claims_find(const struct claims *claims, uint64_t seq); /* N
  * that has removed the message. */
 const struct claim *undo_find_record(const struct later_records *later, uint64_t seq, uint64_t timestamp_ms,
                                      uint64_t removed_index);
-/* Finds the first job that selects a message, or that may; *ret is NULL if there is none. removed_index: of the record
- * that has removed the message. *ret is valid until the next undo_survey. */
+/* Finds a job that keeps a message deleted: one that is not undone, and that selects the message or may select it.
+ * *ret_is_certain is false in the latter case. *ret is NULL if there is no such job, and is valid until the next
+ * undo_survey. removed_index: the log index of the undone record that has removed the message. */
 MUST_USE enum err undo_find_job(struct msg_merge *merge, const struct undone_channel *channel, struct sender *sender,
                                 const struct row_message *message, uint64_t removed_index,
                                 const struct row_delete_job **ret, bool *ret_is_certain, struct why *why);

@@ -59,14 +59,16 @@ static enum err measure_messages_from(struct estimate *estimate, uint64_t first,
     if (err != OK)
         return source_fault(estimate->source, err, "messages", why);
 
-    /* The bytes from `first` on are the channel's running total minus the total before `first`. The total in `row`
-     * includes that message itself, with the size that it had before any edit. */
+    /* The bytes from `first` on are the channel's running total minus the total before `first`. To get the latter,
+     * subtract the message's own size from the total in its row. Totals count the original size, so take off what edits
+     * have added (the excess). */
     uint64_t unedited_payload_bytes = row.body.payload.len - row.edit.excess.bytes;
     uint64_t bytes_before_first = row.totals.bytes - unedited_payload_bytes;
     uint64_t bytes = view->totals.bytes - bytes_before_first;
     uint64_t count = view->last_seq - first + 1;
 
-    /* The totals include deleted messages, so subtract these. */
+    /* Both numbers still include deleted messages. Subtract the deleted ranges, each of which stores the running totals
+     * at its two ends. An estimate need not be exact, so stop after DELETED_RANGES_MAX ranges. */
     if (view->row.deleted_count > 0) {
         struct store_iter *iter = rows_iter_deleted(view_rows(view), first, MSG_SEQ_MAX, /* descending */ false);
         for (int i = 0; i < DELETED_RANGES_MAX && store_iter_next(iter); i++) {
@@ -92,8 +94,9 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
     if (err != OK)
         return err;
 
-    /* A full install sends all messages, the channel row and the deleted ranges. No row has the number of ranges, so
-     * estimate it by the number of deletes (delete_version). A range counts as much as the channel row. */
+    /* A full install sends the visible messages, the channel row and the deleted ranges. The number of ranges is not
+     * stored. Assume one for each delete (delete_version counts the deletes), but not more than there are deleted
+     * messages. Assume also that a range is as large as the channel row. */
     uint64_t ranges_count = MIN(row->delete_version, row->deleted_count);
     add_rows(&ret->full_bytes, &ret->full_rows, view->last_seq - row->deleted_count,
              MESSAGE_OVERHEAD_BYTES + channel.id.len);
@@ -102,10 +105,11 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
     if (!ret->delta_possible)
         return OK;
 
-    /* A delta sends the messages that were stored after the base, and the channel row if the channel has changed. */
-    uint64_t first_new_seq, last_old_seq, count = 0, bytes = 0;
+    /* A delta sends the messages that were stored after the base. They begin at first_new_seq, which is 0 if there are
+     * none. */
+    uint64_t first_new_seq, unused_seq, count = 0, bytes = 0;
     err = source_find_suffix(estimate->source, view_rows(view), estimate->base, MSG_SEQ_MAX, &first_new_seq,
-                             &last_old_seq, why);
+                             &unused_seq, why);
     if (err == OK && first_new_seq != 0)
         err = measure_messages_from(estimate, first_new_seq, &count, &bytes, why);
     if (err != OK)
@@ -113,6 +117,8 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
 
     ret->delta_bytes += bytes;
     add_rows(&ret->delta_bytes, &ret->delta_rows, count, MESSAGE_OVERHEAD_BYTES + channel.id.len);
+
+    /* It also sends the channel row, if the channel has new messages or the row has changed since the base. */
     if (first_new_seq != 0 || row->log_index > estimate->base)
         add_rows(&ret->delta_bytes, &ret->delta_rows, 1, CHANNEL_ROW_BYTES + channel.id.len);
     return OK;
@@ -183,6 +189,7 @@ static void add_dedup(struct estimate *estimate, uint64_t messages_max)
 
 enum err msg_source_estimate(struct msg_source *source, uint64_t base, struct msg_source_estimate *ret, struct why *why)
 {
+    /* Both kinds of install send the small rows that describe the whole slot, which take about VALUES_BYTES. */
     struct msg_source_estimate result = {.full_bytes = VALUES_BYTES, .delta_bytes = VALUES_BYTES};
     result.delta_possible = base >= source->first_base && base <= source->applied.index;
 
@@ -194,7 +201,10 @@ enum err msg_source_estimate(struct msg_source *source, uint64_t base, struct ms
     store_value_init(&estimate.view.scratch);
 
     enum err err = add_channels(&estimate, why);
-    uint64_t new_rows_max = result.delta_rows; /* so far the messages, and a row for each changed channel */
+
+    /* add_dedup needs an upper limit on the messages in the delta. The rows counted so far are a close one: they are
+     * the messages, plus one row for each changed channel. */
+    uint64_t delta_messages_max = result.delta_rows;
     if (err == OK)
         err = add_records(&estimate, why);
 
@@ -203,7 +213,7 @@ enum err msg_source_estimate(struct msg_source *source, uint64_t base, struct ms
     if (err != OK)
         return err;
 
-    add_dedup(&estimate, new_rows_max);
+    add_dedup(&estimate, delta_messages_max);
     if (!result.delta_possible)
         result.delta_bytes = result.delta_rows = UINT64_MAX;
     *ret = result;

@@ -49,7 +49,10 @@ void sink_digest_sub(struct msg_sink *sink, struct hash128 hash)
 /* ---- rows ------------------------------------------------------------------------------------------ */
 enum err sink_write_batch(struct msg_sink *sink, struct why *why)
 {
-    sink_unload_channel(sink); /* an open iterator would not see the rows of this batch */
+    /* A delta keeps an iterator open in its current channel. Close it, because it would not see the new rows. */
+    sink_unload_channel(sink);
+
+    /* has_changed is a part of the progress: it tells a later install that this one has touched the rows. */
     sink->has_changed = sink->has_changed || store_batch_count(sink->batch) > 0;
     sink->batch_has_ranges = false;
 
@@ -76,8 +79,8 @@ enum err sink_set_generations(struct msg_sink *sink, struct bytes value, struct 
     if (err != OK)
         return err;
 
-    /* The value lists the generations, but not their row counts and digests. Those come from the rows that this
-     * replica has. */
+    /* The value has no row counts or digests: the sink adds those up from its own dedup rows. Carry them over for the
+     * generations that it already knows. A new generation starts at zero. */
     for (uint32_t i = 0; i < received.generations_count; i++) {
         const struct generation *existing = sink_find_generation(sink, received.generations[i].id);
         if (existing != NULL) {
@@ -146,6 +149,8 @@ static enum err tally_slot_value(struct msg_sink *sink, const struct store_row *
 /* Counts a dedup row of a full install in its generation, and adds it to the digest. */
 static enum err tally_dedup_row(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
+    /* row->number is the id of the row's generation. The source has sent the list of generations before any dedup row,
+     * so a valid row always finds its generation. */
     struct generation *generation = sink_find_generation(sink, row->number);
     if (generation == NULL) {
         return why_set(why, ERR_CORRUPT, "a dedup row of the dropped generation %" PRIu64 " of slot %u", row->number,
@@ -264,8 +269,8 @@ static bool cursor_matches_rows(const struct msg_sink *sink, const struct instal
     return last.step == STEP_VALUES || bytes_is_equal(bytes_of(cursor->key, cursor->key_len), last.key);
 }
 
-/* Checks the rows of a chunk, and adds them to the sink's batch. Counts them in `counts`, by family. For a full
- * install, *last is the position of the previous row, and moves along. */
+/* Checks the rows of a chunk, and adds them to the sink's batch. Counts them in `counts`, by family. The rows of a full
+ * install must ascend: each is compared with *last, the position of the row before it, and then becomes *last. */
 static enum err add_chunk_rows(struct msg_sink *sink, const struct chunk_rows *rows, uint64_t *counts,
                                struct row_order *last, struct why *why)
 {
@@ -326,7 +331,9 @@ static enum err write_chunk(struct msg_sink *sink, const struct chunk_rows *rows
             return err;
     }
 
-    /* Count in a copy, so that a chunk that fails leaves the sink's counts as they were. */
+    /* Add the rows to the batch. In a full install, they must continue in key order from the previous cursor. The new
+     * cursor repeats the number of rows so far, which must match. Count in a copy, so that a bad chunk leaves
+     * sink->counts unchanged. */
     uint64_t counts[STORE_FAMILIES];
     memcpy(counts, sink->counts, sizeof(counts));
     struct row_order last = order_of(&previous_cursor);
@@ -369,8 +376,9 @@ static enum err mismatch_error(const struct msg_sink *sink, const char *what, st
     return why_set(why, ERR_CORRUPT, "an install of slot %u ended with a different %s", sink->slot, what);
 }
 
-/* Compares the counts that the source has sent in the slot value STORE_SLOT_STATE with those of the tally. The
- * digest does not cover that value. Without the value, the slot must have no channels and no delete records. */
+/* Checks the slot's counts, such as those of channels and delete records, which the digest does not cover. The source
+ * has sent its counts as the slot value STORE_SLOT_STATE, which is in the store by now. They must equal what the sink
+ * has counted. Only an empty slot may lack the value. */
 static enum err check_slot_counts(struct msg_sink *sink, struct why *why)
 {
     const struct slot_state *state = &sink->tally.state;
@@ -432,6 +440,6 @@ enum err msg_sink_finish(struct msg_sink *sink, const struct chunk_end *end, str
     struct row_applied applied = {.index = end->target.index, .term = end->target.term, .digest = end->digest};
     store_put_applied(batch, sink->slot, &applied);
     remove_install_values(sink, batch);
-    slot_forget(sink->msg, sink->slot); /* removes the slot from the caches in memory */
+    slot_forget(sink->msg, sink->slot); /* the caches in memory still describe the slot before the install */
     return OK;
 }

@@ -49,7 +49,8 @@ static enum err remove_old_records(struct msg_sink *sink, struct floor floor, st
 {
     enum err err = OK;
 
-    /* Write the batch after each RECORDS_PER_STEP records, to keep it small. A shorter round is the last one. */
+    /* Work in rounds of RECORDS_PER_STEP records, and write the batch between them to keep it small. A round that finds
+     * fewer records has reached the end of `range`. */
     for (uint32_t count = RECORDS_PER_STEP; err == OK && count == RECORDS_PER_STEP;) {
         struct store_iter *iter =
             store_iter_delete_log(sink->store, NULL, sink->slot, /* channel */ NULL, range.start, range.end);
@@ -83,16 +84,14 @@ static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct wh
     if (floor.index == old.index && floor.requested == old.requested)
         return OK;
 
-    /* The records to remove lie in two ranges of log indexes (floor_part), because those of deletes that a client
-     * has requested have a floor of their own, floor.requested. */
+    /* A floor has two log indexes: `requested` for the records of deletes that clients have asked for, and `index` for
+     * the other records. Both may have risen, so there are two ranges of the log to clean. floor_part returns them. */
     enum err err = OK;
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++)
         err = remove_old_records(sink, floor, floor_part(old, floor, part), why);
 
+    /* Ended jobs and proofs expire when floor.requested passes them. jobs.removed gets the jobs to remove. */
     struct arena arena;
-    /* jobs_find_expired divides the ended jobs that the floor passes as the source did: into those to remove
-     * (jobs.removed) and those to keep. The source has written the kept ones again, so they arrive later in this delta,
-     * and need nothing here. */
     struct expired_jobs jobs;
     arena_init(&arena);
     if (err == OK)
@@ -152,8 +151,9 @@ static enum err remove_all_user_rows(struct msg_sink *sink, bool *ret_has_remove
     return OK;
 }
 
-/* Replaces a slot value. Three values also remove rows when they change: the floor, the dedup generations, and the
- * log index of the last DROP_SENDERS, the command that removes user rows. */
+/* Replaces a slot value by the received one, whose bytes are row->small. For three values, a change means that the
+ * source has removed rows, which the receiver must remove too: the floor, the list of dedup generations, and
+ * STORE_SLOT_SENDERS_DROPPED. */
 static enum err merge_slot_value(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                                  struct why *why)
 {
@@ -177,9 +177,10 @@ static enum err merge_slot_value(struct msg_sink *sink, const struct store_row *
     sink_digest_add(sink, msg_slot_value_hash(sink->slot, key, row->small));
     store_batch_put_raw(sink->batch, row->family, raw->key, raw->value);
 
-    /* A different log index means that the receiver has missed a DROP_SENDERS. Nothing says which user rows that has
-     * removed, so remove all: the source sends the remaining ones again. Do it in the same batch as the value, so that
-     * an interrupted delta cannot store the value and keep the rows. */
+    /* STORE_SLOT_SENDERS_DROPPED is the log index of the last DROP_SENDERS, a command that removes user rows. If it has
+     * changed, the receiver has missed such a command, and cannot tell which rows are gone. So it removes all, and the
+     * source sends again those that remain. The removal is in the same batch as the value, so that a crash cannot
+     * separate them. */
     bool has_missed_drop = key == STORE_SLOT_SENDERS_DROPPED && !bytes_is_equal(old, row->small);
     if (!has_missed_drop)
         return OK;
@@ -234,6 +235,8 @@ static enum err merge_channel_row(struct msg_sink *sink, const struct store_row 
 static enum err merge_dedup(struct msg_sink *sink, const struct store_row *row, const struct chunk_row *raw,
                             struct why *why)
 {
+    /* row->number is the id of the row's generation. The source sends the list of generations first, so a valid row
+     * always finds its generation. */
     struct generation *generation = sink_find_generation(sink, row->number);
     if (generation == NULL) {
         return why_set(why, ERR_CORRUPT, "a dedup row of the dropped generation %" PRIu64 " of slot %u", row->number,
@@ -263,9 +266,9 @@ static enum err merge_dedup(struct msg_sink *sink, const struct store_row *row, 
 }
 
 /* ---- deleted ranges ---------------------------------------------------------------------------- */
-/* Subtracts the messages in the gap [from, to] from the digest. No existing deleted range may overlap these seqs.
- * totals_before: the running totals at seq from - 1. The caller removes the rows later, for all gaps at once: this
- * extends *to_remove, which is zero at first, over them. */
+/* Subtracts from the digest the messages with the seqs from `from` to `to`, which are about to be removed. These seqs
+ * are a gap between deleted ranges, so none is deleted yet. totals_before: the running totals at seq from - 1. Also
+ * extends *to_remove (zero: empty) over the messages, so that the caller can remove the rows of all gaps at once. */
 static enum err subtract_gap(struct msg_sink *sink, struct channel channel, uint64_t from, uint64_t to,
                              struct totals totals_before, struct range *to_remove, struct why *why)
 {
@@ -274,6 +277,7 @@ static enum err subtract_gap(struct msg_sink *sink, struct channel channel, uint
     if (from > to)
         return OK;
 
+    /* Find the last message in the gap. The receiver is behind, so its messages may end inside the gap or before it. */
     enum err err = store_find_message_before(sink->store, NULL, sink->slot, channel, to, &sink->value, &seq, &row);
     if (err == ERR_NOT_FOUND || (err == OK && seq < from))
         return OK;
@@ -302,8 +306,9 @@ static enum err remove_edits(struct msg_sink *sink, struct channel channel, uint
 }
 
 /*
- * Removes up to DELETED_RANGES_PER_STEP existing deleted ranges inside `received`, and the messages between them. The
- * part of `received` that is done ends at *ret_end, with the running totals *ret_at_end.
+ * Makes room for the deleted range `received`: removes the existing ranges and messages inside it. One call removes at
+ * most DELETED_RANGES_PER_STEP ranges, so it may clear only the first part of `received`. Sets *ret_end to the last seq
+ * that is cleared, and *ret_at_end to the running totals at that seq.
  */
 static enum err remove_inside_range(struct msg_sink *sink, struct channel channel, const struct row_deleted *received,
                                     uint64_t *ret_end, struct totals *ret_at_end, struct why *why)
@@ -316,7 +321,8 @@ static enum err remove_inside_range(struct msg_sink *sink, struct channel channe
     uint32_t count = 0;
     enum err err = OK;
 
-    /* Replace each existing range, and drop the messages in the gap before it. */
+    /* Remove each existing range. The seqs between it and the previous range are a "gap", whose messages still exist.
+     * subtract_gap takes them out of the digest and adds them to to_remove. Their rows are removed at the end. */
     while (err == OK && count < DELETED_RANGES_PER_STEP && store_iter_next(iter)) {
         const struct row_deleted *existing = store_iter_deleted_row(iter);
         if (existing->start < received->start || existing->end > received->end) {
@@ -337,8 +343,8 @@ static enum err remove_inside_range(struct msg_sink *sink, struct channel channe
     if (err == OK && iter_err != OK)
         err = sink_fault(sink, iter_err, "deleted ranges", why);
 
-    /* If the limit was reached, the part that is done ends with the last replaced range. Otherwise handle the gap
-     * after that range too, which completes `received`. */
+    /* If the loop has stopped at its limit, `received` is cleared only up to the end of the last removed range.
+     * Otherwise one gap is left, up to the end of `received`. */
     *ret_end = next_seq - 1;
     *ret_at_end = totals_before;
     if (err == OK && count < DELETED_RANGES_PER_STEP) {
@@ -421,8 +427,9 @@ static enum err next_deleted_range(struct msg_sink *sink, struct why *why)
     return err == OK ? OK : sink_fault(sink, err, "deleted ranges", why);
 }
 
-/* Loads into sink->channel what the receiver has of the channel: the seq of its last message, and its deleted ranges
- * from `seq` on. Does nothing if that channel is loaded already. May write the open batch. */
+/* Prepares for merging the messages of a channel, from `seq` on. Caches in sink->channel the seq of the receiver's last
+ * message, and an iterator over its deleted ranges. Does nothing if this channel is cached already. May write the open
+ * batch. */
 static enum err load_channel(struct msg_sink *sink, struct channel channel, uint64_t seq, struct why *why)
 {
     struct sink_channel *loaded_channel = &sink->channel;
@@ -458,13 +465,13 @@ static enum err load_channel(struct msg_sink *sink, struct channel channel, uint
     return err;
 }
 
-/* Sets *ret to whether an existing deleted range of the loaded channel contains seq. It only moves forward, so the
- * messages of a channel must arrive in seq order. */
+/* Sets *ret to whether the receiver has deleted `seq` in the channel that load_channel has cached. The iterator over
+ * the deleted ranges only moves forward, so the calls for a channel must have ascending seqs. */
 static enum err check_deleted(struct msg_sink *sink, uint64_t seq, bool *ret, struct why *why)
 {
     const struct sink_channel *loaded_channel = &sink->channel;
     assert(loaded_channel->is_loaded);
-    assert(!sink->batch_has_ranges); /* the iterator would miss them, and a deleted message would return */
+    assert(!sink->batch_has_ranges); /* the iterator cannot see deleted ranges in the open batch */
     while (loaded_channel->has_deleted_range && loaded_channel->deleted_range.end < seq) {
         enum err err = next_deleted_range(sink, why);
         if (err != OK)
@@ -494,7 +501,8 @@ static enum err merge_message(struct msg_sink *sink, const struct store_row *row
     if (err != OK || is_deleted)
         return err;
 
-    /* Only a seq up to the receiver's last one can have a row already. The later version stays. */
+    /* The receiver may have the message already, for example if it is sent because of an edit. Then keep the version
+     * that was written later. A seq beyond the receiver's last one is certainly new, which saves the read. */
     if (seq <= sink->channel.last_seq) {
         struct row_message existing;
         err = store_get_message(sink->store, NULL, sink->slot, row->channel, seq, &sink->value, &existing);
@@ -537,9 +545,9 @@ static enum err merge_delete_job(struct msg_sink *sink, const struct store_row *
     if (is_known && existing.changed_index >= received->changed_index)
         return OK;
 
-    /* A job that deletes the messages of some users may remove their user rows when it is done. But it also loses their
-     * names ("withheld"), so a receiver that has missed its end cannot tell which rows. It removes all user rows, and
-     * the source sends the remaining ones again. */
+    /* When a job that selects users is done, it may remove their user rows. If the receiver has missed the end of such
+     * a job, it must remove these rows too. But it cannot tell which, because a finished job no longer has the names of
+     * its users (they are "withheld"). So it removes all user rows. The source then sends again those that remain. */
     bool has_missed_end = received->state == DELETE_JOB_DONE && (!is_known || existing.state == DELETE_JOB_RUNNING);
     bool has_removed = false;
     if (has_missed_end && (received->selection.withheld & SELECTION_FROM_UID) != 0) {
@@ -573,12 +581,11 @@ static enum err merge_user_row(struct msg_sink *sink, const struct store_row *ro
     return OK;
 }
 
-/* Adds a proof, a row that says when all nodes had purged the deletes up to a log index. A proof never changes. The
- * receiver has it already if an earlier delta was interrupted. */
+/* Stores a proof, unless the receiver has it already, for example from an interrupted delta. A proof is a row that says
+ * when all nodes had purged from their files the messages deleted up to the log index `purged`. It never changes. */
 static enum err merge_proof(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
-    /* proofs_find returns the first proof that reaches at least to this log index. It is the same proof only if it ends
-     * exactly there. */
+    /* proofs_find returns the first proof whose `purged` is at least the given one, so test for equality. */
     struct row_proof existing;
     enum err err = proofs_find(sink->store, NULL, sink->slot, row->proof.scope, row->proof.purged, &existing);
     if (err == OK && existing.purged == row->proof.purged)
@@ -697,11 +704,14 @@ void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_
         if (err != OK || row.slot >= msg->slot_count)
             break;
 
+        /* An edited message replaces its old version, and a deleted range removes the index rows of the edited messages
+         * inside it. The merge reads these rows too. */
         bool is_edited = row.family == STORE_MESSAGES && row.message.edit.log_index != 0;
         if (row.family == STORE_DELETED || is_edited)
             err = prefetch_edits(msg->store, &row, &value);
 
-        /* The sink loads a channel once for a run of its messages, so only the first of them needs these reads. */
+        /* For consecutive messages of one channel, the merge looks up the channel only once. So prefetch it only for
+         * the first of them. */
         if (row.family == STORE_MESSAGES) {
             if (channel_is_equal(row.channel, previous_channel))
                 continue;

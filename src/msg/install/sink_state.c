@@ -156,9 +156,9 @@ static enum err begin_delta(struct msg_sink *sink, const struct msg_sink_options
                        sink->slot, options->base, options->target.index, applied.index);
     }
 
-    /* If an install is unfinished, load_progress fills `sink` with its kind, target and tally. The new delta can
-     * replace an unfinished delta, and start from that tally. But it cannot if that delta has already written rows for
-     * a later target, because they cannot be taken back. */
+    /* An earlier install may be unfinished. load_progress then returns OK, and fills `sink` with its progress. The new
+     * delta starts from that tally, with two exceptions. A full install has removed the rows on which a delta builds.
+     * And a delta with a later target may have written rows that are too new, and cannot be taken back. */
     err = load_progress(sink, why);
     if (err == OK && sink->kind == MSG_INSTALL_FULL)
         return why_set(why, ERR_CONFLICT, "slot %u has an unfinished full install", sink->slot);
@@ -210,7 +210,8 @@ enum err msg_sink_begin(struct msg *msg, const struct msg_sink_options *options,
         return err;
     }
 
-    /* Reset the progress, because begin_delta may have loaded that of an earlier install. The tally stays. */
+    /* This install starts at its first chunk, even if begin_delta has loaded the progress of an unfinished one. Only
+     * the tally is taken over, because it describes the rows that are in the store. */
     sink->kind = options->kind;
     sink->base = options->base;
     sink->target = options->target;

@@ -222,10 +222,10 @@ static enum err skip_to_next_channel(struct chunk_writer *writer, struct channel
     return err == OK ? OK : source_fault(source, err, "channels", why);
 }
 
-/* Called when the iterator over the messages has met damage right after the cursor. The rows of deleted messages stay
- * in the tables for a while, so the damage may be in those. That is so if the next seq is deleted, or the channel has
- * no more messages. This then moves the cursor on; otherwise it fails. *ret_has_more: there may be more messages to
- * read. */
+/* Lets a full install continue after its iterator over the messages has met a damaged part of a table, right after the
+ * cursor. The rows of deleted messages stay in the tables for a while, and damage in them loses nothing. So if the next
+ * seq needs no sending, this moves the cursor forward, and the caller can try again from there. Otherwise it fails.
+ * Sets *ret_has_more to false if the slot has no further channel. */
 static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_has_more, struct why *why)
 {
     struct msg_source *source = writer->source;
@@ -234,11 +234,12 @@ static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_has_
     struct row_deleted deleted_range;
     struct row_message row;
 
-    /* If no row was sent yet, go to the first channel. */
+    /* The cursor has no key if no message was sent yet. `channel` then stays empty, so the next channel is the
+     * first. */
     if (!store_message_key_parse(bytes_of(writer->at.key, writer->at.key_len), &channel, &cursor_seq))
         return skip_to_next_channel(writer, channel, ret_has_more, why);
 
-    /* Skip the rest of a deleted range that contains the next seq. */
+    /* If the next seq is deleted, continue after its deleted range. */
     enum err err = store_find_deleted_before(source->store, source->snapshot, source->slot, channel, cursor_seq + 1,
                                              &deleted_range);
     if (err != OK && err != ERR_NOT_FOUND)
@@ -249,7 +250,8 @@ static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_has_
         return OK;
     }
 
-    /* The next seq is not deleted. If it has no row, the channel has ended. Otherwise the damage hides a message. */
+    /* The next seq is not deleted, so look it up directly. If it does not exist, all messages of this channel have been
+     * sent. Any other result means that the iterator has failed at a message that may be needed. */
     err =
         store_get_message(source->store, source->snapshot, source->slot, channel, cursor_seq + 1, &source->value, &row);
     if (err == ERR_NOT_FOUND)
@@ -304,8 +306,8 @@ static enum err add_rows_of_step(struct chunk_writer *writer, struct why *why)
     return OK;
 }
 
-/* Moves the cursor to the beginning of the next step of its kind of install. After STEP_VALUES, a delta skips the
- * steps of a full install. */
+/* Moves the cursor to the beginning of the next step. Both kinds of install begin with STEP_VALUES. A full install then
+ * runs through the steps up to STEP_USERS, and a delta through those from STEP_RECORDS to STEP_CHANGED_USERS. */
 static void enter_next_step(struct install_cursor *at)
 {
     assert(at->step != STEP_DONE);

@@ -59,6 +59,8 @@ static void assert_delta_is_possible(const struct msg_source *source)
     assert(source->base <= source->applied.index);
 }
 
+/* STEP_RECORDS: adds the delete records above the base, until the chunk is full. The cursor's `number` is the log index
+ * of the last record that was sent. */
 enum err source_add_records(struct chunk_writer *writer, struct why *why)
 {
     struct msg_source *source = writer->source;
@@ -124,9 +126,9 @@ enum err source_find_suffix(struct msg_source *source, struct channel_rows rows,
         return OK;
     }
 
-    /* Step back from the end in doubling steps, because few messages are usually new. Bisect after the first older
-     * message. Invariant: messages with a seq >= high were stored after the log index `base`; those with a seq <=
-     * low were not. */
+    /* Search for the boundary between old and new messages. Those with a seq <= low are old, and those with a seq >=
+     * high are new. Usually few are new, so step back from the end by 1, 2, 4, ... seqs. Once a probe finds no new
+     * message, switch to a binary search. */
     bool is_doubling = true;
     while (low + 1 < high) {
         uint64_t probe_seq = low + (high - low) / 2;
@@ -135,6 +137,7 @@ enum err source_find_suffix(struct msg_source *source, struct channel_rows rows,
             step *= 2;
         }
 
+        /* probe_seq may be deleted. The probe then finds the nearest message below it, at `seq`. */
         err = probe_message(source, rows, base, probe_seq, &seq, &is_above, why);
         if (err != OK)
             return err;
@@ -185,9 +188,9 @@ static void add_start(struct delta_changes *changes, uint64_t start)
     changes->starts[changes->starts_count++] = start;
 }
 
-/* Adds to changes->starts the deleted ranges that the delete log cannot show: holes and skipped seqs have no record.
- * They are always added at the end of a channel, so those that the receiver lacks lie above its last message
- * (changes->last_old_seq). This takes all deleted ranges from there on. */
+/* Adds the starts of new holes and skipped seqs to the window. They have no delete records, but they are only ever
+ * created at the end of a channel. So the new ones lie after last_old_seq, the last message that was stored up to the
+ * base. This adds every deleted range from there on: sending one too many does no harm. */
 static enum err add_starts_of_holes(struct msg_source *source, struct channel_rows rows, struct why *why)
 {
     struct delta_changes *changes = &source->changes;
@@ -201,9 +204,9 @@ static enum err add_starts_of_holes(struct msg_source *source, struct channel_ro
     return err == OK ? OK : source_fault(source, err, "deleted ranges", why);
 }
 
-/* Fills changes->starts with the start seq of each range that was deleted since the base. Keeps only the lowest
- * CHANGES_WINDOW starts above the seq `after`. Also raises changes->max_deleted_seq to the highest seq deleted since
- * the base. */
+/* Loads the window, which tells which deleted ranges of a channel must be sent. It gets the first seq of each range
+ * that was deleted since the base. To limit memory, it keeps only the lowest CHANGES_WINDOW such seqs above `after`.
+ * Also raises changes->max_deleted_seq to the highest seq deleted since the base, for needs_dedup_scan. */
 static enum err load_window(struct msg_source *source, struct channel_rows rows, uint64_t after, struct why *why)
 {
     struct delta_changes *changes = &source->changes;
@@ -211,6 +214,7 @@ static enum err load_window(struct msg_source *source, struct channel_rows rows,
     changes->has_more_starts = false;
     changes->window_after = after;
 
+    /* Holes and skipped seqs have no delete records, so they are found separately. */
     enum err err = changes->has_deleted_ranges ? add_starts_of_holes(source, rows, why) : OK;
     if (err != OK)
         return err;
@@ -219,7 +223,7 @@ static enum err load_window(struct msg_source *source, struct channel_rows rows,
                                                     source->base + 1, UINT64_MAX);
     while (store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
-        if (delete_is_edit(&record->origin)) /* its ranges are not deleted */
+        if (delete_is_edit(&record->origin)) /* the delete log also records edits, which delete nothing */
             continue;
         for (uint32_t i = 0; i < record->ranges_count; i++) {
             add_start(changes, record->ranges[i].start);
@@ -274,12 +278,15 @@ static bool needs_dedup_scan(const struct delta_changes *changes)
 }
 
 /* ---- parts of a channel ---------------------------------------------------------------------------- */
-/* Adds the deleted range around each seq in changes->starts, until the chunk is full. */
+/* For each seq in the window, adds the deleted range that contains it to the chunk, until the chunk is full. The
+ * cursor's `number` is the last seq of the last range that was sent. */
 static enum err add_ranges_of_window(struct chunk_writer *writer, struct channel_rows rows, struct why *why)
 {
     struct msg_source *source = writer->source;
     const struct delta_changes *changes = &source->changes;
-    assert(changes->window_after <= writer->at.number); /* or the deletes in between would be left out */
+
+    /* The window has only seqs above window_after. If the cursor were below that, ranges would be missed. */
+    assert(changes->window_after <= writer->at.number);
     for (uint32_t i = 0; i < changes->starts_count; i++) {
         uint64_t start = changes->starts[i];
         if (start <= writer->at.number)
@@ -330,14 +337,14 @@ static enum err add_dedup_row(struct chunk_writer *writer, struct channel channe
 {
     struct msg_source *source = writer->source;
 
-    /* The row is in the last generation that began before the message was stored. The id of a generation is the log
-     * index at which it began. */
+    /* Find the generation that has the dedup row: the last one that began before the message was stored. The id of a
+     * generation is the log index at which it began. The result is generations[i - 1]; i is 0 if it has expired. */
     uint64_t stored_index = message_id_log_index(row->message_id);
     uint32_t i = source->state.generations_count;
     while (i > 0 && source->state.generations[i - 1].id >= stored_index)
         i--;
     if (row->body.client_msg_no.len == 0 || i == 0)
-        return OK; /* the message has no dedup row, or its generation was dropped */
+        return OK; /* the message never had a dedup row, or the row has expired */
 
     struct store_row dedup_row = {.family = STORE_DEDUP,
                                   .slot = source->slot,
@@ -349,7 +356,8 @@ static enum err add_dedup_row(struct chunk_writer *writer, struct channel channe
     if (err != OK && err != ERR_NOT_FOUND)
         return source_fault(source, err, "dedup rows", why);
 
-    /* An import can store two messages with the same client_msg_no. The row then belongs to the first. */
+    /* An import can store two messages with the same sender and client_msg_no. Both lead to one dedup row, which must
+     * be sent only once. So send it only with the message to which it points. */
     bool is_of_this_message = err == OK && message_id_of(source->slot, dedup_row.dedup.log_index,
                                                          dedup_row.dedup.position) == row->message_id;
     if (is_of_this_message)
@@ -483,7 +491,9 @@ static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range ra
     return err == OK ? OK : source_fault(source, err, what, why);
 }
 
-/* Adds the channel's dedup rows above the base by a scan, if they cannot be found through their messages. */
+/* PART_DEDUP_SCAN: adds the channel's dedup rows above the base. Normally each was sent with its message, and there is
+ * nothing to do. But a dedup row outlives a deleted message. So if a new message may have been deleted, the rows are
+ * found by scanning each generation. */
 static enum err scan_dedup_rows(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
     const struct msg_source *source = writer->source;
@@ -493,14 +503,14 @@ static enum err scan_dedup_rows(struct chunk_writer *writer, struct channel chan
 
     for (uint32_t i = 0; i < state->generations_count; i++) {
         uint64_t id = state->generations[i].id;
-        /* The log index of a dedup row is between the id of its generation and the id of the next generation. So if
-         * the next one began by base + 1, no row of this one is above the base. */
+        /* Skip a generation that had ended by the base, or that earlier chunks have sent. The id of a generation is the
+         * log index at which it began, so all its rows have a log index below the id of the next one. */
         bool is_before_base = i + 1 < state->generations_count && state->generations[i + 1].id <= source->base + 1;
         bool is_sent = id < writer->at.generation;
         if (is_before_base || is_sent || state->generations[i].rows == 0)
             continue;
 
-        /* The cursor's key belongs to its generation, so a new generation starts without one. */
+        /* When the cursor enters a generation, clear its key, so that the scan starts at the first row. */
         if (id != writer->at.generation) {
             writer->at.generation = id;
             writer->at.key_len = 0;
@@ -528,8 +538,8 @@ static void enter_part(struct install_cursor *at, enum install_part part)
     at->key_len = 0;
 }
 
-/* Adds rows of the cursor's part until the chunk is full. If the part ends before that, moves the cursor to the next
- * one. */
+/* A changed channel is sent in parts, which the top of this file lists. This adds the rows of the part at which the
+ * cursor stands. If they all fit into the chunk, it moves the cursor to the next part. */
 static enum err add_part(struct chunk_writer *writer, struct channel_rows rows, struct why *why)
 {
     assert(writer->source->changes.is_loaded);
@@ -543,9 +553,10 @@ static enum err add_part(struct chunk_writer *writer, struct channel_rows rows, 
         next = PART_MESSAGES;
         break;
     case PART_DEDUP_ROW:
+        /* The previous chunk became full in PART_MESSAGES, between a message and its dedup row. This call sends the
+         * row, and moves the cursor back to PART_MESSAGES. */
         return add_pending_dedup_row(writer, rows.channel, why);
     case PART_MESSAGES:
-
         /* Each edit writes the channel row, so there are new edits only if that row is above the base. */
         if (row->edited_count > 0 && row->log_index > writer->source->base)
             err = add_edited_messages(writer, rows.channel, why);
@@ -648,6 +659,7 @@ static enum err continue_channel(struct chunk_writer *writer, struct why *why)
     return err;
 }
 
+/* STEP_CHANGES: adds the changed rows of one channel after another, from the cursor on, until the chunk is full. */
 enum err source_add_changes(struct chunk_writer *writer, struct why *why)
 {
     assert_delta_is_possible(writer->source);

@@ -165,23 +165,26 @@ static enum err find_last_stored_by(struct view *view, uint64_t to, uint64_t ind
     return OK;
 }
 
-/* For a reader that knows only a log index (msg_reader.is_by_index): sets the seq of its position to the last
- * message that was stored up to that index, or to the end of the deleted range that follows this message. */
+/* Completes the position of a reader that has given only a log index (msg_reader.is_by_index). Such a reader has the
+ * messages that were stored up to that index, so its seq is that of the last of them. */
 static enum err derive_seq_from_index(struct changes_lookup *lookup, struct why *why)
 {
     struct msg_position *at = &lookup->at;
     struct range deleted_range;
     bool is_deleted = false;
     enum err err = find_last_stored_by(&lookup->view, MSG_SEQ_MAX, at->index, &at->seq, why);
-    if (err == OK) /* skip deleted seqs: the reader knows these deletes, or gets them in phase 1 */
+
+    /* If deleted seqs follow, move past them too, so that they are not reported twice. The reader knows of the deletes
+     * up to its log index, and read_deletes sends it the later ones. */
+    if (err == OK)
         err = view_find_deleted_range(&lookup->view, at->seq + 1, &is_deleted, &deleted_range, why);
     if (is_deleted)
         at->seq = deleted_range.end;
     return err;
 }
 
-/* Sets *ret if the channel has certainly not changed since the reader's position. The view needs only its channel
- * row, not its bounds. */
+/* A cheap test for the common case that a reader is up to date. Sets *ret to true if the channel has certainly not
+ * changed since the reader's position. False means that the caller must do the full search. */
 static enum err check_unchanged(struct changes_lookup *lookup, bool *ret, struct why *why)
 {
     struct view *view = &lookup->view;
@@ -190,7 +193,8 @@ static enum err check_unchanged(struct changes_lookup *lookup, bool *ret, struct
     if (!view->exists || at->seq == MSG_SEQ_MAX)
         return OK;
 
-    /* Each delete and edit writes the channel row. */
+    /* Each delete and edit writes the channel row, and so raises its log index. The row may also show seqs that the
+     * reader lacks. */
     bool row_is_newer = view->row.log_index > at->index || view->row.last_seq > at->seq;
     if (row_is_newer)
         return OK;
@@ -217,8 +221,9 @@ static enum err load_slot_state(struct changes_lookup *lookup, struct why *why)
     return err;
 }
 
-/* Handles a channel that has used no seq. A channel with the same name may have been forgotten since the reader's
- * position. The reader must then drop all seqs that the forgotten channel had used. */
+/* Handles a channel that does not exist or has never had a message. The reader may still hold messages of an earlier
+ * channel with this name, if the slot has forgotten any channel since the reader's position. In that case, this tells
+ * the reader to drop them, and to start again at seq 0. */
 static enum err add_forgotten_seqs(struct changes_lookup *lookup, struct why *why)
 {
     struct msg_position *at = &lookup->at;
@@ -227,9 +232,10 @@ static enum err add_forgotten_seqs(struct changes_lookup *lookup, struct why *wh
     if (err != OK || lookup->state.last_forget_index <= at->index)
         return err;
 
+    /* Find the last seq of the forgotten channel. at->seq is not enough, because a client can also hold later messages
+     * that it has sent itself. With a slot_base of 0, forget_seq_base gives exactly that last seq. It reads through a
+     * struct msg, so give it one with this query's snapshot. */
     struct msg snapshot_reader = {.store = view->store, .snapshot = view->snapshot};
-    /* Dropping the seqs up to at->seq is not enough: a client can also hold later messages, which it has sent itself.
-     * So find the last seq of the forgotten channel. forget_seq_base returns that seq plus slot_base, hence the 0. */
     uint64_t forgotten_last_seq = 0;
     err = forget_seq_base(&snapshot_reader, view->slot, view->channel, lookup->state.name_key, /* slot_base */ 0,
                           &forgotten_last_seq, why);
@@ -251,9 +257,10 @@ static enum err add_edited_message(struct changes_lookup *lookup, uint64_t seq, 
     if (seq > lookup->at.seq && !lookup->query->newest)
         return OK;
 
-    /* The message may have been deleted since. Normally the record of that delete tells the reader. But the reader gets
-     * no records after through_index, and must not keep the old text. So if the delete can be that late, report it
-     * here. The channel row has the log index of the last delete, or a later one. */
+    /* If the message is not found, it was deleted after the edit. Normally the reader learns that from the record of
+     * the delete. But it gets no records after through_index, and would then keep the text from before the edit. So
+     * report the seq as deleted here if the delete may be that late. Each delete writes the channel row, so this is
+     * possible only if that row is newer than through_index. */
     enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     bool may_miss_delete = view->row.log_index > lookup->through_index;
     if (err == ERR_NOT_FOUND && may_miss_delete)
@@ -261,8 +268,8 @@ static enum err add_edited_message(struct changes_lookup *lookup, uint64_t seq, 
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err;
 
-    /* A later edit up to through_index has its own record, and the message is sent for that one. The read still counts
-     * a little towards max_bytes, to bound the work of a query. */
+    /* If the message was edited again by through_index, send it only once, when that edit is reached. Still count a
+     * fraction of its size, so that max_bytes also limits the reads that send nothing. */
     bool is_sent_later = row.edit.log_index != edit_index && row.edit.log_index <= lookup->through_index;
     lookup->bytes += is_sent_later ? message_bytes(&row) / UNSENT_EDIT_DIVISOR : message_bytes(&row);
     if (is_sent_later)
@@ -293,17 +300,17 @@ static enum err add_scanned_edit(struct changes_lookup *lookup, uint64_t seq, ui
     return is_needed ? add_edited_message(lookup, seq, edit_index) : OK;
 }
 
-/* Sends the deleted ranges and the edited messages of the channel in seq order, after scan_seq. This replaces the
- * delete log for a reader whose log index is below the floor. Sets `more` if the answer is full before the scan
- * ends. */
+/* Serves a reader that is so far behind that the delete records which it needs may have expired. Instead of records, it
+ * gets all deleted ranges and all edited messages of the channel, in seq order. This scan can take several queries: if
+ * the answer becomes full, `more` is set, and the next query continues after at->scan_seq. */
 static enum err scan_deleted_and_edited(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
     struct msg_position *at = &lookup->at;
     uint64_t from_seq = at->scan_seq + 1;
 
-    /* A delete during the scan may hit seqs that the scan has passed. So scan_index stays at the start of the scan,
-     * and the delete log supplies all later deletes. */
+    /* When a scan begins, note the current log index. Later deletes may hit seqs that the scan has already passed, so
+     * the reader will go on with the delete log from this index. */
     if (at->scan_seq == 0)
         at->scan_index = view->applied.index;
 
@@ -393,7 +400,7 @@ static enum err read_records(struct changes_lookup *lookup, struct why *why)
         /* The range in the record of an edit is the seq of the edited message. */
         if (delete_is_edit(&row->origin) && row->ranges_count > 0)
             err = add_edited_message(lookup, row->ranges[0].start, row->log_index);
-        else if (!record_is_note(row)) /* a note has deleted nothing */
+        else if (!record_is_note(row)) /* a note records a request that found nothing to delete */
             add_delete_record(lookup, row, &capacity);
         lookup->at.index = row->log_index;
     }
@@ -421,12 +428,13 @@ static enum err add_unrecorded_deletes(struct changes_lookup *lookup, struct why
     if (!may_have_deletes_or_edits(lookup))
         return OK;
 
-    /* If the reader's log index is below the floor, records that it needs may be gone, so scan the channel instead.
-     * Stop after that if the answer is full. Also stop if the scan has moved the reader's log index past the channel's
-     * last delete or edit. */
+    /* If the reader's log index is below the floor, records that it needs may be gone. So send all deleted ranges and
+     * edits of the channel instead. When this scan is complete, it advances the reader's log index. */
     enum err err = load_slot_state(lookup, why);
     if (err == OK && lookup->state.floor.index > lookup->at.index)
         err = scan_deleted_and_edited(lookup, why);
+
+    /* Stop if the answer is full, or if the scan has brought the reader up to date. */
     if (err != OK || lookup->change->more || !may_have_deletes_or_edits(lookup))
         return err;
 
@@ -437,8 +445,9 @@ static enum err add_unrecorded_deletes(struct changes_lookup *lookup, struct why
         return OK;
     }
 
-    /* If a channel of the slot was forgotten since the reader's position, it may have had this name. Its seqs would
-     * all lie before this channel's first visible message, so the reader must drop those. */
+    /* The slot has forgotten some channel since the reader's position. It may have been an earlier channel with this
+     * name, whose messages the reader still holds. A new channel continues after the old one's seqs. So tell the reader
+     * to drop all seqs before the first visible message, or all seqs if there is none (first_seq is 0). */
     if (lookup->state.last_forget_index > lookup->at.index)
         add_deleted_seqs(lookup, 1, view->first_seq == 0 ? view->last_seq : view->first_seq - 1);
     return OK;
@@ -450,9 +459,10 @@ static enum err read_deletes(struct changes_lookup *lookup, struct why *why)
 {
     struct msg_position *at = &lookup->at;
 
-    /* This answer can show the effect of entries beyond the position at which it ends, such as a later version of a
-     * message. A replica that lacks those entries must not serve the reader next, so record the newest of them in
-     * seen_index. Each delete and edit writes the channel row, so that row's log index is an upper bound. */
+    /* An answer has the current version of each edited message, even if it becomes full and ends at an earlier log
+     * index. If the reader's next query went to a replica that lags, it could get an older version again. To prevent
+     * that, seen_index says how far a replica must have applied the log to serve this reader. The log index of the
+     * channel row is far enough, because each delete and edit writes that row. */
     if (may_have_deletes_or_edits(lookup))
         at->seen_index = MAX(at->seen_index, MIN(lookup->view.row.log_index, lookup->through_index));
 
@@ -542,7 +552,8 @@ static enum err read_messages(struct changes_lookup *lookup, struct why *why)
 
 /* ---- one reader --------------------------------------------------------------------------------- */
 
-/* Removes from `edited` the messages that are also in `messages`. That can happen only with `newest`. */
+/* Removes from the answer's edited messages those that it also has as new messages. Only a query with `newest` has such
+ * duplicates, because only it collects the edits of messages after the reader's position. */
 static void remove_duplicate_edits(struct changes_lookup *lookup)
 {
     struct msg_change *change = lookup->change;
@@ -572,7 +583,8 @@ static enum err finish_answer(struct changes_lookup *lookup, const struct msg_re
     struct msg_change *change = lookup->change;
     struct msg_position *at = &lookup->at;
 
-    /* `deleted` must be ascending, and must not repeat the ranges of `records`. */
+    /* An answer reports deletes as whole records, or as plain ranges in `deleted`. Sort these ranges, and remove the
+     * seqs that the records already cover (`recorded`). */
     range_list_merge(&lookup->deleted);
     range_list_merge(&lookup->recorded);
     if (lookup->recorded.count > 0)
@@ -596,7 +608,8 @@ static enum err finish_answer(struct changes_lookup *lookup, const struct msg_re
     change->first_seq = lookup->view.first_seq;
     change->last_seq = lookup->view.last_seq;
 
-    /* To bound the work of a query, each deleted range that the count reads counts as one byte of the answer. */
+    /* Count the messages that the reader has not read. For each deleted range that this has to look at, it adds 1 to
+     * lookup->bytes, so that max_bytes limits this work too. */
     return view_count_above(&lookup->view, reader->read_seq, &change->unread, &change->unread_is_lower_bound,
                             &lookup->bytes, why);
 }
@@ -645,11 +658,14 @@ static enum err answer_reader(struct changes_lookup *lookup, const struct msg_re
     if (ret->is_behind)
         return OK;
 
-    /* If the channel has not changed, only the log index of the position advances. */
+    /* Read the channel row, and try the cheap test for an unchanged channel. It needs the reader's seq, so it is not
+     * for a new reader, nor for one that has given only a log index (is_by_index). */
     bool is_unchanged = false;
     enum err err = view_move(view, reader->channel, why);
     if (err == OK && given->history == history && !reader->is_by_index)
         err = check_unchanged(lookup, &is_unchanged, why);
+
+    /* There is nothing to send. Only the log index of the position advances. */
     if (is_unchanged) {
         ret->next = (struct msg_position){history, MAX(given->index, lookup->through_index), .seq = given->seq,
                                           .seen_index = given->seen_index};
