@@ -29,12 +29,11 @@ struct msg_backup_info {
     struct backup_counts counts; /* of the rows returned so far */
 };
 
-/*
- * Takes a snapshot of the store. Close it soon, because it keeps removed rows on disk, and close it before the store.
- * since: as in struct backup_scope.
+/* Begins a backup of one slot, whose rows msg_backup_next then returns. `since` is 0 for a full backup, or the log
+ * index after which a differential backup begins. The backup holds a snapshot, which keeps removed rows on disk. So
+ * close it soon, and before the store.
  * Errors: ERR_UNREADY   an install is replacing the slot
- *         ERR_CONFLICT  since is above the applied index
- */
+ *         ERR_CONFLICT  since is above the applied index */
 MUST_USE enum err msg_backup_open(struct msg *msg, uint32_t slot, uint64_t since, struct msg_backup **ret,
                                   struct why *why);
 void msg_backup_close(struct msg_backup *backup); /* NULL is allowed */
@@ -53,7 +52,8 @@ struct msg_catalog;
 struct msg_catalog *msg_catalog_new(struct backup_scope scope);
 void msg_catalog_free(struct msg_catalog *catalog); /* NULL is allowed */
 MUST_USE enum err msg_catalog_add(struct msg_catalog *catalog, struct bytes rows, struct why *why);
-/* Checks that the rows add up to `counts`. With since 0, also checks that each channel has all its messages. */
+/* Call it after the last row of a source, to check that no row is missing. `counts` has the totals that the node
+ * reported when it sent the rows. In a full source, each channel must also have all its messages. */
 MUST_USE enum err msg_catalog_end(const struct msg_catalog *catalog, struct backup_counts counts, struct why *why);
 
 /* ---- building a slot (merge.c, channels.c, undo*.c) ------------------------------------------------- */
@@ -117,6 +117,8 @@ struct msg_merge_result {
     uint64_t undone, returned;   /* the messages that `undo` had deleted, and those of them that are back */
 };
 
+/* Begins to build one slot of a restored store. For each source, the newest first, call msg_merge_begin_source,
+ * msg_merge_add and msg_merge_end_source. Then call msg_merge_end. */
 struct msg_merge *msg_merge_new(const struct msg_merge_options *options);
 void msg_merge_free(struct msg_merge *merge); /* NULL is allowed */
 void msg_merge_begin_source(struct msg_merge *merge, struct backup_scope scope);
@@ -124,10 +126,11 @@ void msg_merge_begin_source(struct msg_merge *merge, struct backup_scope scope);
 MUST_USE enum err msg_merge_add(struct msg_merge *merge, struct bytes rows, struct why *why);
 /* Whether the current source has given its whole catalog. If so, it can decide, even if its messages break off. */
 bool msg_merge_has_catalog(const struct msg_merge *merge);
-/* counts: NULL if the rows have broken off.
+/* Ends the current source: checks that its rows are complete, and writes what was taken from it. `counts` has the
+ * totals that the source reports at its end. Pass NULL if the source broke off early, as a truncated backup does.
  * Errors: those of msg_catalog_end
  *         ERR_CONFLICT  `undo` names an edit, an erasure, a part of a job, or a job that is older than the delete
- *                       log */
+ * log */
 MUST_USE enum err msg_merge_end_source(struct msg_merge *merge, const struct backup_counts *counts, struct why *why);
 /* Whether an older source could add anything. */
 bool msg_merge_needs_source(const struct msg_merge *merge);

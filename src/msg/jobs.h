@@ -23,8 +23,9 @@ MUST_USE enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t l
  * (RUNNING_NAMES_MAX_BYTES), and slots that run the same job share its names. That is enough only while all slots
  * run the same jobs. If they have drifted apart, this limit applies. */
 enum { MSG_JOB_USERS_MAX_BYTES = 4 << 20 };
-/* Returns whether an encoded command begins a job of several users, while the names of the running jobs have reached
- * that limit. The answer differs between nodes, so a leader must ask before it proposes the command. */
+/* Returns whether the leader must refuse a command to save memory. That is so if the command begins a job for several
+ * users, and the user names of the running jobs already take MSG_JOB_USERS_MAX_BYTES on this node. Ask before proposing
+ * the command: nodes can differ in their answers, but must all apply it alike. */
 bool msg_lacks_memory_for(struct msg *msg, struct bytes encoded);
 
 /* Returns whether a job with `erase` is running in some slot of this node. */
@@ -68,8 +69,9 @@ struct msg_kept_query {
  * change, or to 0. Errors: those of the store */
 MUST_USE enum err msg_find_kept_job(struct msg *msg, const struct msg_kept_query *query, uint64_t *ret);
 
-/* Reads what the slot has recorded about the delete, or the end of a job, at log_index, which is at least 1.
- * scope: purge_scope_of that delete or job.
+/* Reports whether all nodes have applied a delete, and whether and when they have purged it from their files. log_index
+ * (at least 1) is the entry of the delete, or the entry that ended a delete job. `scope` says whether it was an
+ * erasure: see purge_scope_of.
  * Errors: those of the store */
 MUST_USE enum err msg_get_proof(struct msg *msg, uint32_t slot, uint64_t log_index, enum purge_scope scope,
                                 struct msg_proof *ret, struct why *why);

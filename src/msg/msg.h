@@ -28,7 +28,9 @@ struct msg_options {
     uint64_t batch_max_bytes; /* the open batch is written above this size; 0: 4 MiB */
 };
 
+/* Creates the state machine, which applies the log entries of all slots to options->store. */
 struct msg *msg_new(const struct msg_options *options);
+/* Frees the state machine, but not its store. Changes that msg_apply_flush has not written are dropped. */
 void msg_free(struct msg *msg);
 
 /* Statistics of the cache of channel heads (the state of a channel that an append needs). Each miss costs reads from
@@ -74,9 +76,11 @@ struct msg_missing {
  * Errors: ERR_WOULD_WAIT (some rows are only on disk; pass *ret to msg_read_missing), and those of msg_check_needed */
 MUST_USE enum err msg_look_ahead(struct msg *msg, uint32_t slot, struct bytes encoded, struct msg_missing *ret,
                                  struct why *why);
-/* Reads the rows that msg_look_ahead has listed in `missing` into the store's cache. Several threads can divide the
- * work: `shares` is their number, and `share` (from 0) says which of them is calling. shares is at most
- * MAX(missing->count, 1).
+/* Loads rows from disk into the store's cache, so that the apply thread need not wait for them. Call it after
+ * msg_look_ahead has returned ERR_WOULD_WAIT, with the same `encoded` command and the `missing` that it has filled.
+ *
+ * Several threads can divide the work: `shares` is their number, and `share` (from 0) says which of them is calling.
+ * shares is at most MAX(missing->count, 1).
  * Thread: any.
  * Errors: as msg_check_needed */
 MUST_USE enum err msg_read_missing(struct msg *msg, uint32_t slot, struct bytes encoded,
@@ -144,16 +148,14 @@ MUST_USE enum err msg_preview_delete(struct msg *msg, const struct msg_delete_re
  * cannot be applied would stop its slot. Errors: ERR_CORRUPT, ERR_DISK_FAILED, and those of command_decode
  */
 MUST_USE enum err msg_check_needed(struct msg *msg, uint32_t slot, struct bytes encoded, struct why *why);
-/*
- * Returns whether an encoded command is an edit that would get ERR_USER_BLOCKED now. It does not wait for the disk, and
- * returns false if it cannot be sure.
- */
+/* Returns whether an encoded command edits a message of a blocked user. The leader then refuses it at once, so that the
+ * new payload never reaches the log. Returns false if finding out would mean waiting for the disk. That is safe,
+ * because the edit is checked again when it is applied. */
 bool msg_edit_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded);
-/*
- * Returns a copy of an encoded append without the payloads that the applied state already rules out: those of blocked
- * users, and those that an import will skip (apply/withhold.c). The caller owns it. Returns NULL if there is no such
- * payload, or the command is no append. It reads rows only for an import.
- */
+/* Keeps payloads that will not be stored out of the Raft log. These are the payloads of blocked users, and of imported
+ * messages that the channel will not accept (apply/withhold.c). Returns a copy of the encoded append without them,
+ * which the caller owns and proposes instead. Returns NULL if there is nothing to leave out, or the command is not an
+ * append. */
 struct blob *msg_withhold(struct msg *msg, uint32_t slot, struct bytes encoded);
 /* Finds the messages of a selection in one slot. If *ret has `more`, call it again with ret->next and ret->next_seq. */
 MUST_USE enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *query, struct arena *arena,

@@ -36,9 +36,11 @@ struct msg_due {
 };
 
 typedef void msg_on_due(void *arg, uint32_t slot, const struct msg_due *due);
-/* Calls on_due for each change since the last call that can bring a channel's next retention check forward. Most sends
- * cannot. A change is reported only after its rows are written. An empty channel id means that the rules of the slot
- * have changed. Changes are recorded from the first call on.
+/* Lets the retention scheduler learn which channels may need an earlier check. Calls on_due for each queued
+ * notification, and empties the queue. If on_due is NULL, the notifications are discarded.
+ *
+ * A notification is queued after the rows of its change are written, but none before the first call of this function.
+ * An empty channel id stands for all channels of a slot whose rules have changed.
  * Thread: one at a time. */
 void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg);
 

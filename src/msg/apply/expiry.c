@@ -67,11 +67,12 @@ void expiry_publish(struct msg *msg)
 
 void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg)
 {
-    /* Until the first call, expiry_publish drops all notifications, because no one would take them. */
+    /* Tell the apply thread to keep notifications from now on, because someone takes them. */
     if (!atomic_load(&msg->keeps_notes))
         atomic_store(&msg->keeps_notes, true);
 
-    /* Take the whole list at once. The load spares the exchange while the list is empty. */
+    /* Take the whole list, which has one element for each written batch. The load avoids the more expensive exchange if
+     * the list is empty. */
     struct due_notes *next = atomic_load(&msg->notes) == NULL ? NULL : atomic_exchange(&msg->notes, NULL);
     for (struct due_notes *notes = next; notes != NULL; notes = next) {
         struct codec codec = codec_reader(buf_bytes(&notes->encoded), NULL);
@@ -124,13 +125,16 @@ void expiry_add_message(struct msg *msg, const struct slot *slot, const struct h
     if (row->body.expire_s == 0 && slot->rules.count == 0 && head->row.retention.len == 0)
         return;
 
-    /* Find the earliest time at which this message makes a check necessary: by its own ttl, by an age limit, or at once
-     * by a limit on size. ttl_from_ms tells the scheduler from which time on the ttl index has rows. */
+    /* due_ms becomes the earliest time at which the scheduler must check the channel. Begin with the end of the
+     * message's ttl (expire_s), or MSG_NEVER if it has none. The channel's limits may lower that time below. */
     struct msg_due due = {.channel = head->channel,
                           .due_ms = due_ms_for(row->timestamp_ms, row->body.expire_s * UINT64_C(1000)),
                           .ttl_from_ms = MSG_NEVER};
     struct retention limits = limits_in_force(slot, head);
     uint64_t message_count = head->last_seq - head->row.deleted_count;
+
+    /* store_put_ttl skips a message without a ttl. The ttl index is ordered by expiry time, and ttl_from_ms tells the
+     * scheduler where to look for the new row. */
     store_put_ttl(msg->batch, slot->id, head->channel, seq, row);
     if (row->body.expire_s != 0)
         due.ttl_from_ms = message_expires_ms(&row->body, row->timestamp_ms);
@@ -142,6 +146,7 @@ void expiry_add_message(struct msg *msg, const struct slot *slot, const struct h
         due.due_ms = MIN(due.due_ms, due_ms_for(row->timestamp_ms, limits.max_idle_ms));
     }
 
+    /* A channel with too many messages or bytes needs its check at once. */
     if (retention_is_exceeded(message_count, limits.max_messages) ||
         retention_is_exceeded(head->totals.bytes - head->row.deleted_bytes, limits.max_bytes))
         due.due_ms = DUE_NOW;
@@ -217,7 +222,7 @@ static void rules_put(struct msg *msg, struct slot *slot, const struct retention
     rules_share(msg, slot, rules);
     slot_digest_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_RULES, slot->encoded_rules->bytes));
     store_put_slot_value(msg->batch, slot->id, STORE_SLOT_RULES, slot->encoded_rules->bytes);
-    expiry_check_now(msg, slot->id, (struct channel){0});
+    expiry_check_now(msg, slot->id, /* all channels */ (struct channel){0});
 }
 
 /* Whether a RULES command takes effect. Rules are changed only in slot 0, one revision at a time, and then copied to

@@ -11,7 +11,8 @@
 /* Reads the retention rules and legal holds of a slot into arena. */
 MUST_USE enum err rules_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                              struct arena *arena, struct retention_rules *ret, struct why *why);
-MUST_USE enum err rules_load(struct msg *msg, struct slot *slot, struct why *why); /* sets slot->rules */
+/* Reads the stored retention rules and legal holds into slot->rules. Called when a slot is loaded into memory. */
+MUST_USE enum err rules_load(struct msg *msg, struct slot *slot, struct why *why);
 void rules_apply(struct msg *msg, struct slot *slot, const struct entry *entry);
 /* Applies DROP_TTLS, which removes the listed rows from the ttl index. */
 MUST_USE enum err drop_ttls_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
@@ -26,8 +27,8 @@ struct retention own_limits(const struct row_channel *row);
 /* Returns the limits that apply to a channel, from its own and from the rules of the slot. */
 struct retention limits_in_force(const struct slot *slot, const struct head *head);
 
-/* Call it for each new message. Adds the message to the ttl index if it has a ttl. Notifies the leader if the channel
- * may now be due earlier. `head` must already include the message. */
+/* Makes sure that a new message will expire on time. Adds the message to the ttl index if it has a ttl, and tells the
+ * retention scheduler if the channel may now need an earlier check. `head` must already include the message. */
 void expiry_add_message(struct msg *msg, const struct slot *slot, const struct head *head, uint64_t seq,
                         const struct row_message *row);
 /* Notifies the leader that the channel is due for a check now. An empty id stands for all channels of the slot. */

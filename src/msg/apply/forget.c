@@ -85,8 +85,8 @@ static void put_forgotten(struct msg *msg, struct slot *slot, struct channel pse
  * also seals all seqs up to it. If the name was forgotten before and has used no seq since, its row stays as it is. */
 static enum err keep_last_seq(const struct forget *forget, uint64_t seq)
 {
-    struct pseudonym space;
-    struct channel pseudonym = pseudonym_of(forget->channel, forget->name_key, &space);
+    struct pseudonym pseudonym_buffer;
+    struct channel pseudonym = pseudonym_of(forget->channel, forget->name_key, &pseudonym_buffer);
     struct forgotten old;
     enum err err = read_forgotten(forget->msg, forget->slot->id, pseudonym, &old, NULL);
 
@@ -102,18 +102,21 @@ enum err forget_seal(struct msg *msg, struct slot *slot, const struct entry *ent
     if (slot->state.last_forget_index == 0) /* the slot has never forgotten a channel */
         return OK;
 
-    struct pseudonym space;
-    struct channel pseudonym = pseudonym_of(channel, slot->state.name_key, &space);
+    struct pseudonym pseudonym_buffer;
+    struct channel pseudonym = pseudonym_of(channel, slot->state.name_key, &pseudonym_buffer);
     struct forgotten old;
     enum err err = msg_apply_flush(msg, why); /* the seal may be in the open batch */
     if (err == OK)
         err = read_forgotten(msg, slot->id, pseudonym, &old, why);
+
+    /* The row stays the same if no channel with this name was forgotten, or if its seal already covers the request. */
     if (err != OK || forgotten_is_equal(old, forgotten_sealed(old, demand)))
         return err;
 
     put_forgotten(msg, slot, pseudonym, old, forgotten_sealed(old, demand));
-    /* A replica that misses this entry and catches up by a delta would lack the seal, because a delta has no rows of
-     * pseudonyms. A replica that is behind last_forget_index gets a full install instead, so raise that index. */
+
+    /* A delta does not copy seals, so a replica that misses this entry needs a full install. Raising last_forget_index
+     * ensures that: no replica behind that index gets a delta. */
     slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.last_forget_index, entry->index);
     return OK;
 }
@@ -124,20 +127,20 @@ enum err forget_find(struct store *store, const struct store_snapshot *snapshot,
     struct slot_state state;
     *ret = (struct forgotten){0};
     enum err err = slot_read_state(store, snapshot, slot, &state, why);
-    if (err != OK || state.last_forget_index == 0)
+    if (err != OK || state.last_forget_index == 0) /* 0: the slot has never forgotten a channel */
         return err;
 
-    struct pseudonym space;
+    struct pseudonym pseudonym_buffer;
     const struct msg reader = {.store = store, .snapshot = snapshot};
-    return read_forgotten(&reader, slot, pseudonym_of(channel, state.name_key, &space), ret, why);
+    return read_forgotten(&reader, slot, pseudonym_of(channel, state.name_key, &pseudonym_buffer), ret, why);
 }
 
 enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel, uint64_t name_key, uint64_t slot_base,
                          uint64_t *ret, struct why *why)
 {
     struct forgotten forgotten;
-    struct pseudonym space;
-    enum err err = read_forgotten(msg, slot, pseudonym_of(channel, name_key, &space), &forgotten, why);
+    struct pseudonym pseudonym_buffer;
+    enum err err = read_forgotten(msg, slot, pseudonym_of(channel, name_key, &pseudonym_buffer), &forgotten, why);
 
     /* Suppose that the forgotten channel ended at seq 50. A new one then normally begins after 50, and slot_base is 0.
      *
@@ -188,7 +191,8 @@ static enum err anonymize_records(struct forget *forget)
     return store_iter_done(iter);
 }
 
-/* Moves a dedup row to CHANNEL_FORGOTTEN, which has no real name, and records the progress in forget->progress. */
+/* Takes the channel's name out of the key of a dedup row, by moving the row to the placeholder CHANNEL_FORGOTTEN. Notes
+ * the row in forget->progress, so that the next command can continue there. */
 static void anonymize_dedup_row(struct forget *forget, struct generation *generation, const struct store_row *old)
 {
     struct slot *slot = forget->slot;
@@ -311,8 +315,8 @@ static enum err remove_name_from_rows(struct forget *forget, const struct head *
         if (state->generations[i].rows != 0)
             err = anonymize_dedup_rows(forget, &state->generations[i]);
 
-    /* If the steps are used up, a later command must continue. Keep the user rows for now: a job that deletes a user's
-     * data finds the channel only through them, and would not come back to it. */
+    /* This command has reached its limit of work, and a later FORGET must continue. The user rows must stay until then:
+     * a job that deletes a user's data needs them to find this unfinished channel again. */
     if (forget->steps >= FORGET_STEPS_MAX)
         return err;
 
@@ -364,8 +368,8 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (err != OK)
         return err;
 
-    /* A read can fail after some rows have changed. So keep a copy of the slot, to take back the digest and the
-     * counts. */
+    /* remove_name_from_rows can fail halfway, when it has already changed the slot's digest and counts. `before` allows
+     * restoring them. */
     bool is_gone = false;
     const struct slot before = *slot;
     struct forget forget = {.msg = msg,
@@ -384,28 +388,30 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
         return why_set(why, err, "cannot read the rows of a channel to forget in slot %u", slot->id);
     }
 
-    /* The keys of the removed user rows have names, and stay in the files until a purge. */
+    /* Request a purge. Until then, the store's files still contain the removed user rows, with the channel's name. */
     if (command->users_count > 0)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_NAMES_REMOVED,
                                (struct row_purge_marker){entry->index, entry->command->time_ms});
 
-    /* Unless the channel is gone, store the progress in its row. The row keeps its old log index: more commands with
-     * the same planned_at may follow, and would otherwise fail the test is_outdated above. */
+    /* If the channel is gone, say so in the delete log. Otherwise, save the progress in the channel row for the next
+     * FORGET. The row keeps its old log index, so that the next FORGET does not count as outdated. */
     head->row.forgotten = forget.progress;
     if (is_gone)
         put_last_record(&forget, head, entry);
     else
         head_put_row(msg, slot, head, head->row.log_index);
 
-    /* Update the slot's values. Its first FORGET fixes the key of all pseudonyms. */
+    /* All pseudonyms of a slot must use one hash key, so the slot keeps the key that its first FORGET brings. */
     if (slot->state.last_forget_index == 0)
         slot_put_index(msg, slot, STORE_SLOT_NAME_KEY, &slot->state.name_key, forget.name_key);
     slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.last_forget_index, entry->index);
+
+    /* The slot also remembers its latest erasure, which needs a purge at once. */
     if ((entry->command->flags & COMMAND_ERASE) != 0)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase_index, entry->index);
     slot->state_changed = true;
 
-    /* Remove the name from memory too. forget_check runs this function without msg->recent. */
+    /* Remove the name from the caches too. msg->recent is NULL in a dry run (forget_check). */
     if (msg->recent != NULL)
         recent_forget(msg->recent, slot->id, entry->index, head->channel);
     head_uncache(msg, head);
@@ -419,8 +425,9 @@ enum err forget_check(struct msg *reader, struct slot *slot, const struct comman
     if (err == OK)
         err = rules_read(reader->store, reader->snapshot, slot->id, &reader->arena, &slot->rules, why);
 
-    /* FORGET reads and writes in turns, so run all of it, and discard its changes. */
-    reader->batch = store_batch_new(reader->store); /* this batch is never written */
+    /* The reads of forget_apply cannot run apart from its writes. So let it write into a batch that is thrown away. The
+     * command has no log index yet, and UINT64_MAX stands in for it. */
+    reader->batch = store_batch_new(reader->store);
     if (err == OK)
         err = forget_apply(reader, slot, &(struct entry){.index = UINT64_MAX, .command = command}, why);
     store_batch_free(reader->batch);

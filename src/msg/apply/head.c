@@ -142,10 +142,8 @@ static enum err load_row(struct msg *msg, struct head *head, struct why *why)
     return OK;
 }
 
-/*
- * Updates head from the last message, if that is newer than the channel row. Returns ERR_CORRUPT if the message is
- * above the applied index, which means that a batch was written only in part.
- */
+/* Completes a head that was filled from the channel row. An append usually does not rewrite that row, so the channel
+ * may have newer messages. If so, the last of them supplies the last seq, the timestamp and the totals. */
 static enum err load_last_message(struct msg *msg, const struct slot *slot, struct head *head, struct why *why)
 {
     struct found_message last;
@@ -156,7 +154,9 @@ static enum err load_last_message(struct msg *msg, const struct slot *slot, stru
     head->last_seq = last.seq;
     head->last_timestamp_ms = last.timestamp_ms;
     head->totals = last.totals;
-    /* A message id contains the log index of the entry that stored the message. */
+
+    /* A message id contains the log index of the entry that stored the message. A message and the applied index are
+     * written in one batch, so a message from a later entry means that the store is damaged. */
     if (message_id_log_index(last.message_id) > slot->applied.index)
         return head_read_error(head, ERR_CORRUPT, "last message (it is above the applied index)", why);
     return OK;
@@ -196,7 +196,8 @@ enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, st
     struct head *head = map_find(msg->heads, key);
     add_to_counter(head != NULL ? &msg->head_hits : &msg->head_misses, 1);
 
-    /* The caller is about to change the head, so head_copy must not use it for a snapshot from before this entry. */
+    /* The head is cached. The current entry may change it, so mark it as valid only from this entry on. Threads that
+     * read an older snapshot then do not use it (head_copy). */
     if (head != NULL) {
         lock_heads(msg);
         head->valid_from = slot->applied.index + 1;
@@ -348,8 +349,8 @@ void heads_uncache_slot(struct msg *msg, uint32_t slot)
 {
     struct list *next;
 
-    /* The slot's rows were replaced, so its log indexes may repeat, and valid_from cannot tell old rows from new ones.
-     * With a new epoch, head_copy refuses all snapshots that were taken before. */
+    /* Other threads may still read snapshots of the slot's old rows. They must not get heads that are loaded from the
+     * new rows. head_copy refuses every snapshot that was taken before the epoch was raised. */
     atomic_fetch_add(&msg->heads_epoch, 1);
 
     for (struct list *at = msg->heads_lru.next; at != &msg->heads_lru; at = next) {

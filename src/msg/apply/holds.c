@@ -48,15 +48,15 @@ const struct hold *hold_against(const struct slot *slot, const struct command *c
 enum err hold_refuse(struct msg *msg, struct slot *slot, const struct entry *entry, const struct hold *hold,
                      struct why *why)
 {
-    /* Load the head, although it is not used here. msg_apply afterwards takes a channel without a cached head for one
-     * that does not exist, and would request a needless purge of its name. */
+    /* Bring the channel's head into the cache, as the command itself would have done. After the command, msg_apply
+     * looks there to learn whether the channel exists (names_absent_channel). */
     struct head *head;
     enum err err = head_get(msg, slot, *channel_at_risk(entry->command), &head, why);
     if (err != OK)
         return err;
 
-    /* The refused command stays in the Raft log. An edit has a payload there, and DROP_SENDERS has user names, which no
-     * later delete may cover. So request their purge. */
+    /* The refused command is still in the Raft log, and may contain personal data: the new payload of an EDIT, or the
+     * user names of a DROP_SENDERS. Request a purge of the log to remove that data. */
     if (entry->command->kind == COMMAND_EDIT || entry->command->kind == COMMAND_DROP_SENDERS)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
                                (struct row_purge_marker){entry->index, entry->command->time_ms});

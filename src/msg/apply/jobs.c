@@ -79,8 +79,7 @@ static bool add_found(void *arg, const struct job_entry *entry)
     struct search *search = arg;
     struct job_rows *found = &search->found;
 
-    /* Only the search for expired jobs has this bound. Its index is sorted by `number`, which there is the log index of
-     * the job's last change. */
+    /* The index is sorted by entry->number, so the first entry above the search's upper bound ends the search. */
     if (entry->number > search->last_number)
         return false;
 
@@ -173,8 +172,8 @@ static void add_running(struct msg *msg, struct slot *slot, const struct row_del
     users_begin_job(msg, slot, row);
 }
 
-/* Takes back add_running for a job that ends. Call it before job_withhold clears the user names in `row`, because their
- * size is subtracted here. */
+/* Removes an ending job from the in-memory counts and list of running jobs. `row` must still have its user names,
+ * because their size is subtracted. */
 static void remove_running(struct msg *msg, struct slot *slot, const struct row_delete_job *row)
 {
     assert_in_tests(slot->running_jobs > 0);
@@ -363,20 +362,20 @@ static enum err list_channels_with_prefix(struct job_source source, const struct
     return store_iter_done(iter);
 }
 
-/* An ending job loses its channel id or prefix, but an undo must still know which channels it had selected. So this
- * lists their numbers in row->channel_numbers, and says in row->channels that there is a list. If the channels are too
- * many, the job gets none. */
+/* Records which channels an ending job has selected, because an undo needs to know. The job's channel id or prefix is
+ * about to be cleared, so this lists the channels by number in row->channel_numbers. With more than JOB_LIST_MAX
+ * channels there is no list, and row->channels stays JOB_CHANNELS_UNKNOWN. */
 static enum err list_channels(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     const struct selection *selection = &row->selection;
-    if (!selection_loses_channels(selection))
+    if (!selection_loses_channels(selection)) /* the selection itself will still tell the channels */
         return OK;
 
     bool has_id = selection->channel_id.len > 0;
     uint32_t slot_count = store_identity(source.store)->slot_count;
 
-    /* If the channel id belongs to another slot, the job selects nothing here, and concerns no reader of this slot's
-     * changes. It then need not keep foreign_consumers, its list of the readers that it does not concern. */
+    /* Every slot runs the job, but a channel id belongs to only one of them. In the other slots the job selects
+     * nothing. There it also needs no foreign_consumers, which only says who need not be told of its deletes. */
     if (has_id && channel_slot((struct channel){.id = selection->channel_id}, slot_count) != source.slot) {
         row->channels = JOB_CHANNELS_NONE;
         row->selection.foreign_consumers = BYTES_NONE;
@@ -397,17 +396,20 @@ static enum err list_channels(struct job_source source, struct row_delete_job *r
     return err == OK ? OK : why_set(why, err, "cannot read the channels of a job in slot %u", source.slot);
 }
 
-/* An ending job loses its user names, but an undo must still be able to tell whose messages it had asked for. So this
- * lists in row->left_rows the ids of the user rows that the job has selected and does not remove. Sets
- * row->lists_left_rows unless they are too many, or the job has no users. row->state must already be the final one. */
+/* Records whose messages an ending job has selected, because an undo needs to know. The job's user names are about to
+ * be cleared. So row->left_rows gets the ids of the selected user rows that remain in the index of users. row->state
+ * must already say how the job ends. */
 static enum err list_left_rows(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     struct buf ids = BUF_INIT;
 
-    /* A job that removes its user rows leaves none, so its list is empty. Otherwise ask for one row more than a list
-     * may have, to notice if they are too many. */
+    /* A job that has deleted all messages of its users also removes their user rows, so none remain. For any other job,
+     * read up to one id more than the limit, to detect a list that is too long. */
     bool removes_rows = row->state == DELETE_JOB_DONE && job_covers_whole_users(row);
     enum err err = removes_rows ? OK : user_channels_list(source.store, source.slot, row, JOB_LIST_MAX + 1, &ids, why);
+
+    /* Keep the list only if the job selects by user and the list fits. lists_left_rows tells an empty list from a
+     * missing one. */
     if (err == OK && row->selection.from_uid.len > 0 && ids.len <= JOB_LIST_MAX * sizeof(uint64_t)) {
         row->lists_left_rows = true;
         row->left_rows = arena_copy(source.arena, buf_bytes(&ids));
@@ -448,10 +450,10 @@ static enum err add_channels_of_user(struct job_source source, const struct sele
     return err == OK ? close_err : err;
 }
 
-/* Lists in row->user_channels the selected channels in which the users of an ending job have written. With that list,
- * the purge after an erasure need clean only these channels, not the whole slot. Sets row->lists_user_channels unless
- * the channels are too many. Does nothing for a job that no such purge looks at. row->state must already be the final
- * one. */
+/* Records in which of the selected channels the users of an ending job have written, as a list of channel numbers in
+ * row->user_channels. The purge after an erasure can then clean only these channels. If they are too many,
+ * row->lists_user_channels stays false, and the purge cleans the whole slot.
+ * row->state must already say how the job ends. */
 static enum err list_user_channels(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     if (!job_has_users(row) || !job_concerns_erasures(row))
@@ -470,7 +472,8 @@ static enum err list_user_channels(struct job_source source, struct row_delete_j
     map_free(listed, NULL);
     buf_done(&numbers);
 
-    /* If a user row has no channel, the job gets no list, and its purge takes the whole slot. */
+    /* ERR_NOT_FOUND means that a user row names a channel that does not exist. The job can still end: it has no list,
+     * so the purge cleans the whole slot. */
     if (err == OK || err == ERR_NOT_FOUND)
         return OK;
     return why_set(why, err, "cannot read the channels of a user in slot %u", source.slot);
@@ -525,8 +528,11 @@ static enum err end_job(struct msg *msg, struct slot *slot, const struct entry *
     return OK;
 }
 
-/* Applies any step but BEGIN to one job. CANCEL and UNBLOCK lift the job's block of its user, even if the job has
- * ended. SPREAD says that all slots have the job, so that it is no longer partial. */
+/* Applies a command to the existing job `old`, and writes the job's row if it changes. By the command's step:
+ * - END and END_HELD end a running job.
+ * - CANCEL ends a running job too. It also clears the three flags below, even if the job has ended before.
+ * - UNBLOCK clears `blocks`: the job no longer blocks its user.
+ * - SPREAD clears is_partial: the job has now begun in all slots. */
 static enum err change_job(struct msg *msg, struct slot *slot, const struct entry *entry,
                            const struct row_delete_job *old, struct why *why)
 {
@@ -535,7 +541,8 @@ static enum err change_job(struct msg *msg, struct slot *slot, const struct entr
     row.state = (uint8_t)next_state(old->state, step);
     row.blocks = old->blocks && step != DELETE_JOB_CANCEL && step != DELETE_JOB_UNBLOCK;
     row.is_partial = old->is_partial && step != DELETE_JOB_SPREAD && step != DELETE_JOB_CANCEL;
-    row.awaits_lift = old->awaits_lift && step != DELETE_JOB_CANCEL; /* no one should repeat a cancelled job */
+    /* awaits_lift marks a job that must be repeated after a legal hold is lifted. */
+    row.awaits_lift = old->awaits_lift && step != DELETE_JOB_CANCEL;
 
     bool ends = row.state != old->state;
     bool changes_flags =
@@ -550,15 +557,13 @@ static enum err change_job(struct msg *msg, struct slot *slot, const struct entr
             return err;
     }
 
-    /* An ended job loses its names. */
+    /* Clear the names of an ended job, because they can be personal data. Only the name of a blocked user stays. */
     if (row.state != DELETE_JOB_RUNNING)
         job_withhold(&row);
 
-    /* When an erasure ends, ask for an immediate purge of all deletes up to this entry. That is needed even if the job
-     * has found nothing here: messages that its users had deleted earlier may still be in the files.
-     *
-     * Ask again if the row changes later, as by UNBLOCK. The row of an ended job can expire only after a purge has
-     * covered its last change. */
+    /* An erasure that has ended needs an immediate purge, even if it has deleted nothing here: messages that were
+     * deleted earlier may still be in the files. Each later change of its row requests a purge too, because the row
+     * cannot expire until one has run. */
     if (row.state != DELETE_JOB_RUNNING && row.erases)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase_index, entry->index);
 
@@ -624,12 +629,12 @@ enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry
     if (concerned.unblocked.len > 0)
         blocks_set(msg->blocks, slot->id, concerned.unblocked, false);
 
-    /* The command leaves names in the Raft log or in old rows, and has no delete record. So schedule a purge. */
+    /* Request a purge, because names remain in the command in the Raft log, or in old versions of the job's row. */
     store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
                            (struct row_purge_marker){entry->index, entry->command->time_ms});
 
-    /* A job that has ended may have removed user rows. Drop the cached ones. The store still has them, so also tell
-     * user_look_up to write the open batch before it reads one. */
+    /* If the command has ended a job, it may have removed user rows, so clear their caches. The removals are only in
+     * the open batch so far. users_removed_batch_no makes the next lookup of a user row write that batch first. */
     users_clear_caches(msg);
     msg->users_removed_batch_no = msg->batch_no;
     return OK;
@@ -642,7 +647,8 @@ enum err job_check(struct msg *reader, uint32_t slot, const struct command_delet
     if (err != OK || concerned.jobs.count == 0)
         return err;
 
-    /* Only a command that ends the job reads more rows. Repeat the reads of end_job. */
+    /* If the command ends the job, its state changes, and end_job reads more rows. Make the same reads here. Only
+     * UNBLOCK can concern more than one job, and it ends none. */
     struct row_delete_job *job = &concerned.jobs.rows[0];
     enum delete_job_state state = next_state(job->state, command->step);
     if (state == job->state)
@@ -652,6 +658,7 @@ enum err job_check(struct msg *reader, uint32_t slot, const struct command_delet
     if (err != OK || state != DELETE_JOB_DONE)
         return err;
 
+    /* A finished job also reads its user rows, in order to remove them. */
     struct store_batch *batch = store_batch_new(reader->store); /* this batch is never written */
     err = user_channels_remove(reader->store, batch, slot, job, &(struct hash128){0}, why);
     store_batch_free(batch);
@@ -672,16 +679,16 @@ struct hash128 jobs_remove(struct store_batch *batch, uint32_t slot, const struc
 
 void jobs_renew(struct msg *msg, struct slot *slot, const struct job_rows *jobs, const struct entry *entry)
 {
-    /* An ended job has lost its channel names, so it cannot tell which holds concern it. It therefore waits until the
-     * slot has no hold at all. */
+    /* awaits_lift means that the job will be renewed next time too. It stays set while the slot has any hold at all: an
+     * ended job no longer has its channel names, so it is unknown which hold concerns it. */
     for (uint32_t i = 0; i < jobs->count; i++) {
         struct row_delete_job row = jobs->rows[i];
         row.awaits_lift = slot->rules.holds.count > 0;
         put_job(msg, slot, entry, &jobs->rows[i], &row);
     }
 
-    /* A job can expire only after a purge has covered the last change of its row. These rows have just changed, so
-     * request one. */
+    /* Request a purge. Without one the jobs would stay forever, because a job may expire only if a purge has run since
+     * its row last changed. */
     const struct row_purge_marker marker = {entry->index, entry->command->time_ms};
     if (jobs->count > 0)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS, marker);

@@ -40,13 +40,13 @@ MUST_USE enum err jobs_read_one(struct job_source source, uint64_t log_index, st
 MUST_USE enum err jobs_find(struct job_source source, struct job_range range, struct job_rows *ret, struct why *why);
 /* Reads the job with this id, if there is one. Rows from another node or a backup may repeat an id: the first wins. */
 MUST_USE enum err jobs_find_id(struct job_source source, struct bytes id, struct job_rows *ret, struct why *why);
-/* Reads the jobs that expire when the floor of requested deletes rises from old_floor to floor: those that have ended,
- * block no user, and last changed in between. */
+/* Ended jobs expire together with the old records of the delete log. When the floor rises from old_floor to `floor`,
+ * this finds the ended jobs whose rows last changed between these two log indexes. It divides them into those that the
+ * caller must remove (ret->removed), and those that it must keep longer (ret->renewed). */
 MUST_USE enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_t floor,
                                     struct expired_jobs *ret, struct why *why);
-/* Keeps jobs from expiring that a legal hold has stopped, because someone must repeat them after the hold. An ended job
- * expires when the floor passes its last change, so this writes their rows again. If the slot has no legal hold left,
- * it also clears awaits_lift, and the jobs expire the next time. */
+/* Postpones the expiry of `jobs`, which a legal hold kept from finishing. Their rows must stay as a reminder to repeat
+ * them after the hold is lifted. A job expires by the age of its row's last change, so this writes each row again. */
 void jobs_renew(struct msg *msg, struct slot *slot, const struct job_rows *jobs, const struct entry *entry);
 /* Removes the rows of these jobs, and returns the sum of their hashes. */
 struct hash128 jobs_remove(struct store_batch *batch, uint32_t slot, const struct job_rows *jobs);
@@ -58,9 +58,11 @@ void job_withhold(struct row_delete_job *row);
 MUST_USE enum err jobs_load(struct msg *msg, struct slot *slot, struct why *why);
 /* Only reads the rows that jobs_load needs, to bring them into the store's cache and to find damage. */
 MUST_USE enum err jobs_check_load(struct msg *reader, uint32_t slot, struct why *why);
-/* Applies DELETE_JOB. */
+/* Applies DELETE_JOB. Depending on its `step`, the command begins a job, or changes existing jobs: for example, it ends
+ * one, or lifts their block of a user. */
 MUST_USE enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
-/* Reads the rows that job_apply would read. */
+/* Makes a dry run of a DELETE_JOB command, to find damaged rows before the command enters the log. It reads the rows
+ * that job_apply would read, and changes nothing. */
 MUST_USE enum err job_check(struct msg *reader, uint32_t slot, const struct command_delete_job *command,
                             struct why *why);
 
@@ -70,9 +72,11 @@ static inline uint64_t job_counted_index(uint64_t log_index, uint64_t last_index
 {
     return last_index != 0 ? last_index : log_index;
 }
-/* The progress of a running job is counted from its delete records, so the job's row must take over the counts of a
- * record that is about to be removed. If `record` belongs to one of the `running` jobs, this adds it to a copy of that
- * job's row. changed_jobs maps the log index of each job to its copy. */
+/* Call it for each record that is about to be removed from the delete log, so that no job loses its progress.
+ *
+ * The progress of a running job is the counts in its row, plus its newer records in the delete log. So if one of the
+ * `running` jobs has written `record`, the record's counts must move into the job's row. The updated rows collect in
+ * changed_jobs, by the job's log index, until jobs_put_counts stores them. */
 void jobs_count_record(struct msg *msg, const struct job_rows *running, const struct row_delete_record *record,
                        struct map *changed_jobs);
 /* Writes the job rows that jobs_count_record has collected in changed_jobs. */

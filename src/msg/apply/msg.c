@@ -38,7 +38,7 @@ struct msg *msg_new(const struct msg_options *options)
     msg->store = options->store;
     msg->slot_count = options->slot_count;
 
-    /* The cache of user rows gets an eighth of the memory. The heads share the rest with the sets of dedup ids. */
+    /* Divide the memory between the caches: up to an eighth for user rows, and the rest for heads and dedup ids. */
     uint64_t memory_bytes = options->memory_bytes != 0 ? options->memory_bytes : DEFAULT_MEMORY_BYTES;
     uint64_t filter_bytes = MIN(memory_bytes / 8, (uint64_t)USER_FILTER_MAX_BYTES);
     msg->heads_max_bytes = memory_bytes - filter_bytes;
@@ -50,7 +50,8 @@ struct msg *msg_new(const struct msg_options *options)
     msg->batch_no = 1; /* not 0, which a head has if no batch has changed it */
 
     msg->recent = recent_new(msg->slot_count, options->recent_changes);
-    /* dedup_ids.c needs a hash key that clients cannot guess. Take it from the random id of this start of the node. */
+    /* Ids that clients choose are hashed with ids_key (dedup_ids.c), so clients must not be able to guess it. starts[0]
+     * supplies random bytes: it is the id that the node has drawn for its current start. */
     memcpy(&msg->ids_key, store_identity(msg->store)->starts[0], sizeof(msg->ids_key));
     msg->blocks = blocks_new(msg->slot_count);
 
@@ -95,7 +96,7 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
     if (msg->touched_count == 0)
         return OK;
 
-    /* A part of an entry must not reach the store without its applied index. */
+    /* The batch must contain only whole entries. finished_changes is its size at the end of the last entry. */
     assert(store_batch_count(msg->batch) == msg->finished_changes);
 
     /* The applied index and the digest of each slot go into the same batch as its rows. */
@@ -112,12 +113,14 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
     }
     arena_done(&arena);
 
-    /* A head counts as changed while its batch_no is that of the open batch. So a new number marks all heads as
-     * unchanged, without visiting them. */
+    /* Begin the bookkeeping for the next batch. Each head stores the number of the batch that last changed it, so after
+     * the increment no head counts as having unwritten changes. */
     msg->touched_count = 0;
     msg->batch_no++;
     dedup_clear_fresh(msg);
 
+    /* Other threads must see the new heads no later than the new rows. The retention scheduler must get its
+     * notifications (expiry_publish) only after the rows are written. */
     heads_publish(msg);
     enum err err = store_write(msg->store, msg->batch, /* sync */ false, why);
     msg->finished_changes = 0;
@@ -167,7 +170,7 @@ static enum err run_command(struct msg *msg, struct slot *slot, const struct ent
     case COMMAND_RAISE_FLOOR:
         return floor_apply(msg, slot, entry, why);
     case COMMAND_CHECK:
-        return OK; /* the caller checks a snapshot at this index */
+        return OK; /* changes nothing; it only marks the log index at which the slot's rows are verified */
     case COMMAND_SET_RETENTION:
         return retention_apply(msg, slot, entry, why);
     case COMMAND_MEMBERS:
@@ -194,12 +197,10 @@ static enum err run_command(struct msg *msg, struct slot *slot, const struct ent
     return why_set(why, ERR_WRONG_FORMAT, "unknown command kind %u", entry->command->kind);
 }
 
-/* Whether a command that was just applied names a channel that does not exist. That channel may have been forgotten,
- * and the command has put its name into the Raft log again, so the caller requests a purge. Returns false for the kinds
- * that request their purges themselves, or name no channel.
+/* Decides whether the Raft log needs a purge because a command names a channel that does not exist. The channel may
+ * have been forgotten, and then its name must not stay in the log.
  *
- * It is enough to ask the cache, because the command has loaded the heads of its channels. A FORGET that has changed
- * rows has removed its head from the cache, so its channel counts as absent. */
+ * Call it right after the command is applied. The heads of its channels are then cached, if the channels exist. */
 static bool names_absent_channel(const struct msg *msg, const struct slot *slot, const struct command *command)
 {
     switch ((enum command_kind)command->kind) {
@@ -208,17 +209,21 @@ static bool names_absent_channel(const struct msg *msg, const struct slot *slot,
     case COMMAND_SET_RETENTION:
         return !head_is_known(msg, slot, command->set_retention.channel);
     case COMMAND_FORGET:
+        /* Also true after a half-finished FORGET, which removes the head from the cache. */
         return !head_is_known(msg, slot, command->forget.channel);
     case COMMAND_DROP_TTLS:
         for (uint32_t i = 0; i < command->drop_ttls.count; i++)
             if (!head_is_known(msg, slot, command->drop_ttls.rows[i].channel))
                 return true;
         break;
-    case COMMAND_APPEND: /* these two request a purge themselves whenever they do not store a payload */
+    /* These commands request their own purges when needed. */
+    case COMMAND_APPEND:
     case COMMAND_EDIT:
-    case COMMAND_DELETE_JOB:   /* always requests a purge */
-    case COMMAND_DROP_SENDERS: /* requests one whenever it finds no row for a user */
-    case COMMAND_CONSUMER:     /* these two have filters, which do not depend on the channels that exist */
+    case COMMAND_DELETE_JOB:
+    case COMMAND_DROP_SENDERS:
+
+    /* These commands do not act on a particular channel. */
+    case COMMAND_CONSUMER:
     case COMMAND_RULES:
     case COMMAND_DEDUP_GENERATION:
     case COMMAND_RAISE_FLOOR:
@@ -281,7 +286,7 @@ static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *
 enum err msg_apply(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term, struct bytes command,
                    struct msg_result **ret_result, struct why *why)
 {
-    /* Code that only makes the reads of a command (needed.c, ahead.c) must not get here. */
+    /* These two fields are set only during a dry run (needed.c, ahead.c), which must not apply anything. */
     assert(msg->snapshot == NULL);
     assert(!msg->is_ahead);
 

@@ -20,7 +20,8 @@
 #include "msg/apply/senders.h"
 #include "msg/apply/users.h"
 
-/* Reads the rows that floor_apply would read: delete records, jobs and proofs. */
+/* Makes the reads of a RAISE_FLOOR command. That command removes what is older than the new floor: delete records,
+ * ended delete jobs, and proofs (the records of completed purges). */
 static enum err check_floor(struct msg *reader, uint32_t slot, const struct command_raise_floor *command,
                             struct why *why)
 {
@@ -29,7 +30,7 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
     if (err != OK)
         return err;
 
-    /* A floor never rises above the log index of its command. That index is not known here, so assume no limit. */
+    /* Compute the new floor. floor_raised caps it at the command's log index, which is not known here. */
     struct floor floor = floor_raised(state.floor, command, /* index */ UINT64_MAX);
 
     /* The records to remove lie in two ranges of log indexes (floor_part). Stepping through them is enough to load them
@@ -129,15 +130,16 @@ enum err msg_check_needed(struct msg *msg, uint32_t slot, struct bytes encoded, 
     return err;
 }
 
-/* Makes the lookups for one message of an append. */
+/* Loads the rows that one message of an append will need into the store's cache. It does so by making the same lookups
+ * as the apply thread, and discarding their results. */
 static enum err read_message(struct msg *reader, struct slot *slot, const struct command_append *append,
                              struct msg_missing_message missing, struct why *why)
 {
     const struct command_part *part = &append->parts[missing.part];
 
-    /* The lookups below need a head. With has_head, the apply thread has it cached, so loading it would be wasted work.
-     * But this thread must not use that cache, so it passes a dummy. The lookups skip reads for a channel that is new
-     * or has no deletes; the dummy's values keep them from skipping any. */
+    /* The lookups need the channel's head. If the apply thread has it cached already (has_head), there is no point in
+     * loading it, and a dummy takes its place. The dummy describes an existing channel with deleted messages, because
+     * that is the case in which the lookups read the most. */
     struct head dummy = {.slot = slot->id,
                          .channel = part->channel,
                          .exists = true,
@@ -149,11 +151,12 @@ static enum err read_message(struct msg *reader, struct slot *slot, const struct
     uint64_t seq_base = 0;
     enum err err = missing.has_head ? OK : append_look_up_channel(reader, slot, part->channel, &head, &seq_base, why);
 
+    /* An imported message is first compared with what the channel already has. */
     if (err == OK && part->originals != NULL)
         err = original_look_up(reader, head, seq_base, &part->messages[missing.message],
                                &part->originals[missing.message], &found, why);
 
-    /* A result with a seq means that the imported message will not be stored. Applying it then reads nothing more. */
+    /* original_look_up sets result.seq if the message is a duplicate or is refused. No more rows are needed then. */
     if (err != OK || found.result.seq != 0)
         return err;
     return append_look_up_message(reader, slot, head, &part->messages[missing.message], &hit, why);
@@ -177,13 +180,16 @@ enum err msg_read_missing(struct msg *msg, uint32_t slot_id, struct bytes encode
     struct slot slot = slot_for_reading(slot_id);
     reader_open(&reader, msg);
 
+    /* Begin with the rows of the slot itself. The apply thread needs more of them if it has not yet loaded the slot
+     * into memory. An entry without a command (`encoded` is empty) needs nothing else. */
     enum err err = slot_read_state(reader.store, reader.snapshot, slot_id, &slot.state, why);
     if (err == OK && !missing->is_slot_open)
         err = read_slot(&reader, slot_id, why);
     if (err == OK && encoded.len > 0)
         err = command_decode(encoded, &reader.arena, &command, why);
 
-    /* Without a list of missing messages, read all that the command needs. */
+    /* Only an append can have a list of the messages whose rows are missing. Without a list, read all that the command
+     * needs. */
     if (err == OK && encoded.len > 0 && missing->count == 0)
         err = check_command(&reader, slot_id, &command, why);
 

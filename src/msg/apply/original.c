@@ -168,7 +168,7 @@ static enum err compare_with_stored(struct msg *msg, const struct head *head, co
     if (original->seq <= deleted_range.end) {
         *ret = (struct msg_append_result){.seq = original->seq, .duplicate = true, .deleted = true};
         if (original->timestamp_ms > head->last_timestamp_ms)
-            *ret = (struct msg_append_result){.err = ERR_SEQ_TAKEN, .seq = original->seq, .deleted = ret->deleted};
+            *ret = (struct msg_append_result){.err = ERR_SEQ_TAKEN, .seq = original->seq, .deleted = true};
         return OK;
     }
 
@@ -176,9 +176,9 @@ static enum err compare_with_stored(struct msg *msg, const struct head *head, co
         return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "cannot read message %" PRIu64 " in slot %u",
                        original->seq, head->slot);
 
-    /* The seq has a message. It is the same message if its time and its other fields match, and its payload too. The
-     * payloads cannot be compared if the stored message is a later version, or if the leader has withheld the new
-     * one. */
+    /* The seq has a stored message. The imported one is a duplicate if the time (if it has one), the fields and the
+     * payload all match. In two cases the payload is not compared: the stored message has been edited more often, or
+     * the leader has left the imported payload out of the log (is_withheld). */
     bool is_edited = row.body.edits > message->edits;
     bool has_same_payload = original->is_withheld || bytes_is_equal(row.body.payload, message->payload);
     bool is_same_version = row.body.edits == message->edits && has_same_payload;
@@ -225,21 +225,21 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
     bool is_hole = original->end_seq != 0;
     *ret = (struct original_found){0};
 
-    /* Without an original seq, there is no stored message to compare with. Only the time is checked here, unless the
-     * message has an import position, which the caller checks later. */
+    /* A message from another system has no original seq, so there is no stored message to compare it with. If it has an
+     * import position, the caller decides by that. Otherwise only its time can be checked. */
     if (seq == 0) {
         if (original->import_position.count == 0)
             refuse_early_time(head, original, &ret->result);
         return OK;
     }
 
-    /* Refuse a skipped seq. A new channel skips the seqs up to seq_base. Any other channel has a list of them, and also
-     * stores them as deleted ranges, so a hole may cover them. A refused message is marked `deleted`, because it could
-     * be one that an earlier channel with this name has deleted. */
+    /* Refuse a skipped seq. In a new channel (last_seq 0), those are the seqs up to seq_base. An existing channel lists
+     * them in its row. There a hole may cover them, because they count as deleted already. */
     bool is_skipped = seq <= seq_base;
     if (head->last_seq != 0)
         is_skipped = !is_hole && skipped_in(head->row.skipped, (struct range){seq, seq}) > 0;
     if (is_skipped) {
+        /* Treat the message as deleted: an earlier channel with this name may have had it, and deleted it. */
         ret->result = (struct msg_append_result){.err = ERR_SEQ_SKIPPED, .seq = seq, .deleted = !is_hole};
         return OK;
     }
@@ -248,10 +248,10 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
     if (!is_hole && seq > head->last_seq)
         return OK;
 
-    /* The reads below do not see the open batch. A hole reads only deleted ranges, so new messages there do not
-     * matter to it. */
-    bool is_in_batch = is_hole ? head->deleted_batch_no == msg->batch_no : head_is_changed_in_batch(msg, head);
-    enum err err = is_in_batch ? msg_apply_flush(msg, why) : OK;
+    /* The rest needs rows from the store, so write the open batch first if it changes them. For a hole, only changes of
+     * the channel's deleted ranges matter. For a message, any change of the channel does. */
+    bool needs_flush = is_hole ? head->deleted_batch_no == msg->batch_no : head_is_changed_in_batch(msg, head);
+    enum err err = needs_flush ? msg_apply_flush(msg, why) : OK;
     if (err != OK)
         return err;
 

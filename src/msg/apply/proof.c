@@ -29,8 +29,8 @@ static void raise_to(struct msg *msg, struct slot *slot, enum store_slot_key key
 }
 
 /* Writes a proof: all nodes have purged the deletes of `scope` up to the log index purged_index. */
-static void put_row(struct msg *msg, struct slot *slot, const struct entry *entry, enum purge_scope scope,
-                    uint64_t purged_index)
+static void put_proof(struct msg *msg, struct slot *slot, const struct entry *entry, enum purge_scope scope,
+                      uint64_t purged_index)
 {
     assert(purged_index < entry->index);
     const struct row_proof row = {.scope = (uint8_t)scope,
@@ -47,13 +47,14 @@ void proof_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
     const struct command_proof *command = &entry->command->proof;
     struct msg_proven *proven = &slot->state.proven;
 
-    /* The command says that all nodes had applied the log up to command->applied before it was proposed. That can be
-     * true only of entries before the command's own. Otherwise ignore it. */
+    /* No node can have applied this entry before it was proposed. A command that claims so is invalid, and is
+     * ignored. */
     if (command->applied < entry->index) {
+        /* Record the time of each advance: `erased` is for the purge of erasures, `purged` for that of all deletes. */
         if (command->erased > proven->erased)
-            put_row(msg, slot, entry, PURGE_ERASURES, command->erased);
+            put_proof(msg, slot, entry, PURGE_ERASURES, command->erased);
         if (command->purged > proven->purged)
-            put_row(msg, slot, entry, PURGE_ALL, command->purged);
+            put_proof(msg, slot, entry, PURGE_ALL, command->purged);
 
         raise_to(msg, slot, STORE_SLOT_APPLIED_EVERYWHERE, &proven->applied, command->applied);
         raise_to(msg, slot, STORE_SLOT_ERASED_EVERYWHERE, &proven->erased, command->erased);
@@ -113,6 +114,7 @@ enum err proofs_remove_old(struct store *store, struct store_batch *batch, uint3
     struct proof_removal removal = {.batch = batch, .slot = slot, .floor = floor};
     enum err err = OK;
     for (enum purge_scope scope = 0; err == OK && scope < PURGE_SCOPES; scope++) {
+        /* At each old proof, the visitor removes the one before it. So the newest old proof stays. */
         removal.previous = (struct row_proof){0};
         err = store_visit_proofs(store, NULL, slot, scope, /* from the first */ 0, remove_previous, &removal);
     }

@@ -9,12 +9,11 @@
  * Errors: ERR_NOT_FOUND, and those of store_visit_proofs */
 MUST_USE enum err proofs_find(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                               enum purge_scope scope, uint64_t log_index, struct row_proof *ret);
-/* Removes old proofs when the floor rises: those that were recorded up to the log index `floor`. The last of them in
- * each scope stays, because it may still be asked for: a delete job that bans a user from sending is kept however old
- * it is, and takes the time of its purge from a proof.
+/* Removes the proofs that were recorded up to the log index `floor`, except the newest of them in each scope. That one
+ * must stay, because some delete jobs are kept beyond the floor, and still need a proof to report their purge.
  *
- * Adds the removals to `batch`, and sets *ret_removed_hash to the sum of the hashes of the removed rows. Pass batch
- * NULL to only read the rows, which finds damage before a command is logged.
+ * Adds the removals to `batch`. Sets *ret_removed_hash to the sum of the hashes of the removed rows, which the caller
+ * subtracts from the digest. If batch is NULL, the rows are only read, to check them for damage.
  * Errors: those of store_visit_proofs */
 MUST_USE enum err proofs_remove_old(struct store *store, struct store_batch *batch, uint32_t slot, uint64_t floor,
                                     struct hash128 *ret_removed_hash, struct why *why);

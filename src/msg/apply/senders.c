@@ -62,22 +62,22 @@ bool sender_is_in_id(struct channel channel, struct bytes from_uid)
 
 enum err senders_find_removable(struct channel_rows rows, const struct slot_state *state, uint64_t *ret)
 {
-    /* The search below finds delete records by the channel's name. An unfinished FORGET (forget.c) has removed that
-     * name from the records up to record_index. While the delete log may still have those, no row may be removed. */
+    /* A half-finished FORGET (forget.c) has taken the channel's name out of its delete records up to record_index. The
+     * search below goes by name, and would miss them. So remove no row until the floor has passed them. */
     *ret = 0;
     if (rows.row->forgotten.record_index > state->floor.requested)
         return OK;
 
-    /* First condition: the deletes before the mark have left the delete log. If the channel's oldest remaining record
-     * has the log index 70, that holds for the marks up to 69. Without a record, it holds for all. */
+    /* (1) Find the channel's oldest record in the delete log. Only rows that became idle before it qualify. If the
+     * channel has no record left, all rows do. */
     struct store_iter *iter = store_iter_delete_log(rows.store, rows.snapshot, rows.slot, &rows.channel,
                                                     floor_skip_removed(state->floor, 0) + 1, UINT64_MAX);
     uint64_t removable_index = store_iter_next(iter) ? store_iter_delete_record(iter)->log_index - 1 : UINT64_MAX;
     enum err err = store_iter_done(iter);
 
-    /* Second condition: all nodes have purged those deletes, as they have up to the log index proven.purged. The
-     * deletes have left the delete log, so they are at or below the floor. If the purges have reached the floor, that
-     * covers them all. Otherwise only a mark that the purges have reached is safe. */
+    /* (2) All nodes have purged the deletes up to the log index proven.purged, so rows that became idle by then are
+     * safe. That limit is not needed once it has reached the floor: every delete that has left the delete log is then
+     * purged. */
     if (state->proven.purged < state->floor.index)
         removable_index = MIN(removable_index, state->proven.purged);
 
@@ -88,14 +88,16 @@ enum err senders_find_removable(struct channel_rows rows, const struct slot_stat
 
 /* ---- reading ---------------------------------------------------------------------------------- */
 
-/* Reads the user rows of the command's users into plan->senders, and indexes them in by_name. Leaves out a repeated
- * name, and a name that the channel's id contains, because that row must stay. */
+/* Reads the user row of each user that the command lists into plan->senders. by_name maps each name to its element. */
 static enum err read_rows(struct msg *msg, uint32_t slot, const struct command_drop_senders *command,
                           struct drop_plan *plan, struct map *by_name)
 {
     plan->senders = arena_zero(&msg->arena, command->users_count * sizeof(*plan->senders));
     for (uint32_t i = 0; i < command->users_count; i++) {
         struct bytes name = command->users[i];
+
+        /* Skip a name that is listed twice. Also skip a user whose name is part of the channel's id, as "ann" is of
+         * "dm-ann-bob". Her row must stay, so that a job that erases her can still find that channel. */
         if (map_find(by_name, name) != NULL || sender_is_in_id(command->channel, name))
             continue;
 
@@ -139,14 +141,17 @@ static enum err find_recent_senders(struct msg *msg, const struct head *head, ui
     return err;
 }
 
-/* Makes all reads of a command. The open batch must be empty. The plan stays empty if the channel does not exist, or
- * has not reached the seq up to which the leader claims to have read it. */
+/* Collects in *ret what DROP_SENDERS needs for its decisions: the row of each listed user, whether the user has written
+ * again since the leader looked, and which idle rows are old enough to go. The open batch must be empty. */
 static enum err read_plan(struct msg *msg, struct slot *slot, const struct command_drop_senders *command,
                           struct drop_plan *ret, struct why *why)
 {
     struct head *head;
     *ret = (struct drop_plan){0};
     enum err err = head_get(msg, slot, command->channel, &head, why);
+
+    /* The leader has searched the channel up to through_seq. If the channel is gone or ends before that seq, the
+     * command does not fit it. Leave the plan empty, so that no row changes. */
     if (err != OK || !head->exists || head->last_seq < command->through_seq)
         return err;
 
@@ -183,7 +188,8 @@ static void mark_row_idle(struct msg *msg, struct slot *slot, const struct entry
     slot_digest_add(slot, row_user_channel_hash(slot->id, channel, sender->name, &row));
     store_put_user_channel(msg->batch, slot->id, sender->name, channel, &row);
 
-    /* The user's next message must read the row, to clear the mark. */
+    /* The user's next message must clear the mark. An append skips a row that it finds in the cache, so remove the row
+     * from there. */
     users_uncache_pair(msg, slot->id, channel, sender->name);
 }
 
@@ -204,7 +210,7 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
     if (err != OK)
         return err;
 
-    /* An empty plan, as for a channel that does not exist, has found a row for none of the command's users. */
+    /* lacks_row: the command lists a user for whom no row was found. If the plan is empty, that is true of all. */
     bool has_removed = false, lacks_row = plan.count == 0;
     for (uint32_t i = 0; i < plan.count; i++) {
         const struct sender_row *sender = &plan.senders[i];
@@ -221,8 +227,8 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
         }
     }
 
-    /* This command has put user names into the Raft log. Normally the purge after the removal of a user's row takes the
-     * name out again. For a user without a row, request a purge now. */
+    /* The command has put user names into the Raft log, and they must not stay there forever. For a user who has a row,
+     * a purge follows when that row is removed. For a user without one, request the purge now. */
     const struct row_purge_marker marker = {entry->index, entry->command->time_ms};
     if (lacks_row)
         store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS, marker);

@@ -12,11 +12,15 @@ enum { SENDERS_TAIL_MAX = 10000, SENDERS_TAIL_MAX_BYTES = 16 << 20 };
 
 /* Whether the row of this user stays as long as the channel, because the channel's id contains the name. */
 bool sender_is_in_id(struct channel channel, struct bytes from_uid);
-/* Finds which idle user rows of a channel may be removed: those that were marked as idle at the log index *ret or
- * earlier (0: none). A row may go when all deletes of the channel from before its mark have left the delete log, and
- * are purged on all nodes. `state` must belong to the same snapshot as `rows`. */
+/* Computes which idle user rows of a channel may be removed: those whose idle_index is at most *ret (0: none).
+ *
+ * A row is needed until the deletes of the user's messages have (1) left the delete log, and (2) been purged on all
+ * nodes. Any delete in the channel before the row's idle_index can be one of them.
+ * `state` must belong to the same snapshot as `rows`. */
 MUST_USE enum err senders_find_removable(struct channel_rows rows, const struct slot_state *state, uint64_t *ret);
 
+/* Applies DROP_SENDERS. The command lists users of whom the leader has found no message in one channel. Their user rows
+ * are marked as idle, or removed if they have been idle for long enough. */
 MUST_USE enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Reads the rows that drop_senders_apply would read. */
 MUST_USE enum err drop_senders_check(struct msg *reader, struct slot *slot, const struct command_drop_senders *command,

@@ -118,9 +118,10 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
     if (err != OK)
         return err;
 
-    /* Remove the records in two parts. If floor.requested rises from 10 to 20, and floor.index from 50 to 60:
-     * - 11 to 20 (FLOOR_PART_KEPT) has only the requested deletes that earlier commands have kept. They all go now.
-     * - 51 to 60 has records of all kinds. The requested deletes are kept, and the others go. */
+    /* There are two floors, because the records of requested deletes are kept longer. So there are two ranges (parts)
+     * to clean. For example:
+     * - floor.requested rises from 10 to 20. Only requested deletes are left in 11 to 20 (FLOOR_PART_KEPT). All go now.
+     * - floor.index rises from 50 to 60. In 51 to 60, the requested deletes stay, and all other records go. */
     struct hash128 removed_hash = {0};
     struct map *changed_jobs = map_new();
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
@@ -137,7 +138,8 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
             removed_hash = hash128_add(removed_hash, row_delete_record_hash(slot->id, record));
             store_remove_delete_record(msg->batch, slot->id, record);
 
-            /* A running job's progress is counted from its records, so its row takes over the counts of this one. */
+            /* If a running job has made this delete, save its counts in the job's row, or the job's progress would lose
+             * them. */
             if (delete_is_requested(&record->origin))
                 jobs_count_record(msg, &running, record, changed_jobs);
             if (part == FLOOR_PART_KEPT) /* an earlier floor has kept this record */
@@ -147,8 +149,9 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
         err = store_iter_done(iter);
     }
 
-    /* Removing the proofs is the last step that can fail. The jobs come after it, because writing them changes the
-     * slot's digest at once, and entry_discard would not take that back. */
+    /* Remove the old proofs, and then update the jobs: remove the expired ones, extend those that must stay, and store
+     * the saved counts. The jobs come last, when nothing can fail any more, because their changes to the digest cannot
+     * be taken back. */
     struct hash128 proofs_hash = {0};
     if (err == OK)
         err = proofs_remove_old(msg->store, msg->batch, slot->id, floor.requested, &proofs_hash, NULL);

@@ -9,6 +9,7 @@
  *   ERASE        the log index of the last delete that asked for an immediate purge, le64. Absent: 0.
  *   SEQ_BASE     the first message of a channel gets the seq after this one, le64. A restore raises it. Absent: 0.
  *   FORGOTTEN    the log index of the last FORGET that changed rows, le64. Absent: 0.
+ *   NAME_KEY     the key for hashing the names of forgotten channels, le64. The first FORGET sets it.
  *   SENDERS_DROPPED
  *                the log index of the last DROP_SENDERS that removed user rows, le64. Absent: 0.
  *   CONSUMERS    slot 0: the named readers of the feed (consumers.c). Absent: none was ever created.
@@ -77,7 +78,9 @@ static void generations_fields(struct codec *codec, struct slot_state *state)
         CODEC_NUMBERS(codec, &state->generations[i].id, &state->generations[i].started_ms);
 }
 
-/* Writes or reads the value STATE. To read it, `state` must already have its generations. */
+/* Encodes or decodes the value STATE, depending on the codec: the numbers of channels and delete records, and then the
+ * row count and digest of each generation. Before decoding, state->generations_count must be set from the value
+ * GENERATIONS. Decoding fails if STATE has a different number of generations. */
 static void counts_fields(struct codec *codec, struct slot_state *state)
 {
     uint32_t count = state->generations_count;
@@ -332,7 +335,7 @@ void slot_forget(struct msg *msg, uint32_t id)
     heads_uncache_slot(msg, id);
     recent_begin(msg->recent, id, /* applied_index */ 0); /* empties the list of the slot's latest changes */
     users_clear_caches(msg);
-    absent_clear(msg);
+    absent_clear(msg); /* the cache of rows that are known not to exist */
     slot_free(msg, msg->slots[id]);
     msg->slots[id] = NULL;
 }

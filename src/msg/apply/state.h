@@ -209,7 +209,8 @@ struct bytes slot_encode_counts(const struct slot_state *state, struct arena *ar
 /* Writes the number `index` as the slot value `key`, such as STORE_SLOT_ERASE, and updates the digest. *cached is the
  * copy of that value in slot->state: it must have the old number, and gets the new one. */
 void slot_put_index(struct msg *msg, struct slot *slot, enum store_slot_key key, uint64_t *cached, uint64_t index);
-/* Returns the hash that a slot value adds to the digest. The value must be stored, and belong in the digest. */
+/* Returns the hash that a slot value adds to the digest. It does not check whether the value counts: do not call it for
+ * an absent value, or for STATE. */
 struct hash128 slot_value_hash(uint32_t slot, enum store_slot_key key, struct bytes value);
 /* Reads the stored values of a slot. snapshot NULL: the newest ones. */
 MUST_USE enum err slot_read_state(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -217,13 +218,16 @@ MUST_USE enum err slot_read_state(struct store *store, const struct store_snapsh
 /* Decodes the value of STORE_SLOT_GENERATIONS. An empty value means that only generation 0 exists. Does not set `rows`
  * and `digest` of the generations. */
 MUST_USE enum err slot_decode_generations(uint32_t slot, struct bytes value, struct slot_state *ret, struct why *why);
-/* These two read only a part of what slot_read_state reads. */
+/* Reads the slot's floor: the log indexes up to which old delete records were removed. Cheaper than slot_read_state. */
 MUST_USE enum err slot_read_floor(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                   struct floor *ret, struct why *why);
+/* Reads how far all nodes are known to have come in this slot, as three log indexes: up to which they have applied the
+ * log (`applied`), purged the deletes that asked for an immediate purge (`erased`), and purged all deletes
+ * (`purged`). */
 MUST_USE enum err slot_read_proven(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                    struct msg_proven *ret, struct why *why);
-/* Removes the slot from the caches, after an install changed its rows. The open batch must not change the slot. This
- * has nothing to do with the command FORGET. */
+/* Drops all that is cached about a slot, so that slot_open loads it anew. Call it after the slot's rows were replaced,
+ * for example by a copy from another node. The open batch must have no changes of the slot. */
 void slot_forget(struct msg *msg, uint32_t id);
 
 /* Returns a temporary slot for code that only makes the reads of a command. Its applied index is the highest possible,
@@ -247,8 +251,10 @@ bool head_is_known(const struct msg *msg, const struct slot *slot, struct channe
 struct head_version {
     uint64_t epoch, applied_index;
 };
-/* Copies the channel row and the last message of a channel from the cache. Returns false unless they are known to be
- * those of `version`. The slices of *ret_row point into `space`. ret_last->message_id is not set. Thread: any */
+/* Saves a reader of messages two lookups in the store: copies the channel row, and the seq, time and totals of the last
+ * message, from the cache. `version` describes the reader's snapshot. Returns false if the channel is not cached, or
+ * may have changed since the snapshot. The reader must then use the store.
+ * The slices of *ret_row point into `space`. Thread: any */
 bool head_copy(struct msg *msg, uint32_t slot, struct channel channel, struct head_version version, struct buf *space,
                struct row_channel *ret_row, struct found_message *ret_last);
 /* Records that the open batch changes rows of the channel. */
@@ -263,9 +269,10 @@ MUST_USE enum err heads_trim(struct msg *msg, struct why *why);
 /* Makes all changes of heads so far visible to the threads that call head_copy later. Call it before the open batch is
  * written, so that a thread that sees the new rows also sees the new heads, whatever locks RocksDB takes. */
 void heads_publish(struct msg *msg);
-void head_uncache(struct msg *msg, struct head *head);   /* removes the head from the cache, and frees it */
-void heads_uncache_slot(struct msg *msg, uint32_t slot); /* removes the heads of one slot */
-uint64_t head_first_seq(const struct head *head);        /* the first seq that is not deleted; 0: none */
+void head_uncache(struct msg *msg, struct head *head); /* removes the head from the cache, and frees it */
+/* Removes all heads of a slot from the cache. Needed when the slot's rows are replaced or removed as a whole. */
+void heads_uncache_slot(struct msg *msg, uint32_t slot);
+uint64_t head_first_seq(const struct head *head); /* the first seq that is not deleted; 0: none */
 /*
  * Returns the channel's rows for the searches in inner.h. The open batch must not change the channel's deleted ranges.
  */
@@ -318,9 +325,11 @@ struct original_found {
 };
 /* Returns the original of a message. Never returns NULL: for an ordinary message, all its fields are zero. */
 const struct command_original *original_of(const struct command_part *part, uint32_t message);
-/* Checks the original seq or time of an imported message against the stored channel. If the message is a duplicate or
- * is refused, ret->result says so; otherwise ret->result is zero. `message` may be NULL for a hole. seq_base is from
- * append_look_up_channel. May write the open batch. */
+/* Decides whether an imported message or hole conflicts with what the channel already has. `original` has its seq and
+ * time in the source. If it is a duplicate or is refused, ret->result gets the answer for the client. Otherwise
+ * ret->result is zero, and the caller goes on with the append.
+ * `message` may be NULL for a hole. seq_base is the seq after which the channel begins if it is new. May write the open
+ * batch. */
 MUST_USE enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq_base,
                                    const struct message_body *message, const struct command_original *original,
                                    struct original_found *ret, struct why *why);
@@ -409,18 +418,23 @@ uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, con
  * and on the last seq of a forgotten channel with the same name. name_key: as in struct slot_state. */
 MUST_USE enum err forget_seq_base(struct msg *msg, uint32_t slot, struct channel channel, uint64_t name_key,
                                   uint64_t slot_base, uint64_t *ret, struct why *why);
-/* Records a delete request for a forgotten channel with this name, if there is one. Its messages are gone, but a
- * restore that undoes their delete could bring them back. To prevent that, this stores what the request asks for
- * (`demand`) as the *seal* of the name. It may write the open batch. */
+/* Handles a request to delete messages of a channel that may have been forgotten. The messages of a forgotten channel
+ * are gone already, but an undo could bring them back from a backup. So this function notes in the row of the channel's
+ * pseudonym which messages the request covers (`demand`). That note is the *seal*, and an undo restores no sealed
+ * message. May write the open batch. */
 MUST_USE enum err forget_seal(struct msg *msg, struct slot *slot, const struct entry *entry, struct channel channel,
                               struct delete_demand demand, struct why *why);
-/* Reads what the slot keeps of the forgotten channel with this name; last_seq 0: there is none. Thread: any */
 struct forgotten;
+/* Looks up whether a channel with this name was forgotten, and returns its last seq and its seal in *ret. ret->last_seq
+ * is 0 if there was no such channel. Thread: any */
 MUST_USE enum err forget_find(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                               struct channel channel, struct forgotten *ret, struct why *why);
-/* Applies FORGET. It changes nothing unless the channel exists, is empty, and is as the leader has seen it. */
+/* Applies FORGET, which removes an empty channel and takes its name out of all rows. A channel with many rows needs
+ * several commands. Does nothing if the channel is gone, has messages, or has changed since the leader built the
+ * command. */
 MUST_USE enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
-/* Reads the rows that forget_apply would read. */
+/* Makes a dry run of a FORGET command, to find damaged rows before the command enters the log. The store does not
+ * change. `slot` is a temporary struct, which this function overwrites. */
 MUST_USE enum err forget_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);
 /* settings.c */
 /* Applies MEMBERS, which replaces the table of the cluster's nodes if the command expects its current revision. */
@@ -458,7 +472,8 @@ MUST_USE enum err retention_apply(struct msg *msg, struct slot *slot, const stru
 /* holds.c */
 /* Returns the legal hold that forbids the command, or NULL. */
 const struct hold *hold_against(const struct slot *slot, const struct command *command);
-/* Applies an entry that `hold` forbids: sets its result, and changes no replicated row. */
+/* Runs in place of a command that the legal hold `hold` forbids. Reports ERR_HELD and the name of the hold in the
+ * entry's result, and leaves the channel as it is. */
 MUST_USE enum err hold_refuse(struct msg *msg, struct slot *slot, const struct entry *entry, const struct hold *hold,
                               struct why *why);
 

@@ -71,7 +71,7 @@ struct user_filter *user_filter_new(const struct store *store, uint64_t bytes)
 
 /* ---- rows that are known to exist ------------------------------------------------------------- */
 
-/* Returns the hash that stands for a (channel, user) pair in all caches. It changes with the epoch of the filter. */
+/* Returns the hash that is the key of a (channel, user) pair in the caches. */
 static struct hash128 pair_hash(const struct msg *msg, uint32_t slot, struct channel channel, struct bytes from_uid)
 {
     uint8_t key[PAIR_KEY_MAX_BYTES];
@@ -86,6 +86,8 @@ static struct hash128 pair_hash(const struct msg *msg, uint32_t slot, struct cha
         memcpy(key + len, from_uid.data, from_uid.len);
     len += from_uid.len;
 
+    /* The secret key keeps clients from making collisions. The epoch lets users_clear_caches empty the filter at once:
+     * after it is raised, no stored hash matches any more. */
     const struct user_filter *filter = msg->user_filter;
     uint64_t seed = filter == NULL ? 0 : filter->key + atomic_load(&filter->epoch);
     return hash128_of(bytes_of(key, len), seed);
@@ -184,7 +186,8 @@ static struct known_user *find_known(const struct msg *msg, struct hash128 hash)
     return msg->known_users == NULL ? NULL : map_find(msg->known_users, hash_key(&hash));
 }
 
-/* Adds a pair to known_users, as one without a row. It joins both the map and the list from msg->last_known. */
+/* Adds a (channel, user) pair to the cache known_users, under its pair_hash. The new element has `exists` false until
+ * the caller fills it. All elements are also linked in a list, so that users_begin_entry can visit them. */
 static struct known_user *add_known(struct msg *msg, struct hash128 hash)
 {
     struct known_user *known = arena_zero(&msg->users_arena, sizeof(*known));
@@ -241,7 +244,8 @@ static void set_just_handled(struct msg *msg, const struct head *head, struct by
 enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid,
                       struct why *why)
 {
-    /* There is no row to read for a message without a sender, or in a new channel. */
+    /* A message without a sender has no user row, and a new channel has none yet. Consecutive messages of one user in
+     * one channel need only one lookup. */
     if (from_uid.len == 0 || !head->exists || was_just_handled(msg, head, from_uid))
         return OK;
 
@@ -288,25 +292,25 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
         return;
     set_just_handled(msg, head, from_uid);
 
-    /* Find what user_look_up has learned about the row. A row that is in the filter needs no change, unless a job
-     * runs. */
+    /* job_index is the log index at which the user's latest running job began, or 0 if there is no such job. */
     uint64_t job_index = last_job_index(msg, slot, from_uid);
     struct hash128 hash = pair_hash(msg, slot->id, head->channel, from_uid);
     struct known_user *known = find_known(msg, hash);
     if (known == NULL) {
+        /* The usual case: the filter says that the row exists and is not idle, and no job will remove it. */
         if (job_index == 0 && filter_has(msg, hash))
             return;
-        known = add_known(msg, hash); /* user_look_up adds no known_user for a new channel */
+        /* Otherwise the channel is new, so user_look_up had no row to read. */
+        known = add_known(msg, hash);
     }
 
-    /* The row must be written if it is new or idle. It must also be written if it is older than a running job of the
-     * user, because the end of that job would remove it despite this message. Without a job, job_index is 0, so every
-     * existing row is recent enough. */
+    /* Write the row in three cases: it does not exist, it is idle, or it is older than the user's running job. The job
+     * removes such older rows when it ends, but the new message still needs its row. */
     bool is_written_since_job = known->exists && known->row.log_index >= job_index;
     if (is_written_since_job && !known->row.is_idle)
         return;
 
-    assert_in_tests(user_row_changed_index(&known->row) <= index); /* a delta keeps the row that has changed last */
+    assert_in_tests(user_row_changed_index(&known->row) <= index);
     if (known->exists)
         slot_digest_sub(slot, row_user_channel_hash(slot->id, head->channel, from_uid, &known->row));
     else
@@ -317,13 +321,13 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
     assert_in_tests(!absent_has(msg, hash));
     known->exists = true;
 
-    /* If the row is written only to clear its idle mark, it keeps its log_index. Ended jobs refer to user rows by an id
-     * that depends on it (user_row_id). */
+    /* A row that was merely idle keeps its log_index, because the row's id (user_row_id) is derived from it, and ended
+     * jobs may have stored that id. */
     if (!is_written_since_job)
         known->row.log_index = index;
     if (known->row.is_idle) {
         known->row.is_idle = false;
-        known->row.idle_index = index;
+        known->row.idle_index = index; /* when is_idle last changed */
     }
 
     slot_digest_add(slot, row_user_channel_hash(slot->id, head->channel, from_uid, &known->row));

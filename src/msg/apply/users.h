@@ -8,18 +8,20 @@
 
 /* Creates the cache of the (channel, user) pairs that have a user row. Each pair takes 8 of the `bytes`. */
 struct user_filter *user_filter_new(const struct store *store, uint64_t bytes);
-/* Call it before each append. Once the store has all rows of msg->known_users, this empties that cache. Only their
- * hashes stay, in msg->user_filter. */
+/* Call it before each append. It keeps the cache msg->known_users small: once its rows are in the store, they are
+ * dropped from it, and msg->user_filter only remembers that they exist. */
 void users_begin_entry(struct msg *msg);
 void users_clear_caches(struct msg *msg); /* call it after user rows were removed or installed */
 /* Removes one pair from the caches, and keeps the others. Call it when an entry that is not an append changes the
  * pair's row. That entry must have written the open batch before its first change. */
 void users_uncache_pair(struct msg *msg, uint32_t slot, struct channel channel, struct bytes from_uid);
-/* Reads the user row that user_update_row will need. May write the open batch. */
+/* Prepares for user_update_row: makes sure that the caches know whether the sender has a user row in the channel of
+ * `head`, and reads the row if they do not. May write the open batch. */
 MUST_USE enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid,
                                struct why *why);
-/* Writes the user row, if necessary, after the entry at log index `index` has stored the user's message `seq`. It reads
- * no row, so call user_look_up first. */
+/* Records in the index of users that from_uid has written in the channel of `head`. The entry at log index `index` has
+ * just stored the user's message `seq`. Usually the user row exists already, and nothing is written.
+ * Call user_look_up first: this function uses only the caches, and does not read the store. */
 void user_update_row(struct msg *msg, struct slot *slot, const struct head *head, struct bytes from_uid, uint64_t seq,
                      uint64_t index);
 bool user_is_blocked(const struct slot *slot, struct bytes from_uid);

@@ -32,12 +32,11 @@ struct withholding {
     uint32_t stand_ins_count;
 };
 
-/* Returns a number, as text, that takes the place of the payload. Equal payloads of a command get the same number: the
+/* Returns the stand-in for a payload: a number, as text. Equal payloads of a command get the same number, so the
  * payloads "a", "b", "a" become "0", "1", "0".
  *
- * One stand-in for all would not do. An append refuses two messages that have the same client_msg_no (the sender's own
- * id) and different payloads. If their stand-ins were equal, a blocked sender would not get that error, and could tell
- * from this that it is blocked. */
+ * An append compares the payloads of messages that have the same client_msg_no (the sender's own id), and reports an
+ * error if they differ. With these numbers, the comparison has the same result as with the real payloads. */
 static struct bytes stand_in_for(struct withholding *state, struct bytes payload)
 {
     if (state->stand_ins == NULL)
@@ -67,8 +66,9 @@ static void make_part_writable(struct arena *arena, struct command_part *part, s
     part->originals = *ret_originals;
 }
 
-/* Withholds the payloads of those messages of one part whose sender is blocked, or that an import will skip. A row that
- * cannot be read is no reason to withhold: its error is reported when the command is applied. */
+/* Withholds the payloads in one part of an append that will not be stored anyway: those of blocked senders, and those
+ * that an import will skip, for example because the channel has deleted the message before.
+ * After a read error, a message counts as not skipped. The error is reported when the command is applied. */
 static void withhold_part(struct withholding *state, struct command_part *part)
 {
     struct message_body *messages = NULL;
@@ -94,14 +94,16 @@ static void withhold_part(struct withholding *state, struct command_part *part)
         if (!is_skipped && !blocks_has(state->blocks, state->slot.id, part->messages[m].from_uid))
             continue;
 
+        /* Withhold this message. The part's arrays are read-only, so copy them the first time. */
         if (messages == NULL)
             make_part_writable(state->arena, part, &messages, &originals);
         originals[m].is_withheld = true;
         messages[m].payload = stand_in_for(state, messages[m].payload);
         messages[m].topic = BYTES_NONE;
 
-        /* A skipped message may be a deleted one, so its sender and its client_msg_no go too. Those of an edited
-         * message are still stored, and are needed to compare the two messages. */
+        /* A skipped message may be a copy of an erased one, so keep its sender and its client_msg_no (the sender's own
+         * id) out of the log too. The exception is a message that the channel still has in an edited version: applying
+         * the command compares these two fields to recognize it as a duplicate. */
         if (is_skipped && !found.result.edited)
             messages[m].from_uid = messages[m].client_msg_no = BYTES_NONE;
     }

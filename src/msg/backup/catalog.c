@@ -112,7 +112,7 @@ static bool list_channel(struct msg_catalog *catalog, const struct store_row *ro
 
 /* Adds a deleted range to its channel, and takes its messages out of the count and the hash of the existing ones.
  * Returns false if the channel is unknown, or if the range overlaps the previous one or exceeds the channel's seqs. */
-static bool list_deleted(struct msg_catalog *catalog, const struct store_row *row)
+static bool record_deleted_range(struct msg_catalog *catalog, const struct store_row *row)
 {
     const struct row_deleted *range = &row->deleted;
 
@@ -141,7 +141,7 @@ static bool list_deleted(struct msg_catalog *catalog, const struct store_row *ro
 /* Adds a row of the index of edited messages to its channel, and corrects the hash of the existing messages by the
  * difference that the edits made. row->number is the seq. Returns false if that message does not exist, or if the
  * seqs do not ascend. */
-static bool list_edit(struct msg_catalog *catalog, const struct store_row *row)
+static bool record_edit(struct msg_catalog *catalog, const struct store_row *row)
 {
     struct listed_channel *channel = catalog_find(catalog, row->channel);
     if (channel == NULL || !listed_has_message(channel, row->number))
@@ -157,13 +157,17 @@ static bool list_edit(struct msg_catalog *catalog, const struct store_row *row)
     return true;
 }
 
-/* Counts a message as supplied by the source, and sets row->listed and row->hash. Returns false unless the catalog
- * says that the message exists in this version. */
-static bool list_message(struct msg_catalog *catalog, struct backup_row *row)
+/* Checks a message against the catalog, and adds it to the count and hash of the messages that the source has supplied
+ * for its channel. Sets row->listed to that channel, and row->hash to the message's hash. Returns false if the message
+ * contradicts the catalog. */
+static bool record_message(struct msg_catalog *catalog, struct backup_row *row)
 {
     assert(catalog->is_complete); /* check_channels has found all deletes and edits */
     const struct store_row *decoded = &row->decoded;
     row->listed = catalog_find(catalog, decoded->channel);
+
+    /* The message must exist (decoded->number is its seq), be in its latest version, and not be newer than the
+     * source. */
     if (row->listed == NULL || !listed_has_message(row->listed, decoded->number))
         return false;
     if (listed_last_edit(row->listed, decoded->number) != decoded->message.edit.log_index)
@@ -177,16 +181,16 @@ static bool list_message(struct msg_catalog *catalog, struct backup_row *row)
 }
 
 /* Adds a row of any kind to the catalog. Returns false if it contradicts earlier rows or the scope of the source. */
-static bool list_row(struct msg_catalog *catalog, struct backup_row *row)
+static bool record_row(struct msg_catalog *catalog, struct backup_row *row)
 {
     if (row->is_edit)
-        return list_edit(catalog, &row->decoded);
+        return record_edit(catalog, &row->decoded);
     if (row->decoded.family == STORE_MESSAGES)
-        return list_message(catalog, row);
+        return record_message(catalog, row);
     if (row->decoded.family == STORE_CHANNELS)
         return list_channel(catalog, &row->decoded);
     if (row->decoded.family == STORE_DELETED)
-        return list_deleted(catalog, &row->decoded);
+        return record_deleted_range(catalog, &row->decoded);
     if (row->decoded.family == STORE_DELETE_LOG)
         return row->decoded.number <= catalog->scope.index; /* the number of a delete record is its log index */
     return true;
@@ -234,7 +238,8 @@ enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visit
         if (!advance_in_order(catalog, &row.raw))
             return why_set(why, ERR_CORRUPT, "a row of slot %u is out of order", slot);
 
-        /* The first message ends the catalog, which must then be complete. */
+        /* Messages come last. So at the first message, all channels, deleted ranges and edits are known, and can be
+         * checked against each other. Edit rows share the family of the messages, but belong to the catalog. */
         bool is_message = row.decoded.family == STORE_MESSAGES && !row.is_edit;
         if (is_message && !catalog->is_complete) {
             err = check_channels(catalog, why);
@@ -243,7 +248,7 @@ enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visit
             catalog->is_complete = true;
         }
 
-        if (!list_row(catalog, &row))
+        if (!record_row(catalog, &row))
             return why_set(why, ERR_CORRUPT, "a row of slot %u contradicts the rows before it", slot);
         backup_row_count(&row.raw, &catalog->counts);
 
@@ -266,12 +271,13 @@ enum err msg_catalog_end(const struct msg_catalog *catalog, struct backup_counts
     if (counted->messages != counts.messages || counted->channels != counts.channels || counted->hash != counts.hash)
         return why_set(why, ERR_CORRUPT, "the rows of slot %u are not those that the node has sent", slot);
 
-    /* A source without messages has not had its catalog checked yet. */
+    /* catalog_visit checks the channels when it meets the first message. If there was none, check them now. */
     enum err err = catalog->is_complete ? OK : check_channels(catalog, why);
     if (err != OK)
         return err;
 
-    /* Only a full source has all the messages that exist. */
+    /* A differential backup has only the messages after the log index `since`. In a full source, the messages that it
+     * has supplied (`included`) must be exactly those that its catalog lists (`existing`). */
     if (catalog->scope.since != 0)
         return OK;
     for (const struct listed_channel *channel = catalog->channels; channel != NULL; channel = channel->next)

@@ -78,9 +78,8 @@ static void remove_message(struct msg_merge *merge, struct channel name, uint64_
     merge->result.messages--;
 }
 
-/* Adds a message to the running totals of a channel that is being rebuilt, and writes it again with them. The new
- * totals count the message in its current version. So edit.excess, the difference from the version that they count,
- * becomes zero. */
+/* Adds a message to the running totals of a channel that is being rebuilt. Each message row stores the totals up to its
+ * own seq, so the row is written again. */
 static void rewrite_message(struct msg_merge *merge, struct listed_channel *channel, uint64_t seq,
                             struct row_message row)
 {
@@ -89,10 +88,13 @@ static void rewrite_message(struct msg_merge *merge, struct listed_channel *chan
     totals->bytes += row.body.payload.len;
     totals->digest = hash128_add(totals->digest, row_message_hash(slot, channel->name, seq, &row));
     row.totals = *totals;
+
+    /* edit.excess corrects totals that count an edited message in its original version. The new totals count the
+     * current version, and need no correction. */
     row.edit.excess = (struct totals){0};
 
     store_put_message(merge->batch, slot, channel->name, seq, &row);
-    if (row.edit.log_index != 0)
+    if (row.edit.log_index != 0) /* an edited message also has a row in the index of edits */
         store_put_edit(merge->batch, slot, channel->name, seq, &row.edit);
     channel->row.edited_count += row.edit.log_index != 0;
 }
@@ -109,8 +111,7 @@ static enum err rebuild_channel(struct msg_merge *merge, const struct store_snap
     row->totals_at_last = (struct totals){0};
     row->deleted_count = row->deleted_bytes = row->edited_count = row->first_deleted_end = 0;
     row->longest_deleted = (struct range){0};
-    /* Removing a channel can take several commands, which keep their progress here. Reset it, as a delete does. */
-    row->forgotten = (struct forget_progress){0};
+    row->forgotten = (struct forget_progress){0}; /* an unfinished removal of the channel must start over */
     channel->last_deleted = (struct row_deleted){0};
 
     enum err err = remove_deleted_ranges(merge, snapshot, channel->name, why);
@@ -140,9 +141,8 @@ static enum err rebuild_channel(struct msg_merge *merge, const struct store_snap
 
 /* ---- lost messages --------------------------------------------------------------------------------- */
 
-/* Lets the senders of lost messages send them again. A dedup row remembers a message, so that a retry is not stored. So
- * this removes the dedup rows of lost messages. That of an edited message stays: a retry carries the original text, and
- * would bring back what the edit has removed. */
+/* Removes the dedup rows of lost messages, so that their senders can send them again. A dedup row remembers a stored
+ * message, and would make the new attempt count as a duplicate. */
 static enum err remove_dedup_rows_of_lost(struct msg_merge *merge, const struct store_snapshot *snapshot,
                                           struct why *why)
 {
@@ -159,8 +159,9 @@ static enum err remove_dedup_rows_of_lost(struct msg_merge *merge, const struct 
         if (!is_lost)
             continue;
 
-        /* The edit may be known to the deciding source, or only to another source, which has then revoked the
-         * message. A message that was revoked for a delete does not get here, because it does not count as lost. */
+        /* Keep the dedup row if the message was edited, because sending it again would bring back the text that the
+         * edit has removed. The deciding source lists the edits that it knows. If only another source knows the edit,
+         * the lost message is in `revoked`. */
         bool is_edited = listed_last_edit(channel, row->seq) != 0 || ranges_has(&channel->merged->revoked, row->seq);
         if (is_edited)
             continue;
@@ -213,16 +214,16 @@ static struct bytes encode_skipped(const struct listed_channel *channel, struct 
 
 /* ---- the row of a channel -------------------------------------------------------------------------- */
 
-/* Writes the channel row. The old cluster may have used more seqs than the sources know, and no seq may be used twice.
- * So the channel skips a margin of seqs: with the last known seq 50 and a margin of 1000, its next message gets 1051. A
- * channel that has used no seq stays at 0, because every new channel begins after that margin (seq_base). */
+/* Writes the channel row, with its last seq raised by a margin. The old cluster may have used more seqs than the
+ * sources know, and no seq may be used twice. With the last known seq 50 and a margin of 1000, the seqs 51 to 1050 are
+ * skipped, and the next message gets 1051. */
 static enum err put_channel(struct msg_merge *merge, struct listed_channel *channel, struct why *why)
 {
     uint32_t slot = merge->options.slot;
     uint64_t known_seq = channel->row.last_seq;
 
-    /* The slot's seq base is the seq after which new channels begin. Each restore, including this one, has added its
-     * options.seq_margin to it. Existing channels skip the same number of seqs. */
+    /* The margin is seq_base: the sum of options.seq_margin over this restore and all earlier ones. A channel that has
+     * never had a message stays at 0, because its first message will get the seq after seq_base anyway. */
     uint64_t margin = merge->state.seq_base;
     uint64_t last_seq = known_seq == 0 ? 0 : known_seq + margin;
     if (last_seq > MSG_SEQ_MAX)
@@ -244,14 +245,15 @@ static enum err put_channel(struct msg_merge *merge, struct listed_channel *chan
     return merge_write_if_full(merge, why);
 }
 
-/* Checks the messages of a channel, reports the lost ones, and writes the channel. Afterwards,
- * channel->merged->missing has the seqs of the lost messages. */
+/* Completes one channel after all sources are read: reports its lost messages, and writes its row.
+ * channel->merged->missing begins as the seqs that no source has supplied, and ends as the seqs that count as lost. */
 static enum err finish_channel(struct msg_merge *merge, const struct store_snapshot *snapshot,
                                struct listed_channel *channel, struct why *why)
 {
     struct merged_channel *merged = channel->merged;
-    assert(merged->found.count == 0); /* msg_merge_end_source has taken them out of `missing` */
+    assert(merged->found.count == 0); /* no source is still being read */
 
+    /* If every message was supplied, their count and hash must be what the deciding source expects. */
     bool has_all = merged->missing.count == 0;
     if (has_all && !message_sum_is_equal(merged->written, channel->existing))
         return why_set(why, ERR_CORRUPT,
@@ -259,17 +261,18 @@ static enum err finish_channel(struct msg_merge *merge, const struct store_snaps
                        "directory that has run apart from its cluster",
                        channel->name.type, (int)channel->name.id.len, (const char *)channel->name.id.data);
 
-    /* A message that another source knows as deleted is not lost. One that it knows as edited is lost, because only
-     * its replaced text is here. */
+    /* Another source may know of deletes and edits that the deciding source lacks. `revoked` has the seqs of both, and
+     * `replaced` those of the edits. A deleted message is not lost, because it should be gone. An edited message is
+     * lost: its old text must not be restored, and the merge has not taken its new text. */
     ranges_subtract(&merged->missing, &merged->revoked);
     ranges_add_all(&merged->missing, merged->replaced.items, merged->replaced.count);
     if (merged->missing.count > 0)
         merge->options.on_lost(channel->name, ranges_size(&merged->missing), merge->options.arg);
 
-    /* Rebuild the channel, unless it has exactly the messages that the deciding source lists. has_returned: an undo
-     * has brought deleted messages back. */
+    /* The deleted ranges and totals of the deciding source are right only for exactly its messages. Rebuild them if a
+     * message is missing or revoked, or if the restore has undone a delete (has_returned). */
     bool is_unchanged = has_all && merged->revoked.count == 0 && !merged->has_returned;
-    if (is_unchanged) { /* its row and its deleted ranges must describe the messages that were written */
+    if (is_unchanged) {
         assert_in_tests(merged->written.count + channel->row.deleted_count == channel->row.last_seq);
         return put_channel(merge, channel, why);
     }

@@ -159,20 +159,21 @@ static enum err take_message(struct msg_merge *merge, const struct backup_row *r
     return err;
 }
 
-/* Adds to merged->revoked the messages of a channel that the current source knows as deleted or edited, although the
- * decider has them. channels.c removes them later.
+/* Makes sure that a delete or edit takes effect even if only the current source knows it, and the decider does not.
+ * Adds the seqs of such messages to merged->revoked, and channels.c later removes them from the new slot.
  *
- * Normally there are none, because the decider is the newest source. But it can also only seem to be:
- * - An old copy of a data directory that has run alone has a higher Raft term, and so sorts first.
- * - A backup whose download was interrupted has the slot a second time, in a newer state. */
+ * This is rare, because the decider should be the newest source. But the order can be wrong:
+ * - An old copy of a data directory was started on its own. That has raised its Raft term, so it looks newest.
+ * - A backup was interrupted and resumed. It then has the slot twice, and the second copy is the newer one. */
 static void revoke_messages(struct msg_merge *merge, struct listed_channel *channel)
 {
     assert(merge->source != merge->decider);
     struct merged_channel *merged = merged_of(merge, channel);
     const struct listed_channel *in_source = catalog_find(merge->source, channel->name);
 
-    /* The messages that the source knows as deleted. A channel's number contains the log index that created it. If
-     * the source has reached that index and lacks the channel, then the channel was forgotten with all its messages. */
+    /* Collect the seqs that the source knows as deleted. If the source lacks the channel, although it was made after
+     * the channel was created, then the channel was forgotten, and all its seqs are gone. message_id_log_index extracts
+     * the log index of the creation from the channel's number. */
     struct ranges gone = {0};
     if (in_source != NULL)
         ranges_add_all(&gone, in_source->deleted.items, in_source->deleted.count);
@@ -252,9 +253,9 @@ static enum err take_decider_row(struct msg_merge *merge, const struct backup_ro
 
 /* ---- the rows that a differential backup leaves out (read.c) ------------------------------------------ */
 
-/* Copies a dedup row of an older source, if the newer sources, which are differential backups, have left it out. They
- * have already supplied the rows after the log index merge->complete_after, and the rows of all deleted or edited
- * messages. So only an older row of an unchanged message is needed. */
+/* Decides whether to copy a dedup row from an older source. A differential backup leaves out the old dedup rows of
+ * messages that were neither deleted nor edited, so exactly these are needed. "Old" means up to the log index
+ * merge->complete_after: the newer sources cover what came later. */
 static enum err take_dedup_row(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct store_row *decoded = &row->decoded;
@@ -265,8 +266,8 @@ static enum err take_dedup_row(struct msg_merge *merge, const struct backup_row 
     if (decoded->dedup.log_index > merge->complete_after || !is_unchanged)
         return OK;
 
-    /* Several sources can have the row, and the digest must count it only once. The lookup is needed only if an
-     * earlier source has supplied such rows. */
+    /* The digest must count the row only once. So if a source that was read before has supplied old dedup rows too,
+     * check whether this one is in the new store already. */
     enum err err = ERR_NOT_FOUND;
     if (merge->may_repeat_dedup_rows)
         err = store_get_dedup(merge->options.store, /* snapshot */ NULL, decoded->slot, decoded->number,
@@ -288,7 +289,8 @@ static bool is_same_channel(struct msg_merge *merge, struct channel name)
     return in_decider != NULL && in_source != NULL && in_decider->row.number == in_source->row.number;
 }
 
-/* Copies a delete record of an older source, if the decider has left it out and the floor has not passed it. */
+/* Decides whether to copy a delete record (the row that documents one delete) from an older source. A differential
+ * backup leaves out old records, so the new slot must get them from here, unless they have expired. */
 static enum err take_record(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct store_row *decoded = &row->decoded;
@@ -304,24 +306,23 @@ static enum err take_record(struct msg_merge *merge, const struct backup_row *ro
     if (err != ERR_NOT_FOUND)
         return merge_fault(merge, err, why);
 
-    /* The record must not bring back the name of a channel that was forgotten after this source. Such a record is for a
-     * newer source to supply, which has it without the name. */
+    /* If the record names a channel that was forgotten after this source was made, drop it: the name must not come
+     * back. A record without a name is always safe. */
     if (decoded->channel.id.len == 0 || is_same_channel(merge, decoded->channel))
         put_row(merge, row);
     return OK;
 }
 
-/* Copies a job of an older source, if the decider has left it out and it has not expired. */
+/* Decides whether to copy a job from an older source. A differential backup normally leaves out the ended jobs that
+ * have not changed, so the new slot must get them from here. */
 static enum err take_job(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct row_delete_job *job = &row->decoded.delete_job;
     const struct floor floor = merge->state.floor;
 
-    /* If a newer source must have the job, then it was either copied from there or no longer exists. That is so in two
-     * cases:
-     * - The decider has all jobs, because the floor has passed its `since`.
-     * - A differential backup would include this job: it is still open, or has changed after complete_after, the log
-     *   index back to which the newer sources reach. */
+    /* Skip the job if the newer sources would not have left it out: then it is already copied, or no longer exists.
+     * That is so if the decider has all jobs. It is also so if the job is unfinished, or has changed in the period that
+     * the newer sources cover (after the log index complete_after). */
     if (!backup_leaves_out_jobs(merge->decider->scope.since, floor) || backup_has_job(merge->complete_after, job))
         return OK;
     /* An ended job expires when the floor passes its last change, unless it still blocks a user. */
@@ -335,8 +336,8 @@ static enum err take_job(struct msg_merge *merge, const struct backup_row *row, 
     if (err != ERR_NOT_FOUND)
         return merge_fault(merge, err, why);
 
-    /* If the floor has passed this source, the block may have been lifted since, and the job may then have expired
-     * without a trace. Report that the slot may lack something, rather than block the user again. */
+    /* Do not restore a block from a source that is older than the floor. The user may have been unblocked since, and
+     * the job that would show this may have expired. Only report that the slot may be incomplete. */
     if (job->blocks && merge->source->scope.index < floor.requested)
         merge->result.lacks_old_records = true;
     else
@@ -392,17 +393,16 @@ bool msg_merge_has_catalog(const struct msg_merge *merge)
     return merge->source->is_complete;
 }
 
-/* Ends a source other than the decider: notes what it knows as deleted, and which old rows it has supplied, and frees
- * its catalog.
- * - is_whole: it has given all its rows, and they have passed the final check.
- * - has_catalog: it is whole, or has broken off only in its messages. */
+/* Ends a source other than the decider: takes over the deletes and edits that only this source knows, notes how far
+ * back the slot is now complete, and frees the source's catalog.
+ * - is_whole: all rows of the source have arrived, and have passed the final check.
+ * - has_catalog: the source is whole, or broke off after its catalog. */
 static void end_older_source(struct msg_merge *merge, bool is_whole, bool has_catalog)
 {
     const struct backup_scope *scope = &merge->source->scope;
 
-    /* revoke_messages takes a channel that the source lacks for a forgotten one, so it needs the source's entire
-     * catalog. is_complete says that the first message has arrived, which follows the catalog. A source without
-     * messages must be whole. */
+    /* revoke_messages treats a channel that is missing from the source as forgotten. So call it only if all channels of
+     * the source have arrived: the source is whole, or its messages have begun (is_complete). */
     for (struct listed_channel *channel = merge->decider->channels; channel != NULL; channel = channel->next)
         if (channel->existing.count > 0 && (is_whole || merge->source->is_complete))
             revoke_messages(merge, channel);
@@ -439,7 +439,7 @@ enum err msg_merge_end_source(struct msg_merge *merge, const struct backup_count
         end_older_source(merge, is_whole, is_whole || broke_off_in_messages);
     merge->source = NULL;
 
-    /* The rows are written even if the source has failed its check. An error in writing them takes precedence. */
+    /* Keep the rows that were taken, even if the check above has failed. A write error is reported first. */
     enum err end_err = merge_write(merge, why);
     if (end_err == OK && merge->undo != NULL)
         end_err = undo_end_source(merge, scope, is_whole, why);
@@ -497,8 +497,8 @@ enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct 
 
     merge->state.seq_base += merge->options.seq_margin;
 
-    /* A differential backup has left out the rows up to the log index complete_after. That is 0 by now if older sources
-     * have supplied them all. */
+    /* Report if the sources do not reach back to log index 0, as when a differential backup is restored without its
+     * full backup. Old delete records and jobs may then be missing. */
     merge->result.lacks_old_records |= merge->complete_after > 0;
 
     enum err err = merge->undo == NULL ? OK : undo_end(merge, why);

@@ -61,7 +61,8 @@ struct generation *merge_find_generation(struct msg_merge *merge, uint64_t id);
 struct merged_channel *merged_of(struct msg_merge *merge, struct listed_channel *channel);
 
 /* ---- channels.c ------------------------------------------------------------------------------------ */
-/* Checks and writes all channels. Errors: as msg_merge_end */
+/* Call it after the last source. Writes the row of each channel, reports the messages that no source has supplied, and
+ * lets their senders send them again. Errors: as msg_merge_end */
 MUST_USE enum err channels_finish(struct msg_merge *merge, struct why *why);
 
 /* ---- undo.c ---------------------------------------------------------------------------------------- */

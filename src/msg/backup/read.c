@@ -60,13 +60,13 @@ struct msg_backup {
 
     /* An iterator at the first message of the next channel (step_over_messages). Owned. It is open only during a call,
      * and may be NULL. */
-    struct store_raw *ahead;
+    struct store_raw *message_iter;
     struct buf last_key, last_value; /* owned; the last message that it has passed */
 
     /* For a differential backup: */
     struct arena arena;  /* owned; the changed channels */
     struct map *by_name; /* owned; name_key_of -> struct changed_channel */
-    struct changed_channel *changed, **last_changed;
+    struct changed_channel *changed, **changed_tail;
     struct changed_channel *sending; /* the channel whose messages come next */
     size_t sending_range;            /* the item of its to_send; the cursor has the last seq sent */
     /* The numbers of the channels whose delete records may have lost their name after `since`. Owned; the values
@@ -124,15 +124,14 @@ static bool note_job(void *jobs, const struct job_entry *entry)
     return true;
 }
 
-/* Fills backup->jobs with the jobs that a differential backup includes (backup_has_job). It finds them through their
- * indexes, so that the other jobs are not even read. */
+/* Fills backup->jobs with the log indexes of the jobs that a differential backup includes: those that have changed
+ * after `since`, and the unfinished ones (running, held, or not yet begun in all slots). */
 static enum err find_jobs(struct msg_backup *backup, struct why *why)
 {
     struct msg_source *source = backup->source;
 
-    /* A restore takes the ended jobs that are left out here from an older backup. That is wrong if a job has changed
-     * after `since` and has then expired: the restore would bring back its old state, such as a block that was lifted.
-     * So if the floor (the log index up to which jobs expire) has passed `since`, include all jobs. */
+    /* A restore takes all other jobs from an older backup. But once old jobs have expired beyond `since`, it could not
+     * tell a job that was left out from one that has changed and then expired. In that case, include all jobs. */
     uint64_t since = backup_leaves_out_jobs(backup->since, source->state.floor) ? backup->since : 0;
     const struct job_range lists[] = {jobs_changed_after(since), jobs_all_of(JOB_INDEX_RUNNING),
                                       jobs_all_of(JOB_INDEX_HELD), jobs_all_of(JOB_INDEX_PARTIAL)};
@@ -148,7 +147,9 @@ static void note_maybe_forgotten(struct msg_backup *backup, uint64_t channel_num
     map_put_u64(backup->maybe_forgotten, channel_number, backup); /* the map is a set: any value but NULL will do */
 }
 
-/* Adds the channels that were forgotten after `since` to backup->maybe_forgotten. */
+/* For a differential backup: adds the numbers of the channels that were forgotten after `since` to
+ * backup->maybe_forgotten. Their old delete records have been rewritten without the name, so the backup must include
+ * them again (includes_record). */
 static enum err find_forgotten(struct msg_backup *backup, struct why *why)
 {
     struct msg_source *source = backup->source;
@@ -259,7 +260,7 @@ enum err msg_backup_open(struct msg *msg, uint32_t slot, uint64_t since, struct 
 
     arena_init(&backup->arena);
     backup->by_name = map_new();
-    backup->last_changed = &backup->changed;
+    backup->changed_tail = &backup->changed;
     backup->maybe_forgotten = map_new();
 
     /* A differential backup must know in advance which jobs and which old delete records it includes. */
@@ -309,14 +310,17 @@ static struct changed_channel *find_changed(const struct msg_backup *backup, str
     return map_find(backup->by_name, name_key_of(name, &space));
 }
 
-/* For a differential backup: adds a channel to backup->changed, for the later sections, unless it has no deleted,
- * edited or new message. last_index: no message of the channel was stored after this log index. */
+/* For a differential backup: appends a channel to the list backup->changed if it has messages newer than `since`, or
+ * has any deleted or edited messages. Later sections send the messages and dedup rows that this list calls for.
+ * last_index is the log index of the channel's last message or of its row, whichever is later. */
 static enum err note_changed_channel(struct msg_backup *backup, struct channel_rows rows, uint64_t last_index,
                                      struct why *why)
 {
     struct name_key space;
     uint64_t first_new_seq = 0, last_old_seq;
     enum err err = OK;
+
+    /* Find the first message that was stored after `since`. first_new_seq stays 0 if there is none. */
     if (last_index > backup->since)
         err = source_find_suffix(backup->source, rows, backup->since, rows.row->last_seq, &first_new_seq, &last_old_seq,
                                  why);
@@ -327,74 +331,76 @@ static enum err note_changed_channel(struct msg_backup *backup, struct channel_r
     if (!has_new_messages && rows.row->deleted_count == 0 && rows.row->edited_count == 0)
         return OK;
 
-    /* Forgetting can take several commands, and only the last removes the channel. So any channel with deletes may have
-     * records that have lost its name already. */
+    /* A channel with deletes may be half forgotten: it still exists, but some of its old delete records have been
+     * rewritten without its name. The backup must include these records (includes_record). */
     if (rows.row->deleted_count > 0)
         note_maybe_forgotten(backup, rows.row->number);
 
     struct changed_channel *channel = arena_alloc(&backup->arena, sizeof(*channel));
     *channel = (struct changed_channel){.name = {rows.channel.type, arena_copy(&backup->arena, rows.channel.id)},
                                         .appended = {first_new_seq, rows.row->last_seq}};
-    *backup->last_changed = channel;
-    backup->last_changed = &channel->next;
+    *backup->changed_tail = channel;
+    backup->changed_tail = &channel->next;
     map_put(backup->by_name, name_key_of(rows.channel, &space), channel);
     return OK;
 }
 
 /* Closes the iterator of step_over_messages, if it is open, and returns its error. */
-static enum err close_ahead(struct msg_backup *backup)
+static enum err close_message_iter(struct msg_backup *backup)
 {
-    enum err err = store_raw_done(backup->ahead);
-    backup->ahead = NULL;
+    enum err err = store_raw_done(backup->message_iter);
+    backup->message_iter = NULL;
     return err;
 }
 
-/* Looks for the last message of the channel in `rows` by stepping over its messages. The iterator backup->ahead serves
- * one channel after the other: each call leaves it at the first message of a later channel, or closes it.
+/* Walks through the messages of the channel in `rows`, and copies the last one to backup->last_key and last_value.
+ * last_key is empty if it meets none. Returns false after an error, or if it gives up after STEPS_PER_SEARCH messages.
  *
- * On success, backup->last_key and last_value have the last message that was passed; last_key is empty if there was
- * none. Returns false after an error, or if it gives up after STEPS_PER_SEARCH messages. The caller must then search
- * for the message. */
+ * When backup->message_iter reaches a message of a later channel, it stays open there for the next call. */
 static bool step_over_messages(struct msg_backup *backup, struct channel_rows rows)
 {
     bool has_row = true;
 
     /* Messages up to last_seq of the channel row need not be read, so a new iterator starts after them. */
-    if (backup->ahead == NULL) {
+    if (backup->message_iter == NULL) {
         store_message_key(rows.slot, rows.channel, rows.row->last_seq, &backup->last_key);
         const struct store_raw_range range = {STORE_MESSAGES, rows.slot, .after = buf_bytes(&backup->last_key)};
-        backup->ahead = store_raw_open(rows.store, rows.snapshot, &range);
-        has_row = store_raw_next(backup->ahead);
+        backup->message_iter = store_raw_open(rows.store, rows.snapshot, &range);
+        has_row = store_raw_next(backup->message_iter);
     }
 
     buf_clear(&backup->last_key);
     for (uint32_t steps = 0; has_row && steps < STEPS_PER_SEARCH; steps++) {
         struct channel channel;
         uint64_t seq;
-        if (!store_message_key_parse(store_raw_key(backup->ahead), &channel, &seq))
+        if (!store_message_key_parse(store_raw_key(backup->message_iter), &channel, &seq))
             break;
         if (!channel_is_equal(channel, rows.channel))
             return true;
 
         buf_clear(&backup->last_key);
         buf_clear(&backup->last_value);
-        buf_append_bytes(&backup->last_key, store_raw_key(backup->ahead));
-        buf_append_bytes(&backup->last_value, store_raw_value(backup->ahead));
-        has_row = store_raw_next(backup->ahead);
+        buf_append_bytes(&backup->last_key, store_raw_key(backup->message_iter));
+        buf_append_bytes(&backup->last_value, store_raw_value(backup->message_iter));
+        has_row = store_raw_next(backup->message_iter);
     }
 
     /* The loop has ended without reaching another channel. That is a success only if the slot has no more messages. */
-    return close_ahead(backup) == OK && !has_row;
+    return close_message_iter(backup) == OK && !has_row;
 }
 
-/* Finds the last message of a channel, if it was stored after the channel's row was written; otherwise returns
- * ERR_NOT_FOUND. Unlike rows_find_newest, it must be called for the channels in the order of their keys. Most
- * channels are short, and one iterator steps over them much faster than a search in each. */
+/* Finds the last message of a channel, if it is newer than the channel row. Otherwise returns ERR_NOT_FOUND. Call it
+ * for the channels in the order of their keys, because they share one iterator. */
 static enum err find_newest(struct msg_backup *backup, struct channel_rows rows, struct found_message *ret)
 {
     struct store_row last;
+
+    /* Most channels are short, and walking through their messages is faster than a search. If the walk gives up, search
+     * after all. */
     if (!step_over_messages(backup, rows))
         return rows_find_newest(rows, &backup->source->value, ret);
+
+    /* The walk has left the last message in last_key and last_value. The key is empty if it has met no message. */
     if (backup->last_key.len == 0)
         return ERR_NOT_FOUND;
 
@@ -430,7 +436,8 @@ static enum err add_channel(struct msg_backup *backup, const struct store_row *s
     if (backup->since != 0)
         return note_changed_channel(backup, rows, last_index, why);
 
-    /* count_rows will add the hash of the row as it is sent, but the slot's digest has that of the stored row. */
+    /* A full backup is checked against the slot's digest, which counts the row as it is stored. But count_rows will add
+     * the hash of the updated row. Make up for the difference here. */
     backup->digest = hash128_add(backup->digest, hash128_sub(row_hash(stored), row_hash(&row)));
     return OK;
 }
@@ -503,7 +510,8 @@ static enum err add_changed_messages(struct msg_backup *backup, struct why *why)
     assert(backup->since != 0);
     for (; backup->sending != NULL; backup->sending = backup->sending->next) {
         struct changed_channel *channel = backup->sending;
-        /* to_send is a set, so it does no harm if the next chunk adds these seqs again. */
+        /* to_send has the seqs of the edited messages. Add those of the new ones. If the channel spans several chunks,
+         * this is repeated, which does not change the set. */
         if (channel->appended.start != 0)
             ranges_add(&channel->to_send, channel->appended.start, channel->appended.end);
         for (; backup->sending_range < channel->to_send.count; backup->sending_range++) {
@@ -527,7 +535,8 @@ static enum err add_row(struct msg_backup *backup, struct chunk_row raw, struct 
     struct backup_row row;
     bool is_included = true;
 
-    /* Most rows are copied without decoding. But a differential backup must look at all except the user rows. */
+    /* Decode the row only if needed. A channel row must be brought up to its last message (add_channel). A differential
+     * backup also picks among the delete records and dedup rows, and notes the deletes and edits for later sections. */
     bool is_examined = backup->since != 0 && section != SECTION_USERS;
     if (section == SECTION_CHANNELS || is_examined) {
         row.raw = raw;
@@ -569,8 +578,9 @@ static enum err add_family(struct msg_backup *backup, enum store_family family, 
         writer->is_full = rows_read == SCANNED_MAX; /* ends this chunk early, to limit the time of a call */
     }
 
-    /* No iterator may stay open between two chunks. If add_channel has left this one open, it has had no error. */
-    (void)close_ahead(backup);
+    /* add_channel may have opened an iterator over messages, which must not stay open until the next chunk. The result
+     * can be ignored: after an error, the iterator would be closed already. */
+    (void)close_message_iter(backup);
     enum err iter_err = store_raw_done(raw);
     if (err == OK && iter_err != OK)
         return source_fault(source, iter_err, "rows", why);
@@ -628,13 +638,16 @@ enum err msg_backup_next(struct msg_backup *backup, struct bytes *ret_rows, bool
 
         /* The section is complete. Move the cursor to the start of the next one. */
         backup->section++;
-        backup->sending = backup->changed; /* for SECTION_MESSAGES, which starts at the first changed channel */
+        backup->sending = backup->changed; /* the first channel whose messages a differential backup sends */
         writer->at.number = 0;
         writer->at.key_len = 0;
+
+        /* The rows of SECTION_USERS include all jobs. A differential backup skips them, because it has sent the jobs
+         * that it needs in SECTION_JOBS. */
         if (backup->section == SECTION_USERS && backup->since != 0)
-            skip_to_user_rows(backup); /* SECTION_JOBS has already sent the jobs */
+            skip_to_user_rows(backup);
     }
-    assert(backup->ahead == NULL); /* no iterator stays open between two calls */
+    assert(backup->message_iter == NULL); /* no iterator stays open between two calls */
 
     enum err err = count_rows(backup, why);
     if (err != OK)

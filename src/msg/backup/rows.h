@@ -95,7 +95,8 @@ struct msg_catalog {
 };
 
 typedef enum err row_visitor(void *arg, const struct backup_row *row, struct why *why);
-/* As msg_catalog_add, but also calls visit for each valid row, until it returns an error. */
+/* Takes the next chunk of encoded rows of a source. Checks each row against the rows before it, records it in the
+ * catalog, and passes it to `visit`, which may be NULL. Stops at the first invalid row, or error of `visit`. */
 MUST_USE enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visitor *visit, void *arg,
                                 struct why *why);
 struct listed_channel *catalog_find(struct msg_catalog *catalog, struct channel name); /* NULL: there is none */
