@@ -25,14 +25,14 @@ struct node_boot {
 };
 
 /* Creates a node on an open store: reads the state of its groups and checks their logs. Copies world and options,
- * and borrows store and msg until node_free. Sends nothing, and writes only the first configurations (synced).
+ * and borrows store and msg until node_free. Sends nothing. A new cluster's initial state is synced to disk.
  * Errors: ERR_BAD_CONFIG, ERR_CORRUPT, ERR_DISK_FAILED, ERR_LOG_TOO_SHORT, ERR_WRONG_FORMAT */
 MUST_USE enum err node_new(const struct node_options *options, const struct node_world *world, struct store *store,
                            struct msg *msg, const struct node_boot *boot, struct node **ret_node, struct why *why);
 /* Restores the alarms that world.save_alarms saved. Call it before the first turn.
  * Errors: ERR_BAD_FORMAT   the alarms before the malformed line are restored */
 MUST_USE enum err node_recall_alarms(struct node *node, struct bytes text, struct why *why);
-/* Ends open calls with an error, and frees the node. No job may be running. */
+/* Ends open calls with an error, and frees the node. No disk job or background job may be running. */
 void node_free(struct node *node);
 
 /* ---- a turn ---------------------------------------------------------------------------------- */

@@ -115,14 +115,16 @@ static void copy_options(struct node *node, const struct node_options *options)
     for (uint32_t i = 0; i < options->members_count; i++)
         members[i] = options->members[i];
 
-    node->is_unlisted = options->members_count == 0;
-    if (node->is_unlisted) { /* a cluster of one: the node itself */
+    node->has_no_member_list = options->members_count == 0;
+    if (node->has_no_member_list) { /* a cluster of one: the node itself */
         (void)snprintf(members[0].name, NAME_SIZE, "%s", options->name);
         (void)snprintf(members[0].address, NODE_ADDRESS_MAX_BYTES, "%s", options->listen);
         (void)snprintf(members[0].http_address, NODE_ADDRESS_MAX_BYTES, "%s", options->http_address);
         node->options.members_count = 1;
     }
 
+    /* Give each member an id, and find this node among them. options->name belongs to the caller, so point to the
+     * name in the node's own list instead. */
     sort_and_number_members(members, node->options.members_count);
     for (uint32_t i = 0; i < node->options.members_count; i++) {
         if (strcmp(members[i].name, options->name) == 0) {
@@ -134,18 +136,22 @@ static void copy_options(struct node *node, const struct node_options *options)
 
 /* ---- creating and freeing -------------------------------------------------------------------- */
 
-/* Creates node->driver, the state of the files directly in src/node. It keeps a copy of `boot`, because a group can
- * be started again later. */
+/* Creates node->driver, which has the event loop's timers, its statistics, and the settings for starting Raft groups
+ * (`boot`). */
 static void driver_new(struct node *node, const struct node_boot *boot)
 {
     struct driver *driver = alloc_zero(sizeof(*driver));
     node->driver = driver;
+
+    /* `boot` is only borrowed, but the groups can be started again later, as when the node joins a cluster. So copy
+     * it, and also the limits that it points to. */
     driver->boot = *boot;
     if (boot->limits != NULL) {
         driver->limits = *boot->limits;
         driver->boot.limits = &driver->limits;
     }
 
+    /* The timers of the next tick and of the once-a-second work start now. */
     driver->ticked_ms = driver->second_ms = node->now_ms;
     tune_new(node);
     stats_new(node);
@@ -164,6 +170,8 @@ static void groups_new(struct node *node)
     node->groups = alloc_array(node->groups_count, sizeof(struct group));
     for (slot_id i = 0; i < node->groups_count; i++)
         group_init(&node->groups[i], node, i);
+
+    /* The lists of groups for which the event loop has work begin empty. */
     list_init(&node->dirty);
     list_init(&node->touched);
     list_init(&node->commits_due);

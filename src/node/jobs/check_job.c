@@ -188,7 +188,7 @@ static void continue_checker(struct node *node, struct check_job *job, struct sl
     if (checker->is_call_pending)
         return;
 
-    /* The call has ended. If a retry is scheduled, its result has been processed already. */
+    /* A checker with a slot and no pending call either waits for a retry (retry_ms is set) or has a new result. */
     bool has_result = checker->has_slot && checker->retry_ms == 0;
     if (has_result)
         process_result(node, job, checker);
@@ -232,8 +232,8 @@ static void start_queued(struct node *node)
     if (!atomic_exchange(&checks->may_be_queued, false))
         return;
 
-    /* checks->is_periodic says that the node itself has queued the job. Clear it before jobs_begin, which fails if
-     * the job was cancelled. Otherwise a client's next job would be taken for a periodic one. */
+    /* queue_periodic sets checks->is_periodic to mark the queued job as its own. Clear the mark even if that job was
+     * cancelled and does not begin. Otherwise a client's next job would be taken for a periodic one. */
     bool is_periodic = checks->is_periodic;
     checks->is_periodic = false;
     if (!jobs_begin(node->job_table, NODE_JOB_CHECK, node_time_ms(node), id, &slot))
@@ -262,18 +262,21 @@ void check_job_turn(struct node *node)
         return;
 
     checks->has_work = false;
+
+    /* continue_job returns true as long as the job has slots left or waits for a call. */
     bool is_cancelled = jobs_is_cancelled(node->job_table, job->id);
     if (continue_job(node, job, is_cancelled))
         return;
 
-    /* jobs_end has no effect on a cancelled job, which has ended already. */
+    /* The job is over. If a client has cancelled it, jobs_end leaves its state at "cancelled". */
     jobs_end(node->job_table, job->id, NODE_JOB_DONE, NULL, node_time_ms(node));
     log_info("node", "consistency check ended", "job=%s slots=%u cancelled=%d", job->id, job->done_count, is_cancelled);
     free(job);
     checks->job = NULL;
 }
 
-/* Queues the periodic job when it is due. */
+/* Called once a second. Queues the periodic job if this node leads a slot that has not been checked for
+ * check_interval_ms. */
 static void queue_periodic(struct node *node)
 {
     struct check_jobs *checks = node->check_jobs;
@@ -287,12 +290,15 @@ static void queue_periodic(struct node *node)
     if (interval_ms == 0) /* periodic checks are turned off */
         return;
 
-    /* Wait for pause_ms before the first periodic job (due_ms is still 0), and between two of them. */
+    /* Slots become due at different times, but periodic jobs stay at least pause_ms apart: due_ms is the earliest
+     * time for the next one. The first job waits for pause_ms too. */
     uint64_t pause_ms = MIN(interval_ms, (uint64_t)NODE_CHECK_FIRST_MS);
     if (checks->due_ms == 0)
         checks->due_ms = node->now_ms + pause_ms;
     if (node->now_ms < checks->due_ms)
         return;
+
+    /* Queue nothing while a check is running, or while the node is shutting down. */
     if (checks->job != NULL || atomic_load_explicit(&node->draining, memory_order_relaxed))
         return;
 

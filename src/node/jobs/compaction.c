@@ -50,8 +50,8 @@ static void family_run(struct node_background_job *work)
     enum store_family family = (enum store_family)compaction->current;
     compaction->err = OK;
 
-    /* Measure all families before the first is compacted, because compacting one also changes the sizes of the
-     * others. */
+    /* Compacting one family also changes the sizes of the others. So the job takes all "before" sizes at its start.
+     * It first flushes the rows that are still in memory to files. */
     if (compaction->current == compaction->first) {
         compaction->err = store_flush(store, &compaction->why);
         for (int i = 0; i < STORE_FAMILIES; i++)
@@ -136,6 +136,8 @@ void compaction_turn(struct node *node)
     if (!jobs_begin(node->job_table, NODE_JOB_COMPACTION, node_time_ms(node), compaction->job, &target))
         return;
 
+    /* The job's target is the family to compact, or STORE_FAMILIES for all. The job compacts the families in [first,
+     * end). */
     int family = (int)target;
     bool is_all = family == STORE_FAMILIES;
     compaction->is_running = true;

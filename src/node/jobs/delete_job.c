@@ -21,6 +21,7 @@
  *   propose     to append a command to the Raft log as the leader. Every replica *applies* it once it is committed
  *   legal hold  protects channels from any delete. Such a channel is *held*
  *   forget      to remove an empty channel together with its name
+ *   purge       rewrites the database files to remove the bytes of deleted rows. A job that *erases* asks for one
  *   user row    says that a user has written in a channel. Its key has the user's name
  *   halted      said of a replica that applies nothing more, because a committed entry needs a damaged row
  *   undecided   said of a slot whose replicas differ, while no majority of them agrees */
@@ -288,8 +289,11 @@ static enum err list_jobs_run(const struct group *group, struct task *task)
     return msg_list_delete_jobs(group->node->msg, &query, &task->arena, &task->listed, &task->why);
 }
 
-/* Replaces the jobs in memory by those that list_jobs_run has read. Jobs that began after the task (after the log
- * index task->applied_at_start) stay as they are: delete_job_changed has added them. */
+/* Called on the loop when a task has read the slot's running jobs from the store. Replaces the jobs in memory by
+ * those in task->listed.
+ *
+ * A job may have begun while the task ran, at a log index above task->applied_at_start. delete_job_changed has
+ * already put such a job in memory, so it is neither freed nor added here. */
 static void list_jobs_done(struct group *group, struct task *task)
 {
     struct delete_jobs_work *work = group->node->delete_jobs;
@@ -297,23 +301,27 @@ static void list_jobs_done(struct group *group, struct task *task)
     free_jobs(work, &slot->searching, task->applied_at_start);
     free_jobs(work, &slot->clean, task->applied_at_start);
 
-    /* The jobs that remain are newer than all listed ones. So the listed jobs are inserted before them: the list is
-     * circular, and list_append inserts before the link that it is given. */
-    struct list *later = slot->searching.next;
+    /* The list is ordered oldest first, so the listed jobs go in front of those that have remained. list_append
+     * inserts just before the link that it is given. */
+    struct list *first_newer = slot->searching.next;
     for (uint32_t i = 0; i < task->listed.count; i++) {
         const struct msg_delete_job *row = &task->listed.items[i];
         if (row->log_index > task->applied_at_start)
             continue;
         struct running_job *job = job_new(work, row->job, &row->selection, &row->origin, row->log_index, row->began_ms);
-        list_append(later, &job->link);
+        list_append(first_newer, &job->link);
     }
 }
 
-/* Reads the job's row into task->stored, and copies its selection to task->query. With wants_totals, also counts what
- * the job has deleted so far. Errors: ERR_NOT_FOUND if the job is not running, and those of the store */
+/* Every search begins with this, because only the store has the job's whole selection. Reads the job into
+ * task->stored, and copies the selection to task->query. With wants_totals, also counts what the job has deleted so
+ * far.
+ *
+ * Errors: ERR_NOT_FOUND if the job is not running, and those of the store */
 static enum err read_job(const struct group *group, struct task *task, bool wants_totals)
 {
-    raft_index begin_index = task->query.below_index; /* the log index of the job's BEGIN is the key of its row */
+    /* A job is stored under the log index of its BEGIN. start_step has put that index in the query. */
+    raft_index begin_index = task->query.below_index;
     enum err err = msg_get_running_job(group->node->msg, task->slot, begin_index, wants_totals, &task->arena,
                                        &task->stored, &task->why);
     if (err != OK)
@@ -321,8 +329,8 @@ static enum err read_job(const struct group *group, struct task *task, bool want
 
     task->query.selection = task->stored.selection;
 
-    /* Each command of the job carries this origin, which says who has asked for the delete. The job's id serves as the
-     * id of the request. */
+    /* Complete the *origin*, which the step copies into each of its commands. It records who has asked for the
+     * delete, in which request (here: the job's id), and whether to erase. */
     task->stored.origin.request_id = task->stored.job;
     task->stored.origin.erases = task->stored.erases;
     return OK;
@@ -382,7 +390,8 @@ static enum err find_messages_run(const struct group *group, struct task *task)
 
     skip_held(task);
     err = skip_damaged(group, task);
-    /* This may be the job's last step, so read the totals for its END. */
+    /* The sweep ends here, and this step has found nothing. So the job may be finished, and its END will need the
+     * totals of what it has deleted. */
     if (err == OK && task->found.channels_count == 0 && !task->found.more)
         err = read_job(group, task, /* wants_totals */ true);
     return err;
@@ -394,10 +403,9 @@ static void propose_deletes(struct group *group, const struct task *task)
     const struct running_job *job = task->job;
     const struct msg_selected *found = &task->found;
 
-    /* A deleted message stays in the database files until a *purge* rewrites them. A job that *erases* wants that purge
-     * soon, and normally its END starts it. But the END is far off if the job must first forget channels, or wait for
-     * the repair of damaged rows. In those cases the sweep's last DELETE gets the flag COMMAND_ERASE, which starts a
-     * purge too. */
+    /* If the job erases, its END normally starts the purge. But the END is far off if the job must first forget
+     * channels, or wait for the repair of damaged rows. In those cases the sweep's last DELETE gets the flag
+     * COMMAND_ERASE, which starts a purge too. */
     bool purges_now = task->stored.erases && (job->wants_forget || job->sweep.has_damage);
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
@@ -414,7 +422,8 @@ static void propose_deletes(struct group *group, const struct task *task)
     }
 }
 
-/* Deletes the messages that find_messages_run has found, and ends the step. */
+/* The second half of a step, on the loop: proposes the deletes for the messages that find_messages_run has found,
+ * and advances the sweep. found->more is false in the last step of a sweep. */
 static void find_messages_done(struct group *group, struct task *task)
 {
     struct running_job *job = task->job;
@@ -429,8 +438,8 @@ static void find_messages_done(struct group *group, struct task *task)
     propose_deletes(group, task);
     job->sweep.has_found |= found->channels_count > 0;
 
-    /* The END reports how many held messages the last sweep has skipped. Copy the count, because end_step resets the
-     * sweep. */
+    /* Count the messages that this sweep has skipped because of a legal hold. The job's END reports the count of the
+     * final sweep. job->sweep is zeroed when a sweep ends, so job->held keeps a copy. */
     job->sweep.held.messages += task->held_messages;
     job->held.messages = job->sweep.held.messages;
 
@@ -438,7 +447,8 @@ static void find_messages_done(struct group *group, struct task *task)
     if (!found->more)
         job->damage_retry_ms = job->sweep.has_damage ? group->node->now_ms + NODE_SECOND_MS : 0;
 
-    /* After a sweep that has found nothing, all messages are deleted, and the totals for the END are final. */
+    /* end_step returns true if a whole sweep has found nothing left to delete. The task has then read from the store
+     * how much the job has deleted in total. Keep those numbers for the END command. */
     bool is_all_deleted = end_step(&job->sweep, found->more, found->next, found->next_seq);
     if (is_all_deleted) {
         job->deletes = task->stored.deletes;
@@ -478,13 +488,14 @@ static enum err find_channels_run(const struct group *group, struct task *task)
     return err;
 }
 
-/* Proposes the FORGET commands of this step, and stops at the first one that is refused. If the job erases, the last
- * command of the sweep also starts the purge, which removes the deleted bytes from the files. */
+/* Proposes this step's part of the FORGET commands in task->plan, which remove empty channels. Stops at the first
+ * command that is refused. task->stored is the job as the store has it. */
 static void propose_forgets(struct group *group, const struct task *task)
 {
     const struct msg_forgets *forgets = &task->plan->forgets;
 
     for (uint32_t i = task->plan->step_start; i < task->plan->step_end; i++) {
+        /* If the job erases, the last command of the sweep gets COMMAND_ERASE, which starts a purge. */
         bool is_last = !forgets->more && i + 1 == forgets->count;
         struct command command = {.kind = COMMAND_FORGET,
                                   .flags = task->stored.erases && is_last ? COMMAND_ERASE : 0,
@@ -493,15 +504,17 @@ static void propose_forgets(struct group *group, const struct task *task)
         /* The command records who has asked for the job. */
         command.forget.origin = task->stored.origin;
 
-        /* A *consumer* is a registered reader that must confirm the deletes in the channels that it follows. Once the
-         * channel's name is gone, nothing would show which consumers those are. So two hints stay: the start of the
-         * name (never all of it), and the *foreign* consumers, which are known not to follow the channel. */
+        /* A *consumer* is a client that follows the channels whose names have a given prefix, and must confirm their
+         * deletes. FORGET removes the name, so it stores two hints that still rule some consumers out.
+         *
+         * token_prefix is the channel prefix to which the operator's access token is limited. It is omitted if it
+         * would reveal the whole name. foreign_consumers lists the consumers that follow none of the job's channels. */
         if (command_may_keep_prefix(command.forget.channel, task->stored.selection.token_prefix))
             command.forget.token_prefix = task->stored.selection.token_prefix;
         command.forget.foreign_consumers = task->stored.selection.foreign_consumers;
 
-        /* The slot remembers a forgotten channel only under a keyed hash of its name (store/forgotten.h). All replicas
-         * need the same random key, so each FORGET carries one, and the slot keeps the first. */
+        /* The store replaces the channel's name by a keyed hash (store/forgotten.h). The key is random but must be
+         * the same on all replicas, so the leader chooses it. Only the key of a slot's first FORGET is used. */
         command.forget.name_key = group->node->world.random_u64(group->node->world.arg);
 
         if (!propose(group, &command))
@@ -509,8 +522,9 @@ static void propose_forgets(struct group *group, const struct task *task)
     }
 }
 
-/* Proposes the FORGET commands that find_channels_run has chosen from its plan. If the plan has more commands, the job
- * keeps it for its next step. Otherwise the sweep moves on. */
+/* The second half of a step that forgets channels, on the loop. task->plan is a list of FORGET commands, of which
+ * find_channels_run has chosen a part for this step. Proposes that part. The sweep advances to further channels only
+ * when the plan is used up. */
 static void find_channels_done(struct group *group, struct task *task)
 {
     struct running_job *job = task->job;
@@ -522,8 +536,8 @@ static void find_channels_done(struct group *group, struct task *task)
     propose_forgets(group, task);
     job->sweep.has_found |= forgets->count > 0;
 
-    /* The END reports whether the last sweep has skipped a held channel. Copy the flag, because end_step resets the
-     * sweep. */
+    /* Note whether a legal hold has kept this sweep from forgetting an empty channel. If so in the final sweep, the
+     * job ends as held. job->sweep is zeroed when a sweep ends, so job->held keeps a copy. */
     job->sweep.held.has_empty_channel |= forgets->has_held;
     job->held.has_empty_channel = job->sweep.held.has_empty_channel;
     job->damage_retry_ms = 0; /* the step has met no damaged row */
@@ -576,7 +590,8 @@ enum task_outcome {
     TASK_FAILED,       /* stops the node */
 };
 
-/* Decides what task_done does with a task that has run; see enum task_outcome. */
+/* Decides whether task_done can use the result of a background task. The task may have failed, or the slot may have
+ * changed while it ran. A task either lists all jobs of the slot, or searches for one job, task->job. */
 static enum task_outcome outcome_of(const struct group *group, const struct task *task)
 {
     bool is_list = task->kind == TASK_LIST_JOBS;
@@ -587,15 +602,19 @@ static enum task_outcome outcome_of(const struct group *group, const struct task
         return TASK_SLOT_DAMAGED;
 
     if (task->err == ERR_CORRUPT)
+        /* A damaged row delays only the task's job. If the task has no job, it delays the whole slot. */
         return task->job != NULL ? TASK_JOB_DAMAGED : TASK_SLOT_DAMAGED;
 
-    /* ERR_NOT_FOUND is expected from read_job, if the job no longer runs. */
+    /* A search begins by reading its job from the store. ERR_NOT_FOUND means that the job has ended, which is no
+     * failure. */
     bool is_job_gone = !is_list && task->err == ERR_NOT_FOUND;
     if (task->err != OK && !is_job_gone)
         return TASK_FAILED;
 
     if (group->role != RAFT_LEADER || group->term != task->term)
         return TASK_OLD_TERM;
+
+    /* If the job was freed during the search, job_free has cleared task->job. */
     if (!is_list && task->job == NULL)
         return TASK_OBSOLETE;
     return is_job_gone ? TASK_JOB_GONE : TASK_USABLE;
@@ -652,13 +671,13 @@ static void start_task(struct group *group, struct task *task, enum task_kind ki
     background_submit(group->node, &task->background);
 }
 
-/* Starts the task that finds the job's next messages or channels. If the job has FORGET commands left from its last
- * step (job->plan), the task owns them while it runs. */
+/* Begins a step of the job: starts the background task that finds its next messages or channels, from where the
+ * sweep has got to. The job covers only what was written before its BEGIN, at job->log_index. */
 static void start_step(struct group *group, struct task *task, struct running_job *job)
 {
     assert(group->applied >= led_slot_of(group)->last_proposed_index); /* else it would find the same messages again */
     assert(task->plan == NULL);
-    /* The query has a copy of the id, because the job can end while the task runs. */
+    /* Copy the channel id, because the job can be freed while the task runs. */
     struct channel next = {job->sweep.next.type, arena_copy(&task->arena, job->sweep.next.id)};
     task->query = (struct msg_selection_query){.slot = group->slot,
                                                .wants = MSG_SELECTED_RANGES,
@@ -669,6 +688,8 @@ static void start_step(struct group *group, struct task *task, struct running_jo
                                                .next = next,
                                                .next_seq = job->sweep.next_seq};
 
+    /* job->plan has the FORGET commands that an earlier step has found but not yet proposed, or is NULL. The task
+     * owns the plan while it runs. */
     task->job = job;
     task->plan = job->plan;
     job->plan = NULL;
@@ -736,18 +757,21 @@ static enum err propose_end(struct group *group, const struct running_job *job)
     return route_propose_own(group, &command, &(struct raft_pos){0});
 }
 
-/* Proposes the END of each job in the slot that has nothing left to do, as far as the slot's part of ENDS_MAX
- * allows. Does nothing while the slot's jobs must be, or are being, read from the store. */
+/* Proposes the END of the slot's jobs that have nothing left to do. Many ENDs at once would delay the clients'
+ * writes, so each slot may have only an equal share of ENDS_MAX in flight. `task` is the node's one background task,
+ * which may be working for any slot. */
 static void end_clean_jobs(struct group *group, const struct task *task)
 {
     struct led_slot *slot = led_slot_of(group);
     uint32_t ending_count = 0, ending_max = MAX(ENDS_MAX / group->node->groups_count, 1);
     bool is_listing = task->kind == TASK_LIST_JOBS && task->slot == group->slot;
     slot->has_more_ends = false;
+
+    /* The jobs in memory may be out of date until a listing that is due or running has finished. */
     if (needs_list(group) || is_listing || !may_work(group))
         return;
 
-    /* Jobs whose END is proposed but not yet applied count towards the limit too. */
+    /* The list also has the jobs whose END is already in flight (JOB_ENDING). They count towards the limit. */
     for (struct list *at = slot->clean.next; at != &slot->clean; at = at->next) {
         struct running_job *job = job_at(at);
         if (ending_count == ending_max) {
@@ -756,6 +780,7 @@ static void end_clean_jobs(struct group *group, const struct task *task)
         }
 
         if (job->state == JOB_CLEAN) {
+            /* An END removes the user rows of the job's users, so it waits while another job needs them. */
             if (are_user_rows_needed(slot, job))
                 continue;
             if (propose_end(group, job) != OK)
@@ -790,14 +815,14 @@ static struct running_job *choose_job(const struct led_slot *slot, uint64_t now_
     return ret;
 }
 
-/* Starts the slot's next task, if it has one. Returns true if the slot keeps its turn in the rotation: it has started a
- * task, or expects to soon. */
+/* Starts the slot's next background task: the listing of its jobs if that is needed, or else a step of one job.
+ * Returns true if a task was started or will be soon. On false, the caller tries the next slot. */
 static bool start_next_task(struct group *group, struct task *task)
 {
     struct led_slot *slot = led_slot_of(group);
     uint64_t now_ms = group->node->now_ms;
     if (slot->listed_term != group->term) {
-        /* The jobs in memory are kept up to date only in the term in which they were listed. So drop them all. */
+        /* There was an election since the jobs were listed. Another leader may have ended them, so drop them all. */
         free_jobs(group->node->delete_jobs, &slot->searching, UINT64_MAX);
         free_jobs(group->node->delete_jobs, &slot->clean, UINT64_MAX);
     }
@@ -813,8 +838,9 @@ static bool start_next_task(struct group *group, struct task *task)
         return true;
     }
 
-    /* The next step waits until the commands of the last one are applied, or it would find the same messages again. The
-     * slot keeps its turn for up to a second, so that the node has few such commands in flight. */
+    /* The next step waits until the commands of the last one are applied, or it would find the same messages again.
+     * For the first second the other slots wait too, so that the node has few deletes in flight. After that, they go
+     * ahead of this slow slot. */
     if (group->applied < slot->last_proposed_index)
         return now_ms - slot->proposed_ms < NODE_SECOND_MS;
 
@@ -840,13 +866,15 @@ static bool serve_next_slot(struct node *node, struct delete_jobs_work *work)
 void delete_jobs_turn(struct node *node)
 {
     struct delete_jobs_work *work = node->delete_jobs;
+
+    /* Do nothing if no slot has work, if a task is still running, or if the node is stopping or has failed. */
     if (!work->is_active || work->task.kind != TASK_NONE || node->was_drained || node->is_failed)
         return;
 
     work->is_active = serve_next_slot(node, work);
 
-    /* Propose the ENDs together, so that they share one write of the log: when it is time (normally once a second), or
-     * when no slot has other work. */
+    /* Finished jobs are ended in batches, so that their ENDs share one write of the log. A batch is due about once a
+     * second (is_time_to_end), or as soon as no slot has other work. */
     if (work->is_time_to_end || !work->is_active)
         for (uint32_t i = 0; i < node->groups_count; i++)
             end_clean_jobs(&node->groups[i], &work->task);
@@ -892,25 +920,23 @@ static bool ends_job(enum delete_job_step step)
 
 void delete_job_changed(struct group *group, raft_index index, const struct blob *encoded)
 {
-    /* The job may be added to the list in memory below. When the jobs are next read from the store, list_jobs_done
-     * replaces only those up to the applied index. This job must be among them. */
     assert(index <= group->applied);
     struct delete_jobs_work *work = group->node->delete_jobs;
     struct led_slot *slot = led_slot_of(group);
 
-    /* Have the next turn look for work. The command may be an END. That makes room for the ENDs that have waited
-     * because too many were in flight (has_more_ends), so propose them in that turn. */
+    /* Have the next turn look for work. Only a limited number of ENDs may be proposed at once, and has_more_ends
+     * says that others are waiting. If this command is an END, there is room for another one now. */
     work->is_active = true;
     work->is_time_to_end |= slot->has_more_ends;
 
-    /* After an END, the job's deleted messages may have to be purged from the database files. Have that checked. */
+    /* An END can make a purge due, so have erasure/purge.c look at the slot again. */
     purge_reread(group);
 
-    /* Add the job to the lists in memory, or remove it. That needs the command, and lists that were read in this term.
-     * Without either, have all jobs of the slot read from the store again. */
+    /* The slot's lists of jobs can be updated in place only if the command is at hand, and if they were read from
+     * the store in the current Raft term. Otherwise have them read again. */
     struct command command;
-    bool can_follow = slot->listed_term == group->term && encoded != NULL;
-    if (!can_follow || command_decode(blob_bytes(encoded), &group->node->scratch, &command, NULL) != OK) {
+    bool can_update = slot->listed_term == group->term && encoded != NULL;
+    if (!can_update || command_decode(blob_bytes(encoded), &group->node->scratch, &command, NULL) != OK) {
         slot->must_list = true;
         return;
     }
@@ -921,7 +947,7 @@ void delete_job_changed(struct group *group, raft_index index, const struct blob
             job_new(work, change->job, &change->selection, &change->origin, index, command.time_ms);
         list_append(&slot->searching, &job->link);
     } else if (ends_job(change->step)) {
-        /* A job that is cancelled may still be searching. */
+        /* A job that has finished its work is in the list `clean`. A cancelled job may still be in `searching`. */
         if (!free_job_with_id(work, &slot->clean, change->job))
             (void)free_job_with_id(work, &slot->searching, change->job);
     }

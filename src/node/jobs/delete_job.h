@@ -14,10 +14,11 @@ void delete_jobs_free(struct delete_jobs_work *work, uint32_t slots); /* no back
 void delete_jobs_second(struct node *node);
 /* Reports the running jobs of a slot that this node leads to *ret, which keeps the most overdue one. */
 void delete_jobs_get_overdue(const struct group *group, struct node_metrics *ret);
-/* Call it in each turn: starts the next search, and proposes the end of finished jobs. */
+/* Drives the delete jobs. Call it in each turn of the event loop. It starts the next background search for something
+ * to delete, and proposes the END command of finished jobs. */
 void delete_jobs_turn(struct node *node);
-/* Call it when a DELETE_JOB command, which begins or ends a job, was applied at `index`. encoded is the command,
- * or NULL if it is no longer in memory; the slot's jobs are then read from the store. */
+/* Keeps the leader's lists of running jobs up to date. Call it when a DELETE_JOB command, which begins or ends a
+ * job, was applied at `index`. encoded is the command, or NULL if it is no longer in memory. */
 void delete_job_changed(struct group *group, raft_index index, const struct blob *encoded);
 
 #endif

@@ -44,7 +44,7 @@ static_assert(NODE_JOB_ITEMS_MAX * (sizeof(((struct node_job_item *)0)->reason) 
               "a job is sent as one response");
 
 /* Writes or reads an optional string. An empty string is read as NULL, and one that contains a NUL is invalid. */
-static void text_field(struct codec *codec, const char **text)
+static void optional_text_field(struct codec *codec, const char **text)
 {
     struct bytes block = *text == NULL ? BYTES_NONE : bytes_of_string(*text);
     codec_block(codec, &block, UINT8_MAX);
@@ -54,14 +54,16 @@ static void text_field(struct codec *codec, const char **text)
     }
 }
 
+/* Writes or reads one result of a job. A check uses slot and node. A compaction uses family (the kind of rows that
+ * it has compacted) and the two sizes. Every item must have a result. */
 static void item_fields(struct codec *codec, struct node_job_item *item)
 {
     codec_u32(codec, &item->slot, SLOTS_MAX - 1);
     codec_u64(codec, &item->node, WIRE_NODE_ID_MAX);
-    text_field(codec, &item->result);
+    optional_text_field(codec, &item->result);
     codec_check(codec, item->result != NULL);
     codec_string(codec, item->reason, sizeof(item->reason));
-    text_field(codec, &item->family);
+    optional_text_field(codec, &item->family);
     CODEC_NUMBERS(codec, &item->before_bytes, &item->after_bytes);
 }
 
@@ -125,7 +127,7 @@ static void alarm_fields(struct codec *codec, struct node_alarm *alarm)
     codec_string(codec, alarm->detail, sizeof(alarm->detail));
 }
 
-/* Writes or reads the most overdue item of one kind of background work. */
+/* Writes or reads how late one kind of background work is: by how many ms, in which slot, and what it waits for. */
 static void overdue_fields(struct codec *codec, struct node_overdue *item)
 {
     codec_u64(codec, &item->ms, UINT64_MAX);
@@ -135,15 +137,17 @@ static void overdue_fields(struct codec *codec, struct node_overdue *item)
         return;
 
     /* The slot can be -1 (none), so it is sent increased by one. */
-    uint32_t slot_from_1 = (uint32_t)(item->slot + 1);
-    codec_u32(codec, &slot_from_1, SLOTS_MAX);
+    uint32_t slot_plus_one = (uint32_t)(item->slot + 1);
+    codec_u32(codec, &slot_plus_one, SLOTS_MAX);
     if (codec_is_reading(codec))
-        item->slot = (int32_t)slot_from_1 - 1;
+        item->slot = (int32_t)slot_plus_one - 1;
 
-    text_field(codec, &item->blocked_by);
+    optional_text_field(codec, &item->blocked_by);
     codec_check(codec, item->blocked_by != NULL);
 }
 
+/* Writes or reads a node's report. It ends with one entry for each kind of background work (NODE_WORKS), which says
+ * how late that work is. */
 static void report_fields(struct codec *codec, struct node_report *report)
 {
     codec_fixed(codec, report->public_key, sizeof(report->public_key));

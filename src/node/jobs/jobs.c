@@ -179,7 +179,8 @@ void jobs_get_overdue(struct jobs *jobs, uint64_t now_ms, struct node_metrics *r
         if (!is_open(job))
             continue;
 
-        /* Progress has no timestamp of its own: it is noticed here, by comparing with the previous call. */
+        /* seen_done is the number of finished parts at the previous call, and seen_ms is when that number was first
+         * seen (0: the job is new). If the number has changed, the job has made progress. */
         if (job->seen_ms == 0 || job->done != job->seen_done) {
             job->seen_done = job->done;
             job->seen_ms = now_ms;
@@ -290,7 +291,7 @@ void jobs_why_absent(struct jobs *jobs, struct bytes id, struct why *why)
         memcpy(text, id.data, len);
     text[len] = '\0';
 
-    /* An id is "<node>-<boot>-<number>". */
+    /* An id is "<node>-<boot>-<number>". If it names another node, the client has asked the wrong one. */
     uint64_t node = 0, boot = 0, number = 0;
     int parts = sscanf(text, "%" SCNu64 "-%" SCNu64 "-%" SCNu64, &node, &boot, &number);
     if (parts == 3 && node != jobs->self) {

@@ -40,8 +40,8 @@ void jobs_add_item(struct jobs *jobs, const char *id, const struct node_job_item
 /* Ends the job, unless it has ended already. state: DONE, FAILED (text says why) or CANCELLED */
 void jobs_end(struct jobs *jobs, const char *id, enum node_job_state state, const char *text, uint64_t wall_ms);
 
-/* Reports each queued or running job to the metrics of overdue work, as late since its last progress. now_ms is
- * monotonic time. */
+/* Lets the metrics show a job that is stuck. For each queued or running job, passes the time since its last progress
+ * to overdue_offer, which keeps the worst case in *ret. now_ms is monotonic time. */
 void jobs_get_overdue(struct jobs *jobs, uint64_t now_ms, struct node_metrics *ret);
 
 /* Returns whether the work for this job must stop: the job was cancelled, or is no longer in the table. */

@@ -81,12 +81,12 @@ static void set_reported_leader(struct group *group, node_id id)
     if (group->reported_leader == id)
         return;
 
-    /* When a slot changes its leader, the old leader can report that it no longer leads before the new one reports that
-     * it does. The slot is then announced without a leader for a second or two. A node without a replica has no other
-     * source, and would show an outage. So it sets handover_ms, which makes the slot count as changing its leader for a
-     * short time (stats.c).
+    /* During an ordinary change of leader, the slot can be announced without a leader for a second or two. A node
+     * that has no replica of the slot (`holds` is false) knows only the announcements, and would show an outage. So
+     * it sets handover_ms, the start of a short grace period in which a missing leader is no outage.
      *
-     * That time begins now. If the former leader is down, it has begun at the last contact with that node. */
+     * If the former leader is down, the slot may have had no leader since the last contact with that node. The grace
+     * period then counts from that contact. */
     const struct peer *former = node_find_peer(group->node, group->reported_leader);
     bool loses_leader = id == 0 && former != NULL;
     if (loses_leader && !atomic_load(&group->holds)) {
@@ -97,8 +97,10 @@ static void set_reported_leader(struct group *group, node_id id)
     group_touch(group);
 }
 
-/* Records the table's current revision for each slot that is settled, according to this node or to a fresh report
- * about that revision. The slot then counts as settled until the table changes. */
+/* Marks the slots that are now known to be settled, so that the leader of slot 0 can tell when a change is complete.
+ * It knows that from its own replica, or from a recent report of a node that has the current table.
+ *
+ * The mark is the table's revision, so all marks expire when the table changes. */
 static void note_settled(struct node *node)
 {
     struct membership *membership = node->membership;
@@ -264,8 +266,10 @@ static bool is_other_and_up(const struct node *node, node_id id)
     return id != node->options.id && node_peer_is_up(node, id);
 }
 
-/* On a node that does not lead slot 0, announces the current table to each peer that is up and may lack it. Normally
- * the leader does that. But a peer that is joining or was down may have a table that does not list the leader yet. */
+/* Sends the member table to the peers that may lack it. Called on the nodes that do not lead slot 0.
+ *
+ * Normally the leader of slot 0 distributes the table. But a peer that is joining or was down may have a table so
+ * old that it does not list that leader. Such a peer needs the new table from a node that it knows. */
 static void send_table_to_peers(struct node *node)
 {
     uint64_t revision = node->membership->table.revision;
@@ -275,6 +279,8 @@ static void send_table_to_peers(struct node *node)
     for (uint32_t i = 0; i < node->peers_count; i++) {
         node_id id = node->peers[i].member.id;
         struct peer_notes *notes = &node->membership->notes[i];
+
+        /* needs_table is set when the table changes, when the peer connects, and when an announcement to it fails. */
         if (!notes->needs_table || !is_other_and_up(node, id))
             continue;
         struct report *report = report_of(node, id);
@@ -319,7 +325,8 @@ void announce_each_second(struct node *node)
     if (table->revision == 0 && table->rows_count <= table->replica_count)
         return;
 
-    /* This node leads slot 0, and gets no announcement itself. So it takes the leaders from the reports. */
+    /* Nobody sends an announcement to the leader of slot 0. So this node finds out directly from the reports which
+     * slots are settled and who leads them. */
     note_settled(node);
     for (slot_id slot = 0; slot < node->groups_count; slot++)
         set_reported_leader(&node->groups[slot], announce_find_leader(node, slot));
@@ -399,7 +406,7 @@ void member_announcement(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
 
-    /* Decode the announcement. Its leaders are recorded on the way. */
+    /* Decode the announcement. If the sender is a member, read_leaders also stores each slot's leader in its group. */
     struct reader reader = reader_of(blob_bytes(call->command));
     uint64_t revision = reader_le64(&reader);
     node_id from = forward_sender(node, call);
@@ -428,6 +435,8 @@ void member_announcement(struct group *group, struct node_call *call)
         return;
     }
 
+    /* A sender that this node's table lacks is normally refused. The exception is a node that was added while this
+     * one was away, and that brings the newer table. */
     if (!is_from_member && !accepts_table_from_stranger(node, from, &table)) {
         members_done(&table);
         waiter_finish(node, call, ERR_UNREADY, NULL);

@@ -137,7 +137,8 @@ static void note_failure(const struct node *node, struct peer_notes *notes)
     notes->failed_ms = node->now_ms;
 }
 
-/* Checks the results of the leadership transfers that this node has started (handed_to). */
+/* Finds out how the transfers that this node has started have ended, so that a peer that fails to take over is not
+ * offered another slot at once. slot->handed_to is the target of a slot's transfer, or 0 if there is none. */
 static void check_transfer_results(struct node *node)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
@@ -152,11 +153,12 @@ static void check_transfer_results(struct node *node)
         /* The result is not known yet if this node still leads and Raft is still transferring, or if this node has
          * stepped down and its replica has not heard from the next leader. */
         bool awaits_leader = group->leader == 0 && atomic_load(&group->holds);
-        bool is_open = group->role == RAFT_LEADER ? status.transferring : awaits_leader;
-        if (is_open)
+        bool is_in_progress = group->role == RAFT_LEADER ? status.transferring : awaits_leader;
+        if (is_in_progress)
             continue;
 
-        /* If this node still leads, the transfer has failed. If the peer leads, its earlier failures are forgotten. */
+        /* If this node still leads, the peer has failed to take over. If the peer leads, its earlier failures are
+         * forgotten. If a third node leads, nothing is recorded. */
         const struct peer *peer = node_find_peer(node, slot->handed_to);
         if (peer != NULL) {
             struct peer_notes *notes = notes_of(node, peer);
@@ -208,6 +210,8 @@ static void add_candidates(const struct group *group, const struct node_leader_p
         if (node_index != BALANCE_NO_NODE && is_disk_low)
             capacity[node_index] = 0;
 
+        /* The peer must be answering and receiving entries normally, and may lack at most LAG_MAX of them.
+         * peer->match is the last log index that it is known to have. */
         bool is_up_to_date =
             peer->active && peer->state == RAFT_REPLICATE && peer->match + LAG_MAX >= status.last.index;
         if (!is_busy && is_up_to_date && peer->may_lead)
@@ -262,10 +266,11 @@ static bool count_leaders(const struct node *node, struct balance_slot *slots, s
         const struct group *group = &node->groups[i];
         bool holds = atomic_load(&group->holds);
 
-        /* If this node has no replica of the slot, it knows the leader only from the reports of other nodes
-         * (announce.c). While the leader changes, the reports name none; handover_ms is when that gap began. The slot
-         * would be counted for no node, so its real leader would seem to lead too few slots, and would be given more.
-         * So wait for the next report, but for no longer than UP_MS. */
+        /* Without a replica of the slot, this node knows its leader only from other nodes (reported_leader). During
+         * a change of leader, which began at handover_ms, they briefly name none. The new leader's count would then
+         * be too low, and it would be given too many slots.
+         *
+         * So give up for now. If no leader is named for a few seconds (UP_MS), the slot counts for no node. */
         bool is_unreported = !holds && group->reported_leader == 0;
         bool is_recent = group->handover_ms != 0 && node->now_ms - group->handover_ms < UP_MS;
         if (is_unreported && is_recent)
@@ -278,6 +283,8 @@ static bool count_leaders(const struct node *node, struct balance_slot *slots, s
 void balance_each_second(struct node *node)
 {
     check_transfer_results(node);
+
+    /* Do not balance if that is turned off, or while this node has disk trouble or is shutting down. */
     bool has_disk_trouble = disk_is_slow(node) || space_is_low(node);
     if (!node->options.balance || has_disk_trouble || atomic_load_explicit(&node->draining, memory_order_relaxed))
         return;

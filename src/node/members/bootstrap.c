@@ -126,8 +126,8 @@ static void join_cluster(struct node *node, node_id id, const struct cluster_ide
         *first = (struct members){0};
     }
 
-    /* While this node was blank, its Raft groups had no voters. Start them again, so that each takes its voters from
-     * the first table. */
+    /* While this node was blank, its Raft groups had no voters. Start them again. On a founder, they now take their
+     * voters from the first table. */
     for (uint32_t i = 0; i < node->groups_count && err == OK; i++)
         err = node->boot_again(&node->groups[i], &why);
     if (err != OK) {
@@ -142,7 +142,9 @@ static void join_cluster(struct node *node, node_id id, const struct cluster_ide
     members_notice(node, "");
     node->world.set_identity(node->world.arg, identity);
     table_set(node, table);
-    replace_raise_alarm(node); /* only if this node replaces an earlier member with its name */
+
+    /* If this node takes the place of a member with its name that has lost its disk, tell the operator. */
+    replace_raise_alarm(node);
 }
 
 /* Returns the identity for a new cluster: a random id, and the current time. */
@@ -196,11 +198,14 @@ static enum err read_is_restored(struct node *node, struct why *why)
 enum err bootstrap_boot(struct node *node, struct why *why)
 {
     struct membership *membership = node->membership;
+
+    /* Note whether this data directory was restored from a backup. grow.c needs to know that later. */
     enum err err = read_is_restored(node, why);
     if (err != OK)
         return err;
 
-    /* A node that already belongs to a cluster needs only its stored identity and id. */
+    /* Normally the node already belongs to a cluster, and needs only its stored identity and id. ERR_NOT_FOUND means
+     * that it is blank. */
     err = bootstrap_read(node->store, &membership->identity, &membership->first, why);
     publish_history_id(node);
     if (err == OK)
@@ -214,6 +219,7 @@ enum err bootstrap_boot(struct node *node, struct why *why)
     if (!may_create_now)
         return OK;
 
+    /* Create the cluster: list its members, assign the slots to them, and give it an identity. */
     table_from_options(node, &membership->first);
     bool is_placed = placement_plan(&membership->first, node->options.slot_count);
     assert(is_placed);
@@ -291,7 +297,8 @@ static void report_why_blank(struct node *node, node_id blocking_id, bool has_da
 {
     char text[NODE_NOTICE_MAX_BYTES];
     const struct peer *peer = node_find_peer(node, blocking_id);
-    /* ERR_NEW_DIRECTORY means that a peer knows this node with another data directory. Show that peer's text. */
+    /* Choose the most specific reason. ERR_NEW_DIRECTORY means that a peer has refused this node, because it knows
+     * this node's name with another data directory. rejected_for is that peer's explanation. */
     if (node_rejection(node) == ERR_NEW_DIRECTORY) {
         (void)snprintf(text, sizeof(text), "%s", node->membership->rejected_for);
     } else if (node->membership->growth.caller[0] != 0 && !has_data) {
@@ -337,8 +344,12 @@ void bootstrap_tick(struct node *node)
         return;
     }
 
-    /* Do not create a cluster if there is a caller, or if this node has a rejection. It may then belong to a cluster
-     * that still exists. */
+    /* No cluster has invited this node. The node whose name sorts first creates one, once all the others are
+     * connected and blank.
+     *
+     * But this node may have lost its disk, and belong to a cluster that still exists. There are two signs of that:
+     * a node with data has connected to it (a caller), or it has a rejection, as when a peer knows it with another
+     * data directory. It then creates no cluster. */
     bool has_data = false;
     node_id blocking_id = find_blocking_node(node, &has_data);
     bool has_caller = node->membership->growth.caller[0] != 0;
@@ -378,7 +389,8 @@ enum err offer_take(struct node *node, struct bytes cluster, struct members *tab
     if (err != OK)
         return err;
 
-    /* Find this node in the newer table: the current one if the sender has included it, else the first one. */
+    /* The invitation has up to two member tables: next.first, which was decoded with the identity, and the current
+     * `table`, whose revision is 0 if it was not sent. This node must be in the newer one. */
     uint64_t incarnation = store_identity(node->store)->incarnation;
     const struct members *newest = table->revision > 0 ? table : &next.first;
     const struct members_row *self = members_find_named(newest, node->options.name, incarnation);
@@ -396,9 +408,11 @@ enum err offer_take(struct node *node, struct bytes cluster, struct members *tab
         members_copy(&next.first, &next.table);
     }
 
-    /* The first table gives each slot its initial voters, and only a founder starts with those. A node that was added
-     * later drops that table, and learns the voters from the slots' leaders. This node is a founder if the first table
-     * has its id, either with this data directory or with none recorded (incarnation 0). */
+    /* Only a founder keeps the first table, from which it takes each slot's initial Raft voters. A node that was
+     * added later learns the voters from the slots' leaders.
+     *
+     * This node is a founder if the first table has its id, and records no other data directory for it (incarnation
+     * 0: none is recorded). */
     const struct members_row *founder = members_find(&next.first, next.id);
     bool is_founder = founder != NULL && (founder->incarnation == 0 || founder->incarnation == incarnation);
     if (!is_founder)

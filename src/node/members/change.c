@@ -116,7 +116,8 @@ static enum err check_new_member(const struct members *table, const struct node_
                        (unsigned)named->id);
     }
 
-    /* An id stands for one log and its votes, also after its member was removed. */
+    /* An id is never reused, even after its member was removed. Raft would assume that the new node has the log and
+     * the votes of the old one. */
     if (members_find(table, change->id) != NULL)
         return why_set(why, ERR_CONFLICT, "the id %u cannot be reused", (unsigned)change->id);
 
@@ -138,7 +139,7 @@ static enum err check_new_member(const struct members *table, const struct node_
                        (unsigned)owner->id, change->address, (unsigned)owner->id);
     }
 
-    /* No node could decode a larger table. */
+    /* The format of the table has these limits. */
     if (table_count_live(table) >= MEMBERS_LIVE_MAX || table->rows_count >= MEMBERS_ROWS_MAX) {
         return why_set(why, ERR_CONFLICT, "a cluster can have at most %d nodes, and %d with those that were removed",
                        MEMBERS_LIVE_MAX, MEMBERS_ROWS_MAX);
@@ -181,7 +182,7 @@ static enum err add_member(const struct node *node, struct node_member_change *c
                            struct why *why)
 {
     /* Without 'cluster.members', this node listens for no peers, so the new node could not connect to it. */
-    if (node->is_unlisted) {
+    if (node->has_no_member_list) {
         return why_set(why, ERR_CONFLICT,
                        "this node does not listen for peers: name it in 'cluster.members', and restart it");
     }
@@ -344,7 +345,8 @@ static enum err finalize_upgrade(struct members *next, struct why *why)
                        next->feature_level);
     }
 
-    /* A node with an old build would be locked out. */
+    /* Some node supports a higher level. If the common level has not risen, another node still runs an old build,
+     * and would be locked out. */
     uint32_t level = highest_common_level(next);
     if (level <= next->feature_level) {
         const struct members_row *oldest = find_oldest_build(next);
@@ -434,8 +436,10 @@ static bool has_majority_up(const struct node *node, const struct members_place 
     return count_up(node, place) > place->count / 2u;
 }
 
-/* Whether the slot is still moving, and a majority is up among the nodes that it comes from. The table has the new
- * place from the start of an operation, but the old nodes may still be the slot's voters. */
+/* Whether a running operation is still moving the slot, and a majority of the slot's previous nodes is up.
+ *
+ * check_quorums needs this to tell whether the slot can commit. The table names the slot's new nodes as soon as the
+ * operation begins, but the previous nodes may be its Raft voters until the slot is settled. */
 static bool has_majority_in_old_place(const struct node *node, slot_id slot)
 {
     const struct membership *membership = node->membership;
@@ -497,8 +501,8 @@ struct clock_count {
     int up, down;
 };
 
-/* Counts the members whose clocks count for the cluster time once the leaving members have left. A member that is
- * down counts only if it has connected before. */
+/* Counts the members of `table` that are up and down, so that check_clocks can tell whether a majority of clocks is
+ * available. Members that are leaving or removed are left out, and so are those that have never connected. */
 static struct clock_count count_clocks(const struct node *node, const struct members *table)
 {
     struct clock_count ret = {0};
@@ -555,11 +559,13 @@ static enum err check_no_running_operation(const struct node *node, const struct
                                            struct why *why)
 {
     const struct members_operation *operation = &node->membership->table.operation;
+
+    /* A dry run changes nothing. And some changes, such as a cancel, are needed to end an operation that is stuck. */
     if (change->dry_run || may_interrupt(node, change))
         return OK;
 
-    /* Slots move only while an operation runs, or back after it was cancelled. Check that first, because the count
-     * below can be too high: a new leader of slot 0 counts each slot as moving until it hears that it is settled. */
+    /* If no operation is running or being undone, no slot is moving. The count below cannot replace this test: a new
+     * leader of slot 0 takes every slot for moving until the other nodes have reported to it. */
     if (operation->state == MEMBERS_OPERATION_NONE || operation->state == MEMBERS_OPERATION_DONE)
         return OK;
 
@@ -639,7 +645,8 @@ static enum err apply_change(const struct node *node, struct node_member_change 
     const struct members *table = &node->membership->table;
     const struct members_row *namesake = find_namesake(table, change);
 
-    /* A node takes over the name of a member only if that member has lost its disk. A member that is up has not. */
+    /* namesake is NULL unless the change replaces a member by a new node with the same name. That is meant for a
+     * member that has lost its disk, so it is refused while the member is up. */
     if (namesake != NULL && node_peer_is_up(node, namesake->id))
         return why_set(why, ERR_CONFLICT, "another process with the name %s is a member, and is up", namesake->name);
 
@@ -653,6 +660,7 @@ static enum err apply_change(const struct node *node, struct node_member_change 
     if (!has_active_member(next))
         return why_set(why, ERR_CONFLICT, "no node would be left that can hold slots: add one first");
 
+    /* Cancelling an operation and finalizing an upgrade need no new places, and are not operations themselves. */
     bool starts_operation = change->what != NODE_MEMBER_CANCEL && change->what != NODE_MEMBER_FINALIZE;
     if (!starts_operation)
         return OK;
@@ -670,8 +678,9 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
     const struct members *table = &node->membership->table;
     copy_as_next_revision(node, next);
 
-    /* Bring the rows up to date first, because the checks depend on incarnations and feature levels. The cluster's
-     * level is 0 until it is set for the first time. */
+    /* First copy into the rows what the members have reported about themselves, because the checks below depend on
+     * their incarnations and feature levels. If the cluster has no feature level yet (0), it gets the highest one
+     * that all members support. */
     (void)update_rows(node, next);
     if (next->feature_level == 0)
         next->feature_level = highest_common_level(next);
@@ -680,6 +689,8 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
     if (err != OK)
         return err;
 
+    /* Refuse the change if a slot would lack a majority of replicas that are up, if too few nodes would be up to
+     * agree on the cluster time, or if an earlier change must finish first. */
     if (takes_replicas_away(table, change, next)) {
         err = check_quorums(node, table, next, why);
         if (err != OK)
@@ -869,7 +880,8 @@ void member_placement(struct group *group, struct node_call *call)
 
     table_refresh(node);
 
-    /* With the same table as old and new one, placement_encode reports progress instead of a plan. */
+    /* placement_encode takes an old and a new table, to list the moves between them. Nothing is being changed here,
+     * so it gets the current table twice, and then encodes only that table and the progress. */
     const struct members *table = &node->membership->table;
     const struct placement_progress progress = {.slots = node->groups_count,
                                                 .settled = announce_count_settled(node),
@@ -881,8 +893,6 @@ void member_placement(struct group *group, struct node_call *call)
 
 /* ---- changes without a request --------------------------------------------------------------- */
 
-/* Unlike change_make_table, this function does not check that majorities are up. The successor, which loses its
- * slots, is down, so no slot loses a member that is up. */
 void change_make_return(const struct node *node, const struct members_row *row, struct members *next)
 {
     const struct members *table = &node->membership->table;
@@ -891,8 +901,12 @@ void change_make_return(const struct node *node, const struct members_row *row, 
     assert(node_peer_is_up(node, row->id));
 
     copy_as_next_revision(node, next);
+
+    /* The successor is down and `row` is up. So the swap cannot cost any slot its majority, and needs no check. */
     inherit_slots(node, successor, next, row->id);
     members_find(next, successor->id)->state = MEMBERS_LEAVING;
+
+    /* Mark the operation that was adding the successor as cancelled. */
     operation_cancel_additions(next, row->name, node_time_ms(node));
 }
 
@@ -905,12 +919,11 @@ enum err change_add_configured(struct node *node, const bool *is_chosen, struct 
     if (!members_is_live(members_find(table, node->options.id)))
         return why_set(why, ERR_CONFLICT, "the member table does not have this node as a member");
 
-    /* This node may have been alone so far, and its row may lack its incarnation. */
+    /* A cluster of one node may not have recorded that node's incarnation yet. Record it before others join. */
     copy_as_next_revision(node, &next);
     (void)change_update_row(node, members_find(&next, node->options.id));
 
-    /* Add a row for each chosen node. They all share one operation, whose record has room for only one node id. It gets
-     * the id of the last node, which `change` has after the loop. */
+    /* Add a row for each chosen node whose name is new to the table. */
     for (uint32_t i = 0; i < node->options.members_count && err == OK; i++) {
         const struct node_member *member = &node->options.members[i];
         if (is_chosen[i] && !table_knows_name(table, member->name)) {
@@ -921,7 +934,8 @@ enum err change_add_configured(struct node *node, const bool *is_chosen, struct 
         }
     }
 
-    /* Spread the slots over all nodes, and propose the table. */
+    /* Spread the slots over all nodes, and propose the table. All additions form one operation. An operation names
+     * only one node, so it names the last one added, which is still in `change`. */
     if (err == OK) {
         (void)placement_plan(&next, node->groups_count);
         operation_start(table, &next, &change, node_time_ms(node));
@@ -991,6 +1005,9 @@ void change_each_second(struct node *node)
 
     struct members next = {0};
     copy_as_next_revision(node, &next);
+
+    /* Both functions below write into `next` what the members have reported about themselves, and return whether it
+     * is worth proposing. The initial table is a special case: it is replaced only when all members have connected. */
     bool is_initial = node->membership->table.revision == 0;
     bool is_due = is_initial ? make_first_revision(node, &next) : record_developments(node, &next);
     if (is_due)

@@ -245,8 +245,8 @@ static void raise_other_cluster(struct node *node, const char *name, const struc
                    name, cluster_identity_text(theirs).text, cluster_identity_text(ours).text);
     }
 
-    /* Only what a probe has found outlasts a restart: alarm_raise saves the alarm, and alarm_hold does not.
-     * grow_tick ends the alarm when the calls stop. */
+    /* The result of a probe is trusted, so alarm_raise saves the alarm, which then outlasts a restart. A call can
+     * come from anyone, so alarm_hold keeps the alarm only in memory. grow_tick ends it when the calls stop. */
     if (is_probed)
         alarm_raise(node, NODE_ALARM_OTHER_CLUSTER, "%s", buf_string(&text));
     else
@@ -268,8 +268,9 @@ static void handle_node_with_data(struct node *node, node_id id, const char *nam
     if (!is_alone(node))
         return;
 
-    /* A node of this cluster with this node's id has a copy of this data directory, which counts as another cluster.
-     * With another id, it may be an unknown member. */
+    /* The other node belongs to this cluster, and has an id of its own. Then it may be a member that this node's
+     * table is too old to list. If it has this node's id instead, it runs on a copy of this data directory, and is
+     * treated below like a node of another cluster. */
     bool is_copy = cluster_identity_is_same(theirs, ours) && id == node->options.id;
     if (cluster_identity_is_same(theirs, ours) && !is_copy) {
         note_unknown_member(node, id, is_probed);
@@ -280,12 +281,14 @@ static void handle_node_with_data(struct node *node, node_id id, const char *nam
     if (cluster_identity_is_later(ours, theirs))
         return;
 
-    /* Begin a dispute, or prolong it. The name lets a later probe end the dispute, if that node is then blank. */
+    /* It is unknown which node has the right data, so begin a dispute, or prolong it. Remember the name of a probed
+     * node: if a later probe finds that node blank, the dispute ends. */
     if (is_probed)
         (void)snprintf(growth->disputed_name, sizeof(growth->disputed_name), "%s", name);
     growth->disputed_ms = node->now_ms;
 
-    /* An alarm that is saved on disk stays until it is cleared, so it need not be raised again. */
+    /* If an earlier probe has raised the alarm, it is saved on disk, and stays until it is cleared. Otherwise raise
+     * it now, and stop accepting writes. */
     if (alarm_is_saved(node, NODE_ALARM_OTHER_CLUSTER))
         return;
     raise_other_cluster(node, name, theirs, is_copy, is_probed);
@@ -299,9 +302,11 @@ void node_called(struct node *node, node_id from, const char *name, const struct
     struct membership *membership = node->membership;
     struct growth *growth = &membership->growth;
 
-    /* If all listed nodes have lost their disks, they would begin a new cluster, although a member that was added later
-     * still has the data. The caller may be that member, so remember it. If this node is still blank, it then begins no
-     * cluster (bootstrap.c). If it has just begun one, check_earlier_caller starts a dispute. */
+    /* Suppose that all listed nodes have lost their disks, but a member that was added later still has the data. The
+     * listed nodes would begin a new, empty cluster. Only a call from that member can warn them.
+     *
+     * So a node that is blank, or was until a moment ago, remembers a caller that it does not know. A blank node
+     * then begins no cluster (bootstrap.c). If the cluster has just begun, check_earlier_caller starts a dispute. */
     bool has_just_started_blank = growth->was_blank && node->now_ms - membership->started_ms < YOUNG_MS;
     bool is_new = members_is_blank(node) || has_just_started_blank;
     if (is_new && !table_knows_name(&membership->table, name)) {
@@ -309,6 +314,7 @@ void node_called(struct node *node, node_id from, const char *name, const struct
         growth->caller_identity = *identity;
     }
 
+    /* If this node believes that it is the only member, the call casts doubt on its data directory. */
     handle_node_with_data(node, from, name, identity, /* is_probed */ false);
     if (cluster_identity_is_relative(&membership->identity, identity))
         restored_called_by_relative(node, name);
@@ -340,7 +346,8 @@ static void check_earlier_caller(struct node *node)
  * not, records why. */
 static bool handle_probe_answer(struct node *node, const struct node_member *member, const struct node_found *found)
 {
-    /* A restore has made one of the two clusters from the other. */
+    /* The probed node belongs to a relative of this cluster, so it cannot be added. restored.c decides which of the
+     * two clusters continues. growth.obstacle is the reason that the operator sees. */
     if (found->is_answered && cluster_identity_is_relative(&found->identity, node_identity(node))) {
         restored_found_relative(node, member, &found->identity, found->standing);
         (void)snprintf(node->membership->growth.obstacle, NODE_NOTICE_MAX_BYTES,
@@ -349,11 +356,14 @@ static bool handle_probe_answer(struct node *node, const struct node_member *mem
     }
 
     struct why why = {0};
+
+    /* Check that a blank node with the expected name has answered. */
     enum err err = probe_check(node, member->name, member->address, found, &why);
     if (err != OK) {
         note_obstacle(node, why.text);
 
-        /* A node with data is more than an obstacle: this node's own data may be the wrong one. */
+        /* If the expected node has answered but has data, then this node may be the one with the wrong data
+         * directory. */
         bool is_listed_node = found->is_answered && strcmp(found->name, member->name) == 0;
         if (is_listed_node && !cluster_identity_is_none(&found->identity))
             handle_node_with_data(node, found->node, member->name, &found->identity, /* is_probed */ true);
@@ -380,17 +390,19 @@ static void finish_round(struct node *node)
     struct growth *growth = &node->membership->growth;
     growth->has_probed_all = true;
 
+    /* A node whose data may be outdated must not copy it to new members. */
     bool may_have_old_directory = growth->unknown_member.id != 0;
     if (may_have_old_directory || node->membership->restored.is_stopped || node->is_failed)
         return;
 
-    /* This node may have been restored by mistake, while the old cluster still runs. As long as it is unused, it exits
-     * when it meets an old node. Once it has added a node, the old nodes stop instead (restored.c). So add none before
-     * the wait after startup is over (may_serve), which gives the old nodes time to call. */
+    /* An operator may have restored this node from a backup by mistake, while the original cluster still runs.
+     * Adding a node would make the restored cluster win over the original one (restored.c). So first give the
+     * original nodes time to call: may_serve is set when that wait after startup is over. */
     if (node->membership->restored.is_unused && !growth->may_serve)
         return;
 
-    /* Addable nodes are blank, so none of them has another cluster's data any more. */
+    /* Only a blank node is addable. If all missing nodes are, none has another cluster's data, and any dispute is
+     * over. */
     if (growth->are_all_addable && is_alone(node))
         end_dispute(node);
 
@@ -455,10 +467,10 @@ static bool detect_old_directory(struct node *node)
 {
     struct unknown_member *unknown_member = &node->membership->growth.unknown_member;
     char text[NODE_NOTICE_MAX_BYTES];
-    /* Drop the suspicion if the table has the node by now, if the node has only called and no longer does, or if this
-     * node is no longer the only member. */
     table_refresh(node);
 
+    /* Forget the unknown member if it no longer proves anything: the table lists it by now, or it is known only from
+     * calls and those have stopped, or the cluster has other members, which could have added it. */
     bool is_member = members_find(&node->membership->table, unknown_member->id) != NULL;
     bool has_stopped_calling = !unknown_member->is_probed && node->now_ms - unknown_member->met_ms >= CALL_MS;
     if (is_member || has_stopped_calling || !is_alone(node)) {
@@ -466,7 +478,8 @@ static bool detect_old_directory(struct node *node)
         return false;
     }
 
-    /* The log of slot 0 is applied again after a restart. Wait for that, because the log may contain a newer table. */
+    /* After a restart, slot 0 must first apply its log up to last_at_start. Decide nothing before that, because the
+     * log may contain a newer table that lists the member. */
     const struct group *group = &node->groups[0];
     if (group->applied < group->last_at_start) {
         if (!replica_is_halted(group))
@@ -542,11 +555,13 @@ void grow_tick(struct node *node)
     struct growth *growth = &node->membership->growth;
     end_obsolete_dispute(node);
 
-    /* growth->caller is a node with data that has called while this node was blank, or just after. As soon as this node
-     * belongs to a cluster, check whether the caller belongs to the same one. */
+    /* growth->caller names a node with data that called this node around its first start (node_called). Once this
+     * node belongs to a cluster, the two can be compared: a caller from another cluster starts a dispute. */
     if (growth->caller[0] != 0 && !members_is_blank(node))
         check_earlier_caller(node);
 
+    /* An unknown member suggests that this node runs on an old copy of its data directory. While is_outdated is set,
+     * rejection_update below makes the node refuse all requests. */
     if (growth->unknown_member.id != 0)
         growth->is_outdated = detect_old_directory(node);
     else

@@ -24,8 +24,8 @@ static struct members_place place_of(const struct node *node, slot_id slot)
     return slot < table->places_count ? table->places[slot] : (struct members_place){0};
 }
 
-/* Whether the member `row` takes part in a replacement under one name that concerns a slot: several live members
- * have its name, and one of them is in the slot's `place`. */
+/* Whether `row` is the old or the new member of an unfinished replacement under one name, and `place` lists either
+ * of the two. Only during such a replacement do several live members have the same name. */
 static bool has_replacement_in_place(const struct members *table, const struct members_row *row,
                                      const struct members_place *place)
 {
@@ -69,7 +69,7 @@ bool members_may_return(const struct group *group, node_id id)
     if (row->state == MEMBERS_LEAVING && held_before(operation, group->slot, id))
         return true;
 
-    /* A replacement under one name can still be reversed. */
+    /* The member is being replaced under its name, or replaces another. The slot can still end up with either one. */
     if (has_replacement_in_place(table, row, &group->place))
         return true;
 
@@ -110,7 +110,8 @@ void members_config_changed(struct group *group)
         group_touch(group);
     }
 
-    /* Reads that wait for this replica must be answered by another node. */
+    /* A replica that has left the slot gets no more entries. Clients' reads that wait for it to catch up must be
+     * answered by another node. */
     if (!holds && group->role != RAFT_LEADER)
         read_leave(group);
 }

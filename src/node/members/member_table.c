@@ -211,12 +211,12 @@ static void copy_row_to_peer(const struct node *node, const struct members_row *
     memcpy(peer->member.name, row->name, NAME_SIZE);
     copy_text(peer->member.address, NODE_ADDRESS_MAX_BYTES, node_address_of(node, row));
 
-    /* Prefer the HTTP address that the peer has reported in its handshake, because the address in the table may
-     * predate the peer's last restart. The incarnation of a peer is known only after a handshake. */
-    bool is_self_reported = peer->incarnation != 0;
+    /* The HTTP address in the table may be out of date. So this node takes its own from its options, and a peer that
+     * has connected keeps the one from its handshake. The handshake also sets peer->incarnation. */
+    bool has_connected = peer->incarnation != 0;
     if (row->id == node->options.id)
         copy_text(peer->member.http_address, NODE_ADDRESS_MAX_BYTES, node->options.http_address);
-    else if (!is_self_reported && row->http_address[0] != 0)
+    else if (!has_connected && row->http_address[0] != 0)
         copy_text(peer->member.http_address, NODE_ADDRESS_MAX_BYTES, row->http_address);
 
     copy_text(peer->zone, sizeof(peer->zone), row->zone);
@@ -257,7 +257,7 @@ static void publish_peers(struct node *node, const struct peer *peers, uint32_t 
 
     node->published_revision = table->revision;
     if (!members_is_blank(node)) {
-        /* Only the 16 hexadecimal digits at the start of the text, without the date. */
+        /* The text of a cluster identity is 16 hexadecimal digits and then a date. Publish only the digits. */
         (void)snprintf(node->published_identity, sizeof(node->published_identity), "%.16s",
                        cluster_identity_text(&membership->identity).text);
     }
@@ -284,7 +284,8 @@ void table_update_peers(struct node *node)
             continue;
         assert(count < NODE_MEMBERS_MAX);
 
-        /* A known peer keeps its state. Its name must match too, because the ids of a blank node are provisional. */
+        /* A known peer keeps its state. Compare the name too: a blank node only guesses the ids, so after it has
+         * joined, the same id can mean another node. */
         const struct peer *old = node_find_peer(node, row->id);
         if (old != NULL && strcmp(old->member.name, row->name) == 0) {
             peers[count] = *old;
@@ -293,8 +294,8 @@ void table_update_peers(struct node *node)
 
         notes[count].needs_table = true; /* the table is new, so announce it */
 
-        /* rejects_directory says that the peer has refused this node, because it knows this node with another data
-         * directory. That counts only while this node is blank (rejection.c), so clear it once the node has joined. */
+        /* While this node was blank, the peer may have refused it for having a new data directory. Once this node
+         * has joined the cluster, that refusal is obsolete. */
         if (!members_is_blank(node))
             notes[count].rejects_directory = false;
         copy_row_to_peer(node, row, &peers[count]);
@@ -398,6 +399,7 @@ void table_adopt(struct node *node, struct members *table)
         return;
     }
 
+    /* The cluster may now use formats that this build cannot read. The node must then stop. */
     if (check_feature_level(node, table, &why) != OK) {
         members_done(table);
         node_fail(node, ERR_WRONG_FORMAT, why.text);
@@ -471,9 +473,9 @@ enum err table_boot(struct node *node, struct why *why)
 {
     struct members *table = &node->membership->table;
 
-    /* Start with revision 0; load_newest replaces it if a later one is stored. `first` is the table with which the
-     * cluster began. A blank node, a node that was added later, and the nodes of a restored cluster have none, and
-     * build a provisional one. */
+    /* Start with revision 0; load_newest replaces it if a later one is stored. Normally revision 0 is `first`, the
+     * table with which the cluster began. A blank node builds it from its options instead. A node that was restored
+     * or added later has no `first`, and starts with a table of itself alone. */
     if (members_is_blank(node))
         table_from_options(node, table);
     else if (node->membership->first.rows_count > 0)
@@ -489,8 +491,9 @@ enum err table_boot(struct node *node, struct why *why)
     if (flaw != NULL)
         return why_set(why, ERR_CORRUPT, "the stored member table is invalid: %s", flaw);
 
-    /* An operator may rename a single node by changing its configuration. But if 'cluster.members' still lists the
-     * stored name, the data directory belongs to that other node, or is a copy of it, and check_name refuses it. */
+    /* The table may have another name for this node than the configuration. If the stored name is gone from
+     * 'cluster.members', the operator has renamed the node, which rename_self accepts in a cluster of one. If the
+     * names still differ afterwards, the data directory is another node's, and check_name refuses it. */
     const struct members_row *self = members_find(table, node->options.id);
     if (self != NULL && !options_have_name(node, self->name))
         rename_self(node, table);

@@ -218,9 +218,10 @@ void announce_free(struct membership *membership);
 void announce_peer_up(struct node *node, const struct peer *peer);
 /* Returns the slot's leader according to recent reports, or else according to the local replica; 0 if unknown. */
 node_id announce_find_leader(const struct node *node, slot_id slot);
-/* Count the settled slots: the first function all of them, the second only those that the last operation moves.
- * Valid on slot 0's leader. */
+/* Counts the settled slots. Valid on slot 0's leader. */
 uint32_t announce_count_settled(const struct node *node);
+/* Returns the progress of the last change of the members: how many of the slots that it moves to other nodes are
+ * settled. Valid on slot 0's leader. */
 uint32_t announce_count_settled_moves(const struct node *node);
 
 /* ---- change.c -------------------------------------------------------------------------------- */
@@ -238,7 +239,8 @@ node_id change_choose_id(const struct members *table, node_id wanted);
  * *next, also after an error. */
 enum err change_make_table(const struct node *node, struct node_member_change *change, struct members *next,
                            struct why *why);
-/* Builds the table that undoes a replacement: the leaving member `row` gets its slots back, and its successor leaves
+/* Builds the table that undoes a replacement. The member `row` seemed to have lost its disk, and was being replaced
+ * by a successor with its name, but is now back with its data. It gets its slots back, and the successor leaves
  * instead. The caller frees *next. */
 void change_make_return(const struct node *node, const struct members_row *row, struct members *next);
 /* Proposes next as the new table. Returns ERR_CONFIG_PENDING if change_must_wait. */

@@ -24,7 +24,7 @@ struct node {
     struct store *store; /* borrowed */
     struct msg *msg;     /* borrowed */
     struct thread_owner loop;
-    bool is_unlisted; /* 'cluster.members' is empty: the node is configured to run alone */
+    bool has_no_member_list; /* 'cluster.members' is empty: the node is configured to run alone */
 
     uint64_t now_ms;      /* monotonic time of this turn */
     int64_t suspended_ms; /* world.boot_ms minus monotonic time, as far as the Raft cores have been told */
