@@ -37,8 +37,7 @@ static enum err dispatch_request(struct node *node, uint8_t kind, struct bytes t
     return jobs_answer(node, (enum node_job_ask)kind, text, out, why);
 }
 
-/* Carries out a request that is for this node, and ends the call. A request for a certificate of erasure may first
- * have to wait for a disk read; the call is then started again. */
+/* Decodes a request that is for this node, carries it out, and ends the call with the answer. */
 static void answer_request(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
@@ -47,8 +46,11 @@ static void answer_request(struct group *group, struct node_call *call)
     struct bytes text = reader_block(&reader);
 
     bool is_well_formed = reader_is_done(&reader) && text.len <= JOBS_REQUEST_TEXT_MAX;
+
+    /* To attest an erasure, the node needs some stored rows in memory. If they are not there, attest_has_rows has
+     * another thread read them. The call stays open, and comes here again after the read. */
     if (is_well_formed && kind == NODE_JOB_ASK_ATTEST && !attest_has_rows(group, call, text))
-        return; /* attest_has_rows has started the disk read */
+        return;
 
     struct buf out = BUF_INIT;
     struct why why = {.err = OK};

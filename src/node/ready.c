@@ -54,6 +54,9 @@ static void truncate_log(struct group *group, raft_index from)
         group->last = (struct raft_pos){raft_term_at(group->raft, from - 1), from - 1};
     }
     tail_truncate(&group->tail, from);
+
+    /* A restarted node is ready only when it has applied the log that it started with. It must not wait for the
+     * removed entries. */
     lower_last_at_start(group, from - 1);
 
     /* Each Raft configuration in the log also has a row of its own. Remove the rows of the removed entries. */
@@ -68,8 +71,8 @@ static void append_entry(struct group *group, const struct raft_entry *entry)
     struct blob *encoded_config = NULL;
     struct blob *payload = entry->payload;
 
-    /* A configuration also gets a row of its own, which outlives the entry. If the entry has no payload, the
-     * configuration is not encoded yet. */
+    /* A Raft configuration (the slot's members) is needed even after its entry has left the log, so it is also
+     * stored in a separate row. An entry without a payload has it only as a struct, which must be encoded first. */
     if (entry->kind == RAFT_ENTRY_CONFIG) {
         if (payload == NULL)
             payload = encoded_config = wire_config_blob(entry->config);
@@ -85,7 +88,7 @@ static void append_entry(struct group *group, const struct raft_entry *entry)
     tail_append(&group->tail, entry->pos.index, entry->pos.term, entry->kind, payload);
     group_log_appended(group, row.payload.len);
 
-    /* Announce the command, so that the rows it needs can be read from the disk before it is applied. */
+    /* A data entry holds a command. Let other threads prefetch the rows that it will need when it is applied. */
     if (entry->kind == RAFT_ENTRY_DATA)
         reads_expect(group, entry->pos.index, payload);
     group->last = entry->pos;
@@ -112,11 +115,13 @@ static void begin_incoming_install(struct group *group, const struct raft_update
     group_log_continue(group); /* resumes the requests that wait to compact the log */
 }
 
-/* Adds everything that the update wants written to the next disk job. */
+/* Step 1 of an update: adds the changes of the log and of the hard state (term, vote and commit index) to the batch
+ * that the disk thread writes next. */
 static void add_writes(struct group *group, const struct raft_update *update)
 {
     struct node *node = group->node;
 
+    /* The update may say that an install on this replica has ended, or that one begins. */
     if (update->flags & RAFT_UPDATE_INSTALLED)
         finish_incoming_install(group, update);
     if (update->flags & RAFT_UPDATE_INSTALL_IN)
@@ -135,14 +140,15 @@ static void add_writes(struct group *group, const struct raft_update *update)
                              &(struct raftlog_state){update->term, update->vote, update->commit});
     }
 
-    /* The core must learn when certain writes are durable, for example before it acknowledges entries. It gives such a
-     * write a number (seq; 0: none), which comes back in the ticket after the sync. The ticket also has the term, vote
-     * and log end that then go into the promise file. If entries were replaced (is_rewritten), that log end may be
-     * lower than the one that the file has. */
+    /* If update->seq is set, the core waits until these writes are durable, for example to acknowledge the entries.
+     * The disk thread returns the ticket with that number after the sync. */
     if (update->seq != 0) {
         struct disk_ticket *ticket = disk_add_ticket(node);
         ticket->slot = group->slot;
         ticket->seq = update->seq;
+
+        /* The ticket also says what to record in the promise file. The log end in that file normally only grows.
+         * is_rewritten allows it to go back, because a truncation or an install has replaced entries. */
         ticket->is_rewritten = update->truncate_from != 0 || (update->flags & RAFT_UPDATE_INSTALLED) != 0;
         ticket->promise = (struct promise_row){.term = group->term,
                                                .vote = group->vote,
@@ -223,7 +229,8 @@ static void transmit(struct group *group, const struct raft_packet *packet, enum
     raft_unreachable(group->raft, packet->to);
 }
 
-/* Sends an APPEND with the entries [first, last], or as many as fit, and reports the sent range to the core. */
+/* Sends log entries to a follower in an APPEND packet. The core only names the range, packet->first to packet->last.
+ * This function fetches the entries, or as many of them as fit. */
 static void send_entries(struct group *group, const struct raft_packet *packet)
 {
     assert(packet->first > 0 && packet->first <= packet->last);
@@ -242,8 +249,8 @@ static void send_entries(struct group *group, const struct raft_packet *packet)
                          ? fill_from_disk(group, packet->first, last_index, packet->bytes_max, entries, &bytes)
                          : fill_from_tail(group, packet->first, last_index, packet->bytes_max, entries, &bytes);
 
-    /* The core does not know the sizes of old entries. After asking for such entries, it sends the peer no more until
-     * raft_filled reports how much the packet carries. */
+    /* Tell the core how many entries and bytes the packet really carries (raft_filled). It may be waiting for these
+     * numbers before it sends the follower more. */
     struct raft_packet filled = *packet;
     filled.entries = entries;
     filled.entries_count = count;
@@ -254,8 +261,9 @@ static void send_entries(struct group *group, const struct raft_packet *packet)
     } else {
         STAT_ADD(node, packets_dropped_total, 1);
 
-        /* If a damaged entry is the cause, the core would ask for it again at once, and the read would fail again. So
-         * report the peer as unreachable, which makes the core wait until the next heartbeat. */
+        /* The entries could not be read, or the node has failed. If an entry is damaged, the core would ask for it
+         * again at once, in vain. So report the peer as unreachable, which makes the core wait until the next
+         * heartbeat. */
         if (group_log_has_damaged(group))
             raft_unreachable(group->raft, packet->to);
     }
@@ -292,8 +300,8 @@ static void send_or_hold_packets(struct group *group, const struct raft_update *
 
 /* ---- 3: applies, reads, roles ---------------------------------------------------------------- */
 
-/* Adds the committed entries [from, to] to the next disk job, which applies them. If a request on this node (a *call*)
- * has proposed an entry and waits for its result, flags the entry as wanted. */
+/* Queues the committed entries [from, to] for the disk thread, which applies them to the slot's rows.
+ * group->applying records the last index that was queued. */
 static void add_entries_to_apply(struct group *group, raft_index from, raft_index to)
 {
     struct node *node = group->node;
@@ -301,8 +309,8 @@ static void add_entries_to_apply(struct group *group, raft_index from, raft_inde
     assert(from <= to && to <= group->commit && to <= group->last.index);
     assert(replica_is_complete(group) || group->state == REPLICA_FINISHING);
 
-    /* A replica is halted when an entry has needed a damaged row. It applies nothing until an install has replaced
-     * its rows. */
+    /* A replica halts when it finds a damaged row while it applies an entry. It then skips all entries, because an
+     * install will replace its rows. */
     if (replica_is_halted(group)) {
         group->applying = to;
         return;
@@ -331,7 +339,8 @@ static void add_entries_to_apply(struct group *group, raft_index from, raft_inde
             entry.payload = in_memory->payload == NULL ? NULL : blob_ref(in_memory->payload);
         }
 
-        /* The waiting calls are sorted by log index, so one pass finds the call for each entry. */
+        /* If a request on this node (a *call*) has proposed the entry, it wants the result of applying it. The
+         * waiting calls are sorted by log index, so `call` only moves forward. */
         while (call != NULL && call->priv.index < i)
             call = waiter_next_command(group, call);
         if (call != NULL && call->priv.index == i) {
@@ -429,20 +438,21 @@ static void carry_out_update(struct group *group)
     uint64_t tail_bytes_before = group->tail.bytes;
     assert(node->tail_bytes >= tail_bytes_before);
 
-    /* Compare the leaders first, because the steps below copy the new term and leader to the group. */
+    /* Detect a change of leader now, while the group still has the old leader and term. */
     bool is_leader_changed = update.leader != group->leader || update.role != group->role;
     group_note_leader(group, update.leader, update.term);
 
-    /* 1: the log. The tail takes its own references to the payloads of new entries, so the group can drop its own. */
+    /* Step 1: write the log. The group has kept the payloads of the new entries alive until now. It can release them
+     * after add_writes, because the log tail then has its own references. */
     add_writes(group, &update);
     group_release_payloads(group);
     if (update.flags & RAFT_UPDATE_CONFIG)
         follow_new_config(group);
 
-    /* 2: packets */
+    /* Step 2: send the packets that need not wait for the disk. */
     send_or_hold_packets(group, &update);
 
-    /* 3: committed entries (apply_from is 0 if there are none), and reads */
+    /* Step 3: apply the committed entries (apply_from is 0 if there are none), and give reads their read index. */
     if (update.apply_from != 0 && update.apply_from <= update.apply_to)
         add_entries_to_apply(group, update.apply_from, update.apply_to);
     for (uint32_t i = 0; i < update.reads_count; i++)
@@ -453,9 +463,10 @@ static void carry_out_update(struct group *group)
     if (is_leader_changed && group->leader != 0)
         route_leader_changed(group); /* waiting requests go to the new leader */
 
+    /* Free the entries that are no longer needed in memory, and update the total size of all log tails. */
     evict_replicated_entries(group);
     node->tail_bytes += group->tail.bytes - tail_bytes_before; /* also right if the tail has shrunk */
-    schedule_commit_report(group);
+    schedule_commit_report(group);                             /* followers must learn of a new commit index */
 
     assert(group->base.index <= group->last.index);
     assert(group->applied <= group->applying);

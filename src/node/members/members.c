@@ -18,10 +18,13 @@ enum err members_boot(struct node *node, struct why *why)
 {
     struct membership *membership = alloc_zero(sizeof(*membership));
     node->membership = membership;
+
+    /* calls/ needs this function. It is a lower layer, and so may reach members/ only through a pointer. */
     node->may_be_former_replica = members_may_be_former_replica;
     membership->slots = alloc_array(node->groups_count, sizeof(struct slot_membership));
 
-    /* The identity comes first, because the table depends on whether this node is blank. */
+    /* Read the cluster identity first, because the table depends on whether this node is blank. The last two steps
+     * read stored reasons not to serve: a conflict after a restore, a removal, or an outdated data directory. */
     enum err err = bootstrap_boot(node, why);
     if (err == OK)
         err = table_boot(node, why);
@@ -41,14 +44,16 @@ void members_start(struct node *node)
     for (uint32_t i = 0; i < node->groups_count; i++)
         members_config_changed(&node->groups[i]);
 
-    /* A node that is the only voter of a slot could serve it with outdated data, while its real cluster runs
-     * elsewhere. So it first waits for other nodes to connect (grow.c). Skip that wait if every slot needs other
-     * voters, or if this node does not listen for peers. */
+    /* If this node is a slot's only voter, it can serve without any other node. But its data directory may be an old
+     * copy from before the cluster grew. So it first gives other nodes time to connect, and grow.c sets may_serve
+     * afterwards. The wait is pointless if every slot needs other voters, or if this node does not listen for peers. */
     bool can_serve_alone = false;
     for (uint32_t i = 0; i < node->groups_count; i++)
         can_serve_alone |= group_is_only_voter(&node->groups[i]);
     node->membership->growth.may_serve = !can_serve_alone || node->options.listen[0] == 0;
 
+    /* Decide whether this node refuses requests for now, and whether it must first look for its old cluster because
+     * it was restored from a backup. Tell the operator if it replaces a member that has lost its disk. */
     rejection_update(node);
     restored_start(node);
     replace_raise_alarm(node);
@@ -95,17 +100,21 @@ static void note_stuck_operation(struct node *node)
 void members_get_overdue(const struct node *node, struct node_metrics *ret)
 {
     const struct membership *membership = node->membership;
+
+    /* The time within which a stale replica must leave the disk: the deadline for erasures, plus the usual delay
+     * between the removal of a replica and its purge. */
     int64_t allowed_ms = (int64_t)node->options.erase_deadline_ms + NODE_PURGE_DROPPED_MS;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct slot_membership *slot = &membership->slots[i];
 
-        /* A stuck operation is reported for each slot that is not settled. */
+        /* If the operation is stuck (note_stuck_operation), report the delay for each slot that is not settled. Of
+         * all delays that are offered for one kind of work, *ret keeps the longest. */
         if (slot->settled_revision != membership->table.revision)
             overdue_offer_owed(ret, NODE_WORK_JOB, (int32_t)i, &membership->operation, node->now_ms);
 
-        /* When a slot has moved away, its replica here is *stale* until it is removed: it gets no updates, and so keeps
-         * messages that were deleted meanwhile. Those must leave the disk (be purged) within allowed_ms: the deadline
-         * for erasures, plus the delay before a removed replica is purged. due_for_ms is negative until then. */
+        /* After a slot has moved away, its replica here is *stale*: it gets no updates, and so keeps messages that
+         * were deleted meanwhile. Report by how much the erasure (purge) of the replica is late. The value is
+         * negative while there is still time. */
         bool is_stale = slot->stale.blocked_by != NULL;
         if (is_stale) {
             int64_t due_for_ms = (int64_t)node->now_ms - slot->stale.since_ms - allowed_ms;

@@ -48,8 +48,8 @@ static void record_moves(const struct members *from, struct members *next)
             operation->moves[operation->moves_count++] = (struct members_moved){.slot = i, .from = from->places[i]};
 }
 
-/* Appends the last operation of `from` to next->earlier, without the old values that a cancel would need. If that
- * operation is still running, it will end together with the new one, when all slots are settled. */
+/* Makes room for a new operation: appends the previous one to the history, next->earlier. The previous operation may
+ * still be running. It can then no longer be cancelled, and it ends together with the new one. */
 static void archive_last_operation(const struct members *from, struct members *next)
 {
     assert(next->earlier_count <= MEMBERS_EARLIER_MAX);
@@ -62,7 +62,8 @@ static void archive_last_operation(const struct members *from, struct members *n
         memmove(&next->earlier[0], &next->earlier[1], next->earlier_count * sizeof(next->earlier[0]));
     }
 
-    /* The two arrays belong to `from`, so the copy must not point to them. */
+    /* `rows` and `moves` hold the old values for a cancel. They belong to `from`, and the history does not need
+     * them. */
     struct members_operation *kept = &next->earlier[next->earlier_count++];
     *kept = from->operation;
     kept->rows = NULL;
@@ -187,8 +188,12 @@ static void restore_rows(struct members *next)
     for (uint32_t i = 0; i < next->operation.rows_count; i++) {
         const struct members_was *was = &next->operation.rows[i];
         struct members_row *row = members_find(next, was->id);
+
+        /* A node that has been removed meanwhile stays removed. */
         if (!members_is_live(row))
             continue;
+
+        /* record_rows gives the state 0 to a node that was no member before the operation. */
         bool was_added = was->state == 0;
         row->state = was_added ? MEMBERS_LEAVING : was->state;
     }

@@ -226,6 +226,7 @@ static struct members_place *find_movable_slot(struct planner *planner, const st
         if (!members_has(place, from->id) || members_has(place, to->id))
             continue;
 
+        /* Count the slot's other replicas in both zones. The replica that would move, on from->id, is left out. */
         uint32_t in_new_zone = count_in_zone(planner, place, to->zone, from->id);
         uint32_t in_old_zone = count_in_zone(planner, place, from->zone, from->id);
         if (in_new_zone <= in_old_zone)
@@ -275,10 +276,12 @@ static uint32_t find_chain(struct planner *planner, uint32_t first, uint32_t par
     return first;
 }
 
-/* Step 4 as a chain: moves one slot along each link of the chain that begins at holder `first`. Returns false if there
- * is no chain, or if a move fails. */
+/* Step 4, if zones forbid a direct move: takes one slot off planner->holders[first] through a chain of holders. For
+ * example, A gives a slot to B, and B gives another slot to C, so only the loads of A and C change. Returns false if
+ * there is no chain, or if a move fails. */
 static bool move_by_chain(struct planner *planner, uint32_t first)
 {
+    /* In the chain, holder parent[k] gives a slot to holder k. find_chain returns `first` if it finds no chain. */
     uint32_t parent[MEMBERS_LIVE_MAX] = {0};
     uint32_t last = find_chain(planner, first, parent);
     if (last == first)
@@ -387,7 +390,7 @@ bool placement_plan_around(struct members *table, uint32_t slot_count, const str
             add_to_place(&planner, place, find_best_to_add(&planner, place, /* except */ 0)->id);
     }
 
-    /* Step 4. Each iteration evens out two nodes, and the number of all replicas bounds the loop. */
+    /* Step 4. Move slots until the load is even. The limit of the loop only guarantees that it ends. */
     for (uint32_t i = 0; i < slot_count * planner.replicas_wanted; i++)
         if (!move_to_emptiest(&planner))
             break;

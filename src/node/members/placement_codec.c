@@ -30,6 +30,7 @@ static_assert((int)NODE_PLACED_LEAVING == (int)MEMBERS_LEAVING && (int)NODE_PLAC
 
 /* ---- changes ------------------------------------------------------------------------------------- */
 
+/* Writes or reads an operator's request to change the members. change->what is the kind of change. */
 static void change_fields(struct codec *codec, struct node_member_change *change)
 {
     uint8_t what = (uint8_t)change->what;
@@ -39,7 +40,7 @@ static void change_fields(struct codec *codec, struct node_member_change *change
     codec_bool(codec, &change->dry_run);
     codec_u64(codec, &change->id, WIRE_NODE_ID_MAX);
 
-    /* Only a node that is added may leave the choice of its id to the cluster. */
+    /* The id 0 means "let the cluster choose one", which is valid only for adding a node. */
     codec_check(codec, change->id > 0 || change->what == NODE_MEMBER_ADD);
     codec_u64(codec, &change->replaces, WIRE_NODE_ID_MAX);
     CODEC_NUMBERS(codec, &change->revision);
@@ -148,7 +149,8 @@ static struct node_operation operation_of(const struct members_operation *operat
                                    .moves_settled = moves_settled};
 }
 
-/* Builds the placement that placement_encode sends. The caller frees it. */
+/* Builds the answer to the operator: the plan for changing the table `from` into `to`, or the progress of the last
+ * operation if both are the same table. The caller frees the result. */
 static struct node_placement *placement_of(const struct members *from, const struct members *to,
                                            const struct placement_progress *progress)
 {
@@ -161,11 +163,12 @@ static struct node_placement *placement_of(const struct members *from, const str
     add_nodes(ret, from, to);
     add_moves(ret, from, to);
 
-    /* Two different tables describe a *plan*: a change whose moves have not started. All slots except those that it
-     * will move count as settled. The initial table (revision 0) is treated as a plan without moves. */
+    /* In a plan, no move has started, so exactly the slots that need not move are settled. The same count is right
+     * for a table that has never changed (revision 0): nothing moves, and all slots are settled. */
     bool is_plan = from != to || to->revision == 0;
     ret->settled = is_plan ? progress->slots - ret->moves_count : progress->settled;
 
+    /* The progress of an operation is a pair of numbers: the slots that it must move, and how many of them are done. */
     ret->operation = operation_of(&to->operation, to->operation.moves_count, progress->moves_settled);
 
     /* Earlier operations keep no list of their moves, so their progress is counted over all slots. */

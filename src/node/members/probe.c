@@ -79,6 +79,8 @@ enum err probe_check(const struct node *node, const char *name, const char *addr
 void node_found(struct node *node, uint64_t number, const struct node_found *found)
 {
     ASSERT_THREAD(&node->loop);
+
+    /* If the probe was sent for an operator's request to add a node, that call waits under the probe's number. */
     struct node_call *call = waiter_find_pending(node, NODE_CALL_MEMBER, number);
     struct node_member_change change;
     struct why why = {0};
@@ -87,9 +89,11 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
     node->now_ms = node_now_us(node) / 1000;
     node->world.wake(node->world.arg); /* the loop's next turn sends the result */
 
-    /* The probe belongs to grow.c, to replace.c, or to a call that adds a node. That call may have ended meanwhile. */
+    /* grow.c and replace.c each handle the answer, and return true, if they have sent the probe. */
     if (grow_found(node, number, found) || replace_found(node, number, found))
         return;
+
+    /* Otherwise the probe was for a call. `call` is NULL if it has ended meanwhile, for example by a timeout. */
     if (call == NULL || !placement_read_change(blob_bytes(call->command), &change))
         return;
 

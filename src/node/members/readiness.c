@@ -32,9 +32,11 @@ static bool is_joining(const struct node *node)
     return !is_member || operation_is_adding(table, node->options.id);
 }
 
-/* Returns whether this node is *superseded*: another member with the same name, its successor, is replacing it. If
- * so, says that in /readyz. The two members cannot run at the same time, so the successor's slots lack a replica
- * while this node runs. */
+/* Returns whether this node is *superseded*, and if so, tells the operator in the response to /readyz.
+ *
+ * When a server starts with an empty data directory, the cluster adds it as a new member with the same name: the
+ * *successor* of the old member. If the server is then started with its old directory again, it runs as the old,
+ * superseded member. Meanwhile the successor is down, and its slots lack a replica. */
 static bool report_if_superseded(struct node *node)
 {
     const struct members *table = &node->membership->table;
@@ -64,8 +66,8 @@ static bool is_cut_off(const struct node *node)
     return up <= node->peers_count / 2;
 }
 
-/* Whether the slot has no majority of its voters up, although this node reaches most of the cluster. In that case no
- * node serves the slot. */
+/* Whether the slot is unavailable on all nodes, because no majority of its voters is up. Returns false if this node
+ * is cut off from most of the cluster: the voters may then only seem to be down. */
 static bool slot_lacks_majority(const struct group *group)
 {
     struct raft_status status;
@@ -81,19 +83,22 @@ static bool slot_lacks_majority(const struct group *group)
     return up_count <= voters_count / 2 && !is_cut_off(group->node);
 }
 
-/* Whether this node knows no leader of the slot, while another node may know one. Also records in led_ms when this
- * node last knew one. */
+/* Whether the slot makes this node unready because of its leader: this node knows none, but another node may, and
+ * would serve clients better. Also records in led_ms when this node last knew a leader. */
 static bool lacks_leader(struct group *group)
 {
     const struct node *node = group->node;
     struct slot_membership *slot = membership_of(group);
+
+    /* A replica learns the leader from Raft. A node without a replica depends on the leader of slot 0, which
+     * announces the leaders of all slots (reported_leader). */
     bool knows_leader = group->holds ? group->leader != 0 : node_peer_is_up(node, group->reported_leader);
     if (knows_leader) {
         slot->led_ms = node->now_ms;
         return false;
     }
 
-    /* This node has never known a leader, or cannot tell what the others know. */
+    /* If this node has known no leader since its start, or is cut off from most nodes, the others may well have one. */
     if (slot->led_ms == 0 || is_cut_off(node))
         return true;
 
@@ -105,16 +110,17 @@ static bool lacks_leader(struct group *group)
     if (group->holds)
         return !slot_lacks_majority(group);
 
-    /* This node has no replica, so it knows the leader only from the announcements of slot 0's leader. */
+    /* The remaining cases are for a node without a replica. */
     if (group->reported_leader == 0)
         return false; /* all nodes were told that the slot has no leader */
 
-    /* This node does not reach the announced leader. If slot 0 has no majority, no new leader is announced to any
-     * node, so that affects all nodes alike. */
+    /* This node does not reach the announced leader, and may have missed the announcement of a new one. But if slot
+     * 0 has no majority, there are no announcements, and so none to miss. */
     return !slot_lacks_majority(&node->groups[0]);
 }
 
-/* Whether the slot's voters may depend on this node's replica, so that its state matters for readiness. */
+/* Whether this node's replica of the slot matters for readiness. Normally it does exactly if this node holds the
+ * slot. */
 static bool is_needed_here(const struct group *group)
 {
     const struct node *node = group->node;
@@ -123,15 +129,12 @@ static bool is_needed_here(const struct group *group)
     if (node->membership->was_up_to_date)
         return false;
 
-    /* This node has not been up to date since its start. The slot may have been moving while the node was down, so
-     * group->holds may be wrongly false. The replica therefore also counts in two cases.
-     *
-     * The slot moves here: the member table assigns it to this node.
-     *
-     * The slot moves away: this node still finds itself among the voters, and the leader has not yet confirmed that it
-     * is not needed (remove_replica.c). An empty replica is left out, because it never asks for that confirmation, and
-     * would count for ever. */
+    /* This node is still catching up after its start. The slot may have been moving while the node was down, so the
+     * other voters may count on this replica although group->holds is false. One case is a slot that is moving here. */
     bool is_placed = members_has(&group->place, node->options.id);
+
+    /* The other case is a slot that is moving away. This node may be needed as a voter until the leader confirms the
+     * move. An empty replica never asks for that confirmation, so counting it would keep the node unready for ever. */
     bool votes = raft_is_voter(group->raft, node->options.id);
     bool is_empty = group->last.index == 0;
     bool is_move_confirmed = replica_is_leaving(group) || replica_is_removed(group);
@@ -172,8 +175,11 @@ struct node_readiness members_readiness(struct node *node)
 {
     struct membership *membership = node->membership;
 
-    /* A node that is up to date gets the more generous limit, so that the result does not change back and forth. */
+    /* max_ticks is the highest acceptable age of a replica. A node that was up to date at the last tick gets the
+     * higher limit, STALE_TICKS, so that the result does not change back and forth. */
     uint64_t max_ticks = membership->is_up_to_date ? STALE_TICKS : FRESH_TICKS;
+
+    /* A node that is being replaced (superseded) is not a full member either, so it is reported as joining. */
     struct node_readiness ret = {.is_joining = report_if_superseded(node) || is_joining(node)};
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
         ret.slots_unled += lacks_leader(&node->groups[slot]);

@@ -181,8 +181,9 @@ struct config_step {
     bool begins_move;          /* this step adds a learner */
 };
 
-/* Computes in *ret the slot's next change of configuration: step 1 or step 2 at the top of the file. Returns false
- * if none is needed or possible now; ret->is_move is set even then. */
+/* Computes the configuration that the slot's leader should propose next, in ret->config. Returns false if no change
+ * is needed or possible now. Always sets ret->is_move and ret->begins_move, with which the caller limits the number
+ * of slots that move at a time. */
 static bool next_step(const struct group *group, const struct raft_status *status, struct config_step *ret)
 {
     assert(!status->config_pending); /* one change at a time */
@@ -190,21 +191,23 @@ static bool next_step(const struct group *group, const struct raft_status *statu
     const struct raft_config *config = &status->config;
     const struct members_place *place = &group->place;
 
+    /* Step 1: the nodes that should become voters must first be learners. */
     struct raft_config target;
     uint32_t unready_count = make_learner_config(group, status, &target);
     *ret = (struct config_step){
         .config = target, .is_move = is_moving(group, &target), .begins_move = has_new_learner(config, &target)};
     if (!is_same_config(config, &target))
-        return true; /* step 1 */
+        return true;
 
-    /* The voters change only when all new ones are ready, and a majority of the place is complete. */
+    /* Step 2: the nodes of the place become the voters. Wait until all new ones are ready to vote, and a majority of
+     * the place is complete. */
     uint32_t complete_count = 0;
     for (uint8_t i = 0; i < place->count; i++)
         complete_count += is_complete(group, status, place->ids[i]);
     if (unready_count > 0 || complete_count <= place->count / 2u)
         return false;
     make_final_config(status, place, &ret->config);
-    return !is_same_config(config, &ret->config); /* step 2 */
+    return !is_same_config(config, &ret->config);
 }
 
 /* Whether this node leads the slot and can change its configuration now. Raft requires that the leader has committed
@@ -262,6 +265,8 @@ static void propose_next_config(struct group *group, const struct raft_status *s
         log_info("node", "changing the members of a slot", "slot=%" PRIu32 " voters=%u learners=%u revision=%" PRIu64,
                  group->slot, step.config.voters_count, step.config.learners_count,
                  group->node->membership->table.revision);
+
+        /* Have the event loop write and send the new log entry, and publish the group's state to other threads. */
         group_dirty(group);
         group_touch(group);
     }
@@ -275,6 +280,9 @@ static void transfer_leadership(struct group *group, const struct raft_status *s
     raft_index best_match_index = 0;
     for (uint32_t i = 0; i < status->peers_count; i++) {
         const struct raft_progress_status *peer = &status->peers[i];
+
+        /* can_lead: Raft would accept the peer as leader, and its replica is complete. should_lead: the peer is not
+         * draining or leaving itself, and no transfer to it has failed lately. */
         bool can_lead = peer->may_lead && is_complete(group, status, peer->peer);
         bool should_lead = table_may_lead(group->node, peer->peer) && balance_may_take(group->node, peer->peer);
         if (!can_lead || !should_lead)
@@ -288,14 +296,15 @@ static void transfer_leadership(struct group *group, const struct raft_status *s
         (void)balance_hand_over(group, best);
 }
 
-/* Updates group->reliance, which tells other modules how much the slot depends on this node, its leader. The Raft
- * configuration decides that, except if this node is the only voter and has learners. Then it has the only copy of the
- * data until one of the learners is complete. */
+/* Records on the slot's leader whether it still has the only copy of the data. This matters when a slot grows from
+ * one replica to several: the leader is the only voter, and has the only copy until a learner is complete. */
 static void update_reliance(struct group *group, const struct raft_status *status)
 {
     bool has_only_copy = group_is_only_voter(group);
     for (uint32_t i = 0; i < status->peers_count; i++)
         has_only_copy &= !is_complete(group, status, status->peers[i].peer);
+
+    /* In all other cases the configuration alone decides the reliance, and group_set_voters has set it. */
     bool has_other_replicas = !group_is_alone(group);
     if (group_is_only_voter(group) && has_other_replicas)
         group->reliance = has_only_copy ? RELIANCE_ONLY_COPY : RELIANCE_ONLY_VOTER;
@@ -323,7 +332,7 @@ void reconfigure_each_second(struct node *node)
     uint32_t moves_count = 0;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
-        note_applied(group);
+        note_applied(group); /* is_complete needs the applied indexes of the last seconds */
         if (group->role != RAFT_LEADER)
             continue;
 

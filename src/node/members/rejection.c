@@ -46,8 +46,8 @@ static enum err find_rejection(const struct node *node)
         if (membership->notes[i].rejects_directory)
             return ERR_NEW_DIRECTORY;
 
-    /* This node may hold an old directory while its real cluster runs elsewhere (grow.c). The result is
-     * ERR_OLD_DIRECTORY if it seems so, and ERR_STARTING until that is known. */
+    /* A node that seems to be the only member may have an old directory, from before its cluster grew. grow.c checks
+     * that after the start. It returns ERR_STARTING during the check, and then ERR_OLD_DIRECTORY or OK. */
     return grow_rejection(node);
 }
 
@@ -99,13 +99,16 @@ void rejection_set_removed(struct node *node, const char *detail)
     }
 }
 
-/* Handles a peer that refuses this node because it knows the node's name with another data directory. That is what
- * happens to a member that has lost its disk and returns blank, so a blank node then refuses all requests. A node with
- * data only keeps the text of the refusal. */
+/* Called when a peer refuses this node, because it knows the node's name with another data directory. If this node
+ * is blank, it is a member that has lost its disk, and it rejects all requests until the cluster has replaced it. */
 static void note_new_directory(struct node *node, struct peer *peer)
 {
     struct peer_notes *notes = notes_of(node, peer);
+
+    /* Keep the peer's explanation, which the operator sees while this node rejects requests. */
     (void)snprintf(node->membership->rejected_for, NODE_NOTICE_MAX_BYTES, "%s", peer->refusal);
+
+    /* Nothing changes if this peer has refused before. A node that has data continues to serve. */
     if (notes->rejects_directory || !members_is_blank(node))
         return;
 
@@ -155,11 +158,13 @@ void members_peer_up(struct node *node, struct peer *peer, bool is_blank)
     notes->is_blank = is_blank;
     notes->was_refused = notes->has_new_directory = false;
 
+    /* If the peer had refused this node's data directory, this node has been rejecting requests. That reason is
+     * gone. */
     if (notes->rejects_directory) {
         notes->rejects_directory = false;
         rejection_update(node);
     }
-    announce_peer_up(node, peer);
+    announce_peer_up(node, peer); /* schedules sending the member table to the peer */
 }
 
 void members_notice(struct node *node, const char *text)
@@ -179,6 +184,8 @@ enum err rejection_boot(struct node *node)
     struct bytes tombstone;
     enum err err =
         store_get_slot_value(node->store, /* snapshot */ NULL, /* slot */ 0, STORE_SLOT_TOMBSTONE, &value, &tombstone);
+
+    /* Most nodes have no tombstone (ERR_NOT_FOUND). If there is one, it says either "old directory" or "removed". */
     if (err == OK && bytes_is_equal(tombstone, bytes_of_string(TOMBSTONE_OLD_DIRECTORY)))
         set_old_directory(node, "known from an earlier start");
     else if (err == OK && tombstone.len > 0)

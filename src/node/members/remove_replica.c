@@ -138,7 +138,8 @@ static void handle_answer(struct group *group, const struct node_call *call)
 
     struct raft_pos commit;
     if (!is_confirmed(group, call, &commit)) {
-        /* Other errors mean that no leader has answered, which changes nothing. */
+        /* The leader has denied the removal if it has refused (ERR_CONFLICT), or if is_confirmed has rejected its
+         * answer (OK). Any other error means that no leader has answered, which changes nothing. */
         bool is_denied = call->err == OK || call->err == ERR_CONFLICT;
         if (is_denied)
             set_removal(group, REMOVAL_NONE);
@@ -204,18 +205,19 @@ static bool config_has_node(const struct raft_config *config, node_id id)
            wire_ids_have(config->learners_next, config->learners_next_count, id);
 }
 
-/* Answers, on the slot's leader, whether the node call->gone.node may remove its replica. */
 void replica_has_left(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
+
+    /* Only the leader can answer. On any other node, route_to_leader takes over the call and returns true. */
     if (route_to_leader(group, call))
         return;
 
     struct raft_status status;
     raft_status(group->raft, &status);
 
-    /* Confirm only if the slot is settled without that node. With read_ready, this leader has committed an entry of
-     * its own term, so its commit index is up to date. */
+    /* Confirm only if the slot is settled without the asking node. At revision 0 the table has never changed, so no
+     * slot has moved. read_ready says that this leader's commit index, which goes into the answer, is up to date. */
     uint64_t revision = node->membership->table.revision;
     bool is_settled = revision != 0 && status.read_ready && table_is_settled(group);
     bool is_included = members_has(&group->place, call->gone.node) || config_has_node(&status.config, call->gone.node);
@@ -258,12 +260,14 @@ static bool is_idle(const struct group *group)
     bool is_log_idle = status.seq == group->durable_seq && !raft_has_update(group->raft) && group->held_count == 0 &&
                        !group_log_is_compacting(group);
 
-    /* Entries up to the log index `applying` were passed on to be applied. A replica that a damaged row has halted, or
-     * that receives an install, has dropped them, so there is nothing to wait for. */
+    /* The disk thread is still applying entries if `applied` has not reached `applying`, the last log index that was
+     * queued for it. There is an exception: a replica that is halted by damaged data, or receives an install, drops
+     * the queued entries, so `applied` would never get there. */
     bool has_dropped_entries = replica_is_halted(group) || group->state == REPLICA_INSTALLING;
     bool is_applying = !has_dropped_entries && group->applying != group->applied;
 
-    /* sender_pin returns UINT64_MAX if no install that this node sends needs the log. */
+    /* This node must neither receive nor send an install. sender_pin is the log index that outgoing installs still
+     * need, or UINT64_MAX if they need none. */
     bool has_install = !receiver_is_idle(group) || sender_pin(group) != UINT64_MAX;
     return is_log_idle && !is_applying && !has_install;
 }
@@ -297,6 +301,8 @@ static void reset_log(struct group *group, const struct raft_status *status, str
 {
     struct raft_pos commit = membership_of(group)->commit;
     assert_in_tests(commit.index > 0); /* a leader has committed at least its own first entry */
+    /* Raft's *hard state* (term, vote and commit index) must not be behind the new log. Only a faulty leader sends
+     * the index 0; the log and the hard state then stay as they are. */
     struct raftlog_state hard = {status->term, status->vote, status->commit};
     if (commit.index > 0) {
         store_reset_log(batch, group->slot, commit.index, commit.term);
@@ -324,6 +330,7 @@ static void remove_replica(struct group *group)
     FAILPOINT("leave.begin");
 
     set_removal(group, REMOVAL_NONE); /* the confirmations are used up; group->state tracks the rest */
+    /* Remove the log: first the applied entries, and then the rest. */
     struct store_batch *batch = disk_batch(node);
     group_log_remove_applied(group, batch);
 
@@ -333,11 +340,13 @@ static void remove_replica(struct group *group)
     store_put_slot_value(batch, group->slot, STORE_SLOT_QUARANTINE, BYTES_NONE);
     store_put_slot_value(batch, group->slot, STORE_SLOT_SUSPECT, BYTES_NONE);
 
-    /* Removed rows stay in RocksDB's files until those are rewritten (purged), so schedule that. The rows are removed
-     * by the code that receives installs, which also stores the marker. Earlier checks of the rows no longer apply. */
+    /* Deleted data stays in RocksDB's files until they are rewritten (purged), so schedule that. */
     purge_dropped(group);
+
+    /* Delete the slot's data and store the install marker. An install begins with the same two steps, so the
+     * receiver of installs does the work. */
     receiver_remove(group, &marker, on_removed);
-    checks_forget(group);
+    checks_forget(group); /* the results of consistency checks were about the deleted data */
     disk_want_sync(node);
 }
 
@@ -375,18 +384,22 @@ void removal_each_second(struct node *node)
          * Report that in the metrics as overdue work, with the reason "moving". NULL ends the report. */
         bool misses_deletes = is_removable(group) && is_stale(group);
         owed_set(&slot->stale, node->now_ms, misses_deletes ? "moving" : NULL);
+
+        /* The usual case: the slot belongs here, or has no data here. This also ends the removal after a cancelled
+         * move. */
         if (!is_removable(group)) {
             slot->removal = REMOVAL_NONE;
             continue;
         }
 
+        /* The removal is due when the leader has confirmed it twice. */
         if (slot->removal == REMOVAL_DUE && may_remove && is_idle(group)) {
             remove_replica(group);
             may_remove = false;
             continue;
         }
 
-        /* Ask the leader, until it has confirmed the removal twice. */
+        /* Until then, keep asking the leader. */
         bool is_time_to_ask = slot->asked_ms == 0 || node->now_ms - slot->asked_ms >= ASK_MS;
         bool may_ask = !slot->is_asking && node->membership->questions_count < ASKING_MAX;
         if (slot->removal != REMOVAL_DUE && is_time_to_ask && may_ask)

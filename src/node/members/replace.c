@@ -132,9 +132,13 @@ static enum err plan_replacement(const struct node *node, const struct members_r
         return why_set(why, ERR_CONFLICT, "'cluster.auto_replace' is off: run 'lethectl node replace %u %s@%.60s'",
                        (unsigned)row->id, row->name, node_address_of(node, row));
     }
+
+    /* Each replacement uses up a row of the table for ever. A node that keeps losing its disk must not fill the
+     * table. */
     if (count_recent_replacements(node, row->name) >= PER_HOUR_MAX || table->rows_count >= ROWS_MAX)
         return why_set(why, ERR_CONFLICT, "that happened too often: check its volume, and run 'lethectl node replace'");
 
+    /* Slots can move to the new member only if they have leaders. Also, nodes are normally replaced one at a time. */
     enum err err = check_leaders(node, why);
     if (err != OK)
         return err;
@@ -142,6 +146,7 @@ static enum err plan_replacement(const struct node *node, const struct members_r
     if (blocking_name != NULL)
         return why_set(why, ERR_CONFLICT, "node %s is being replaced first", blocking_name);
 
+    /* The new member inherits the name and the address. If the table has no address, use the configured one. */
     struct node_member_change change = {.what = NODE_MEMBER_ADD, .id = id, .replaces = row->id};
     memcpy(change.name, row->name, sizeof(change.name));
     (void)snprintf(change.address, sizeof(change.address), "%s",
@@ -173,6 +178,8 @@ static void propose_replacement(struct node *node, const struct members_row *row
     const struct members *table = &node->membership->table;
     struct members next = {0};
     struct why why = {0};
+
+    /* The blank node keeps the id that it has given itself, unless a member has ever had that id. */
     node_id id = change_choose_id(table, found->node);
     if (plan_replacement(node, row, id, &next, &why) != OK) {
         log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node", "a node has lost its data, and cannot be replaced yet",
@@ -271,6 +278,8 @@ static bool is_name_up(const struct node *node, const char *name)
 void replace_each_second(struct node *node)
 {
     struct membership *membership = node->membership;
+
+    /* Continue only on the leader of slot 0, and only if it can propose a new member table now. */
     if (change_must_wait(node))
         return;
 
@@ -283,6 +292,9 @@ void replace_each_second(struct node *node)
         const struct peer *peer = &node->peers[membership->suspect_turn % node->peers_count];
         membership->suspect_turn++;
         struct peer_notes *notes = notes_of(node, peer);
+
+        /* Skip a peer without a failed handshake, and one that is leaving anyway. If a member with the peer's name
+         * is up, the peer is back or already has a successor. */
         if (!notes->was_refused || peer->state == MEMBERS_LEAVING || is_name_up(node, peer->member.name))
             continue;
 

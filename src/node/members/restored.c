@@ -100,9 +100,11 @@ struct cluster_standing node_standing(const struct node *node)
     return (struct cluster_standing){.stage = (uint8_t)find_stage(node), .is_living = is_living(node)};
 }
 
-/* Whether a majority of the members is up, and some slot has a leader. Connections alone do not show that this node
- * serves, because a node that has stopped keeps them. Nor does a leader alone, because a few nodes of a large
- * cluster can have the majority of some slots. */
+/* Whether this node's cluster is serving, which decides whether the node counts as living. Two things must hold.
+ *
+ * A majority of the members is connected. That is not enough, because stopped nodes stay connected.
+ *
+ * Some slot has a leader. That is not enough either, because a few nodes of a large cluster can elect one. */
 static bool serves_with_majority(const struct node *node)
 {
     uint32_t up = 0; /* the peers include this node */
@@ -196,12 +198,15 @@ static void exit_for_relative(struct node *node, const char *name, bool is_unuse
               "the backup and give up all later writes and deletes, stop all other nodes, move their data "
               "directories aside, and start this node again";
 
+    /* The node may be exiting already. */
     if (node->is_failed)
         return;
     log_error("node", "this node was restored, but another node runs with data of the same cluster: exiting",
               "other_node=%s hint=%s", LOG_QUOTED(name), LOG_QUOTED(advice));
 
     struct why why = {0};
+
+    /* The next start must know that this node was turned away. The node exits even if that cannot be stored. */
     enum err err = store_turned_away(node, &why);
     if (err != OK)
         node_fail(node, err, why.text);
@@ -209,8 +214,8 @@ static void exit_for_relative(struct node *node, const char *name, bool is_unuse
         node_fail(node, ERR_REPLACED, "a restored node yields to the cluster that it has found");
 }
 
-/* Makes this node refuse all requests in favour of the relative at `address`, and raises the alarm cluster_replaced.
- * Writes no mark. */
+/* Stops this node in favour of the relative at `address`: the node refuses all requests, and the alarm
+ * cluster_replaced asks the operator to choose a cluster. The caller is responsible for storing the stop on disk. */
 static void stop_serving(struct node *node, const char *address)
 {
     char text[NODE_ALARM_DETAIL_BYTES];
@@ -297,23 +302,26 @@ void restored_found_relative(struct node *node, const struct node_member *member
 {
     struct restored *restored = &node->membership->restored;
     if (restored->is_unused) {
+        /* This node has nothing to lose, so it yields to every relative. */
         exit_for_relative(node, member->name, /* is_unused_too */ standing.stage == CLUSTER_UNUSED);
         return;
     }
 
-    if (standing.stage != CLUSTER_UNUSED) /* an unused node is about to exit, and has nothing to save */
+    /* Name the other node in the alarm old_nodes, unless it is unused: it will then exit by itself. */
+    if (standing.stage != CLUSTER_UNUSED)
         remember_relative(node, member->name);
     if (!must_stop_for(node, identity, standing))
         return;
 
-    /* If an operator cleared the alarm cluster_replaced now, both clusters would serve. meets_rival forbids that.
-     * restored_tick resets it when the relative has not been met for GONE_MS. */
+    /* The relative is a *rival*: a cluster for which this node must stop. While meets_rival is set, an operator
+     * cannot end the stop, because both clusters would then serve. restored_tick clears the flag GONE_MS after
+     * rival_ms. */
     restored->rival_ms = node->now_ms;
     atomic_store(&node->meets_rival, true);
     if (restored->is_stopped)
         return;
 
-    /* The stop must outlast a restart (restored_boot). */
+    /* Stop, and store the rival's address as a mark, so that the node stays stopped after a restart. */
     stop_serving(node, member->address);
     store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_SUCCESSOR, bytes_of_string(member->address));
     disk_want_sync(node);
@@ -423,19 +431,22 @@ void restored_tick(struct node *node)
 {
     struct membership *membership = node->membership;
 
-    /* The wait after startup, in which an unused node asks the listed nodes whether the old cluster runs, is over. */
+    /* After its start, an unused node asks the nodes in 'cluster.members' whether the old cluster still runs
+     * (is_asking). grow.c sets may_serve when it has finished asking. */
     if (membership->growth.may_serve)
         atomic_store(&node->is_asking, false);
 
-    /* Another node has joined, so an operator has chosen this cluster. */
+    /* A restored cluster begins with one member. If it has more, an operator has chosen it by letting a node join. */
     if (table_count_live(&membership->table) > 1) {
         end_unused(node);
         end_turned_away(node);
     }
 
+    /* Track for how long this node has been serving with a majority, which decides whether it is living. */
     note_service(node);
 
-    /* The relative for which this node has stopped no longer answers, so an operator may clear the alarm. */
+    /* meets_rival keeps an operator from ending this node's stop while the other cluster serves. Clear it when that
+     * cluster has not answered for GONE_MS. */
     if (node->now_ms - membership->restored.rival_ms >= GONE_MS)
         atomic_store(&node->meets_rival, false);
     resume_if_alarm_cleared(node);

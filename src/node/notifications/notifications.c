@@ -53,13 +53,17 @@ static uint32_t *position_of(struct notifier *notifier, struct node_notification
 void notifications_add(struct node *node, struct node_notification notification)
 {
     struct notifier *notifier = node->notifier;
+
+    /* *position says where the queue already has a notification with this slot and is_remote. It counts from 1, and
+     * is 0 if there is none. */
     uint32_t *position = position_of(notifier, notification);
     if (*position == 0) {
         notifier->notifications[notifier->notifications_count++] = notification;
         *position = notifier->notifications_count;
     }
 
-    /* Extend the queued range by the new one. That changes nothing if it has just been queued itself. */
+    /* Merge the two ranges: (3, 5] and (5, 8] become (3, 8]. For a notification that was just appended, nothing
+     * changes. */
     struct node_notification *queued = &notifier->notifications[*position - 1];
     queued->after = MIN(queued->after, notification.after);
     queued->through = notification.through;
@@ -95,6 +99,8 @@ void node_notify_listener(struct node *node)
         notifier->on_notification(notifier->arg, notifier->notifications, notifier->notifications_count);
     mutex_unlock(&notifier->lock);
 
+    /* Empty the queue. Each slot remembers the positions of its notifications in the queue; 0 means that it has
+     * none. */
     notifier->has_ended_call = false;
     for (uint32_t i = 0; i < notifier->notifications_count; i++)
         *position_of(notifier, notifier->notifications[i]) = 0;

@@ -162,12 +162,14 @@ static bool choose_sources(struct node *node)
 
         bool was_active = subscription->is_active;
         subscription->is_active = atomic_load(&subscription->wanted_until_ms) > node->now_ms && !follows(group);
+
+        /* The source is the node to which requests for the slot are sent. 0 means none. */
         node_id source = subscription->is_active ? group_route(group) : 0;
         has_changed |= source != subscription->source;
         subscription->source = source;
 
-        /* After a long silence, ask the next replica in addition to the source. A subscription that has only just
-         * become active begins its wait now. */
+        /* answered_ms is when the wait for an answer began. An inactive or new subscription has not waited yet. If
+         * the wait gets too long, choose the next replica as the fallback, and wait again. */
         if (!subscription->is_active || !was_active) {
             subscription->fallback = 0;
             subscription->answered_ms = node->now_ms;
@@ -177,9 +179,9 @@ static bool choose_sources(struct node *node)
             has_changed = true;
         }
 
-        /* This node may have a readable replica, and subscribe only because that has lost its leader. If the replica
-         * has applied the log through index 100, it has woken the readers for those entries itself. So ask only for
-         * the changes after 100. The ring does not get the earlier ones, so complete_after moves too. */
+        /* The subscription asks for the changes after heard_index. If this node has a readable replica, which has
+         * only lost its leader, skip the entries that it has applied: it has woken their readers itself. The skipped
+         * changes never enter the ring, so the ring is complete only after them (complete_after). */
         if (subscription->is_active && replica_may(group, REPLICA_READ) && subscription->heard_index < group->applied) {
             mutex_lock(&node->subscriptions->lock);
             subscription->complete_after = subscription->heard_index = group->applied;
@@ -247,8 +249,11 @@ static void take_notification(struct node *node, node_id from, const struct wire
     for (uint32_t i = 0; i < notification->changes_count; i++)
         if (notification->changes[i].index > heard_before)
             add_change(subscription, notification->changes[i]);
+
+    /* The sender lists no changes if they are too many, or if it no longer knows them. The ring is then complete
+     * only after this notification, so all readers of the slot will be woken. */
     if (!notification->is_listed)
-        subscription->complete_after = notification->through; /* the changes are not listed, so the ring lacks them */
+        subscription->complete_after = notification->through;
     subscription->heard_index = notification->through;
     mutex_unlock(&node->subscriptions->lock);
 
@@ -291,7 +296,8 @@ bool subscriptions_visit(struct node *node, struct node_notification notificatio
 
 /* ---- other nodes subscribe ------------------------------------------------------------------- */
 
-/* Records the subscription of another node. It replaces that node's previous one. */
+/* Records the subscription of the node `from`, replacing its previous one. A subscription arrives in the format of a
+ * notification: for each slot, `through` is the last log index that the subscriber has heard of. */
 static void take_subscription(struct node *node, node_id from, const struct wire_notification *notification)
 {
     struct subscriptions *all = node->subscriptions;
@@ -363,12 +369,14 @@ static void notify_subscriber(struct node *node, struct subscriber *subscriber)
             slots[notification.slots_count++] = notification_after(group, subscribed->index);
             subscribed->index = group->applied;
         } else if (!subscribed->is_answered && follows(group)) {
-            /* Nothing has changed. Answer anyway, or the subscriber would turn to another replica. */
+            /* Nothing has changed, but the latest subscription has had no answer yet. Send an empty range with an
+             * empty list of changes, or the subscriber would turn to another replica. */
             slots[notification.slots_count++] = (struct wire_slot_notification){
                 .slot = subscribed->slot, .after = subscribed->index, .through = subscribed->index, .is_listed = true};
         }
         subscribed->is_answered = true;
 
+        /* send_notification empties `notification` for the next frame. It sends nothing if there are no slots. */
         if (notification.slots_count == FRAME_SLOTS)
             send_notification(node, subscriber->id, &notification);
     }
@@ -400,8 +408,8 @@ void subscriptions_turn(struct node *node, bool has_ticked)
 {
     struct subscriptions *all = node->subscriptions;
 
-    /* Subscribe when that was requested or is due again, and as soon as a tick of the Raft timers finds that a
-     * source has changed. */
+    /* Send the subscriptions at regular intervals, and at once if a new reader or a lost frame has set all->is_due.
+     * In between, check at each tick of the node's timer (has_ticked) whether they must go to other nodes now. */
     bool was_requested = atomic_exchange(&all->is_due, false);
     bool is_due = was_requested || node->now_ms - all->renewed_ms >= NODE_SUBSCRIBE_EVERY_MS;
     if (is_due || has_ticked) {

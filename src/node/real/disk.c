@@ -30,6 +30,8 @@ enum {
 static void stand_in(struct real_disk *disk)
 {
     struct real *real = disk->arg;
+
+    /* loop_part_since_ms is when the loop's thread began its current part of a job, or 0 if it runs none. */
     uint64_t since_ms = atomic_load(&disk->loop_part_since_ms);
     bool is_loop_hanging = since_ms != 0 && clock_mono_ms() - since_ms >= STALLED_US / 1000;
     if (!is_loop_hanging)
@@ -41,6 +43,8 @@ static void stand_in(struct real_disk *disk)
         return;
 
     mutex_unlock(&disk->lock);
+
+    /* The disk is slow, so keep jobs off the loop for a while. Then run the loop until its own thread sets is_back. */
     disk->thread_until_ms = clock_mono_ms() + STALLED_FOR_MS;
     node_claim_loop(real->node);
     net_loop_stand_in(real->loop, &disk->is_back);
@@ -87,15 +91,19 @@ static void disk_thread_main(void *arg)
         finish_job(disk, job, node_disk_run(job));
 }
 
-/* Called by the loop's own thread after the job in which it hung. Makes the disk thread stop running the event loop
- * (stand_in), waits until it has, and resumes the loop on this thread. */
+/* Returns the event loop to its own thread. That thread calls this function after a disk job that took so long that
+ * the disk thread has begun to run the loop in its place (stand_in). */
 static void take_loop_back(struct real_disk *disk)
 {
     struct real *real = disk->arg;
+
+    /* Ask the disk thread to leave the loop. */
     atomic_store(&disk->is_back, true);
     net_loop_wake(real->loop);
 
     mutex_lock(&disk->lock);
+
+    /* When it has left, the disk thread sets is_returned and signals has_job. */
     while (!disk->is_returned)
         cond_wait_for(&disk->has_job, &disk->lock, CHECK_MS);
     disk->is_returned = false;
@@ -175,19 +183,20 @@ bool real_disk_run_on_loop(struct real_disk *disk, struct node *node)
     while (has_more) {
         enum node_disk_part part = node_disk_next(job);
 
-        /* Every part except APPLY may sync. So first wake the clients whose calls have ended, and do not let them
-         * wait for that. */
+        /* Every part except APPLY may block in a sync. Clients whose answers are ready should not wait for that, so
+         * wake them first. */
         if (part != NODE_DISK_APPLY)
             node_notify_listener(node);
 
-        /* While loop_part_since_ms is set, the disk thread may take over the loop. So this thread must not touch the
-         * state of the loop until it has reset that value. */
+        /* Run the part, and publish its start time meanwhile. If the part takes too long, the disk thread sets that
+         * time to 0 and takes over the event loop (stand_in). So this thread must not touch the loop's state until
+         * the exchange below has shown that this has not happened. */
         uint64_t began_us = clock_mono_us();
         atomic_store(&disk->loop_part_since_ms, began_us / 1000);
         has_more = node_disk_run(job);
         bool is_taken_over = atomic_exchange(&disk->loop_part_since_ms, 0) == 0;
         if (is_taken_over) {
-            /* The threads have swapped roles (stand_in). Finish the job as the disk thread would, then swap back. */
+            /* The disk thread runs the loop now. Finish the job in its place, and then swap back. */
             finish_job(disk, job, has_more);
             take_loop_back(disk);
             return true;

@@ -47,9 +47,11 @@ static enum err on_peer_learn(const struct net_identity *peer, struct why *why, 
     memcpy(row.nonce, peer->nonce, sizeof(row.nonce));
     struct store_batch *batch = store_batch_new(real->store);
     store_put_peer(batch, peer->id, &row);
+
+    /* A failed write stops the node, because it is then unknown whether the row is on the disk. */
     err = store_write(real->store, batch, /* sync */ true, why);
     store_batch_free(batch);
-    if (err != OK) /* the row may or may not be on disk */
+    if (err != OK)
         real_fatal(real, err, why->text);
     return err;
 }
@@ -82,7 +84,8 @@ static enum err load_stored_peer(struct real *real, struct net_member *member, s
 static void on_packet(const struct raft_packet *packet, void *arg)
 {
     struct real *real = arg;
-    real_watch_step(&real->watch); /* tells the watchdog that the loop makes progress */
+    real_watch_step(&real->watch);
+        /* tells the watchdog that the loop makes progress */ /* tells the watchdog that the loop makes progress */
     node_receive(real->node, packet);
 }
 
@@ -94,7 +97,7 @@ static enum err on_frame(node_id from, uint8_t kind, struct bytes body, struct w
     struct call_request request;
     struct call_response response;
     enum err err;
-    real_watch_step(&real->watch);
+    real_watch_step(&real->watch); /* tells the watchdog that the loop makes progress */
 
     if (kind == FRAME_REQUEST) {
         err = call_decode_request(body, &request, why);
@@ -271,6 +274,7 @@ void links_set_identity(void *arg, const struct cluster_identity *identity)
         net_set_identity(real->net, identity, node_self(real->node));
 }
 
+/* Sums up the counters of all links, for the metrics. They are 0 if this node runs without a network. */
 void links_get_stats(void *arg, struct node_link_stats *ret)
 {
     struct real *real = arg;
@@ -280,7 +284,7 @@ void links_get_stats(void *arg, struct node_link_stats *ret)
 
     struct net_status status;
     net_get_status(real->net, &status);
-    ret->garbage = status.garbage;
+    ret->garbage = status.garbage; /* connections closed because of invalid data */
     for (int i = 0; i < NET_REFUSALS; i++)
         ret->refused += status.refused_here[i];
     ret->certificates_refused = status.refused_here[NET_REFUSAL_CERTIFICATE];
@@ -309,14 +313,16 @@ static enum err list_net_members(struct real *real, const struct members *table,
         memcpy(member->name, row->name, sizeof(member->name));
         (void)snprintf(member->address, sizeof(member->address), "%s", node_address_of(real->node, row));
 
+        /* Add what this node has stored about the peer at their last handshake: incarnation, start counter and
+         * nonce. */
         if (row->id != node_self(real->node) && !member->is_removed) {
             enum err err = load_stored_peer(real, member, why);
             if (err != OK)
                 return err;
         }
 
-        /* The table's incarnation takes precedence. The stored start counter and its nonce are valid only for the same
-         * incarnation. */
+        /* If the table names another incarnation (0: it names none), the table is right. Any stored start counter
+         * and nonce then belong to another data directory, so drop them. */
         if (row->incarnation != 0 && row->incarnation != member->incarnation) {
             member->incarnation = row->incarnation;
             member->boot = 0;
@@ -326,6 +332,8 @@ static enum err list_net_members(struct real *real, const struct members *table,
     return OK;
 }
 
+/* Passes a new member table to src/net, which connects to its nodes and refuses all others. Does nothing if this
+ * node runs without a network. */
 void links_set_members(void *arg, const struct members *table)
 {
     struct real *real = arg;

@@ -82,13 +82,15 @@ static enum err real_start_lane(struct real *real, unsigned lane, struct why *wh
     return OK;
 }
 
-/* Passes a job to the thread of its lane. Most nodes need only a few read threads, so each read thread starts when
- * it gets its first job. The node takes the lowest free read lane, so the lane is at most the next one to start. */
+/* Passes a background job to the thread of its lane. */
 static void world_background_submit(void *arg, struct node_background_job *job)
 {
     struct real *real = arg;
     enum node_background_lane lane = node_background_lane(job);
     struct why why;
+
+    /* The lanes below lanes_count have a thread. The others are lanes for disk reads, whose threads start on demand,
+     * because most nodes need only a few. The node always picks the lowest free one, so they start in order. */
     assert(lane <= real->lanes_count);
     if (lane == real->lanes_count && real_start_lane(real, lane, &why) != OK) {
         real_fatal(real, why.err, why.text);
@@ -182,8 +184,7 @@ enum {
     REAL_START_MIN_FREE_BYTES = 4 * 1024 * 1024 /* with less free disk space, the store is not opened */
 };
 
-/* Advances a stop that node_stop has requested: ends the open calls when it is time. Returns whether the loop may
- * end: all calls are answered, no job is running, and answers to other nodes had REAL_LINGER_MS to be sent. */
+/* Called in each turn to carry out a shutdown that node_stop has requested. Returns true when the loop may end. */
 static bool real_advance_stop(struct real *real)
 {
     uint64_t stop_at_ms = atomic_load(&real->stop_at_ms);
@@ -207,6 +208,7 @@ static bool real_advance_stop(struct real *real)
     if (!node_is_failed(real->node) && !node_is_idle(real->node))
         return false;
 
+    /* Give the network REAL_LINGER_MS to send the last answers to other nodes. */
     return real->net == NULL || now_ms >= real->calls_ended_ms + REAL_LINGER_MS;
 }
 
@@ -398,16 +400,18 @@ static enum err real_open_store(struct real *real, const struct node_options *op
     store.create = true;
     store.test_purge = true; /* test at once that this RocksDB can purge deleted bytes from its files */
 
-    /* A Raft log that has lost entries is acceptable only if other nodes can supply them. While it opens, the store
-     * calls has_peers, which looks for such nodes in the stored list of members. If no list is stored, accept_short_log
-     * decides. It is only the fallback, because the configuration may name more or fewer nodes than the cluster has. */
+    /* The store may find that the Raft log has lost entries. It then opens only if other nodes can supply them. It
+     * asks has_peers, which reads the stored list of members. If no list is stored, it uses accept_short_log, which
+     * goes by the configured members. */
     store.accept_short_log = options->members_count > 1;
     store.has_peers = node_has_peers;
 
     store.cluster_id = options->cluster_id;
-    store.node_id = MAX(name_number(options->name), 1u); /* provisional, until the node joins a cluster */
+
+    /* Until the node joins a cluster, its id is provisional: its name if that is a number, and otherwise 1. */
+    store.node_id = MAX(name_number(options->name), 1u);
     store.slot_count = options->slot_count;
-    store.new_incarnation = random_u64();
+    store.new_incarnation = random_u64(); /* the id of the data directory, if the store is created now */
     store.block_cache_bytes = memory.blocks;
     store.memtable_bytes = memory.memtables;
     store.max_background_jobs = options->store_threads;
@@ -417,8 +421,8 @@ static enum err real_open_store(struct real *real, const struct node_options *op
         return err;
     real_warn_of_open_directory(options->data_dir);
 
-    /* On a full disk, the ballast file is given up to make room: before the store is opened, or after that has
-     * failed. */
+    /* Opening the store takes disk space. If too little is free, real_make_space removes the ballast. *boot tells
+     * the node later what has become of that file. */
     real->ballast_path = real_data_path(options, "ballast");
     err = real_find_ballast(real, options, boot, why);
     if (err == OK)
@@ -427,6 +431,8 @@ static enum err real_open_store(struct real *real, const struct node_options *op
         return err;
 
     err = store_open(&store, &real->store, why);
+
+    /* If the space was not enough after all, and the ballast is still there, remove it and try again. */
     if (err == ERR_DISK_FULL && real_remove_ballast(real, boot))
         err = store_open(&store, &real->store, why);
 
@@ -460,6 +466,9 @@ static void real_free(struct real *real)
         real_background_stop(&real->background[i]);
 
     node_free(real->node);
+
+    /* After a clean shutdown, flush the store, so that the next start is quick. has_stopped is false after a failed
+     * start. */
     if (real->has_stopped && !atomic_load(&real->is_failed))
         real_save_store(real);
 
@@ -500,6 +509,7 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
     struct real_memory memory = real_divide_memory(options);
     (void)process_raise_file_limit(); /* each SST file stays open */
 
+    /* Open the store and the node's signing key, and create the event loop, which does not run yet. */
     enum err err = real_open_store(real, options, memory, &boot, &step_why);
     if (err == OK)
         err = real_open_key(real, options, &step_why);
@@ -507,6 +517,8 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
         err = net_loop_new(real_turn, real, &real->loop, &step_why);
 
     if (err == OK) {
+        /* Create the message layer, which keeps channels and messages in the store, and then the node on top of
+         * both. */
         real->msg = msg_new(&(struct msg_options){
             .store = real->store, .slot_count = options->slot_count, .memory_bytes = memory.channels});
         struct node_world world = real_world;
