@@ -55,9 +55,9 @@ static void group_applied(struct group *group, raft_index index)
     assert(!replica_is_halted(group));
     assert(index > group->applied && index <= group->applying);
 
-    /* A node reports that it is ready only when it has applied the log that it had at its start. Other threads judge
-     * that from a copy of the loop's state, the *view*. So have the view refreshed after each advance within that
-     * log, or the node would be reported as ready too late. */
+    /* A node is ready only when it has applied the log that it found at its start (up to last_at_start). The threads
+     * that report readiness see only a copy of the loop's state. Setting view_due has that copy refreshed, so that they
+     * see the progress without delay. */
     if (group->applied < group->last_at_start)
         group->node->view_due = true;
     group->applied = index;
@@ -69,20 +69,22 @@ static void group_applied(struct group *group, raft_index index)
     read_applied(group);
 }
 
-/* Ends a call whose command was put into the log at the index of `entry` or before. `entry` has just been applied. */
+/* Tells a call the outcome of the command that it has put into the log. `entry` has just been applied. Normally it
+ * contains that command, and the call ends with the entry's result. */
 static void finish_applied_call(struct node *node, struct node_call *call, struct disk_entry *entry)
 {
     assert(call->priv.stage == WAITER_PROPOSED && call->priv.index <= entry->index);
     struct msg_result *result = entry->result;
 
-    /* Index and term identify an entry. If they differ, a new leader has overwritten the call's command, which was thus
-     * certainly not applied. */
+    /* The call remembers the index and term at which its command entered the log. If `entry` does not match, a new
+     * leader has overwritten the command, so the command was certainly not applied. */
     if (call->priv.index != entry->index || call->priv.term != entry->term) {
         waiter_finish(node, call, ERR_PROVEN_LOST, /* text */ NULL);
         return;
     }
 
-    /* A COLLECT call removes old delete records, and reports how far it got. */
+    /* A COLLECT call, which removes old delete records, reports how far it got. Any other result may describe appended
+     * messages, which the metrics count. */
     if (result != NULL && call->kind == NODE_CALL_COLLECT) {
         call->admin->floor_after = result->floor;
         call->admin->removed = result->removed;
@@ -90,11 +92,13 @@ static void finish_applied_call(struct node *node, struct node_call *call, struc
         stats_appends(node, result);
     }
 
-    /* member_change_applied ends a change of the cluster's members itself. A COMMAND call takes over the result. */
+    /* For a change of the cluster's members, member_change_applied ends the call. */
     if (call->kind == NODE_CALL_MEMBER) {
         member_change_applied(node, call, result);
         return;
     }
+
+    /* The caller of an ordinary command gets the whole result, and becomes its owner. */
     if (call->kind == NODE_CALL_COMMAND) {
         call->result = result;
         entry->result = NULL;
@@ -190,8 +194,9 @@ static void process_apply_part(struct node *node, struct node_disk_job *job)
         if (run->count > 0)
             process_applied_run(node, run, &job->apply.entries[run->first]);
 
-        /* The run may have stopped early, at an entry that needs a damaged row or a disk read. Otherwise pass on the
-         * digest (the hash of the slot's rows), by which replicas are compared. */
+        /* A run ends in one of three ways. If an entry needs a damaged row, the replica halts. If an entry needs a disk
+         * read, the rest of the run is set aside until the rows are in memory. Otherwise the run is complete, and the
+         * new digest (the hash of the slot's rows) is recorded for the comparison with other replicas. */
         if (run->damage != NULL)
             damage_stops_apply(group, run->damage);
         else if (run->unapplied_count > 0)

@@ -72,15 +72,19 @@ static bool is_about_deletion(uint8_t kind)
 static enum err apply_entry(struct node *node, slot_id slot, struct disk_entry *entry, struct why *why)
 {
     struct bytes payload = entry->payload == NULL ? BYTES_NONE : blob_bytes(entry->payload);
+
+    /* Raft's own entries have no command. They only advance the slot's applied index. */
     if (entry->kind != RAFT_ENTRY_DATA)
         return msg_apply_nothing(node->msg, slot, entry->index, entry->term, why);
 
+    /* Build a result only if a request waits for it (is_wanted), or if the event loop needs it to track a deletion. */
     uint8_t kind = command_kind_of(payload);
-    bool needs_result = entry->is_wanted || is_about_deletion(kind); /* is_wanted: a request waits for the result */
+    bool needs_result = entry->is_wanted || is_about_deletion(kind);
     enum err err =
         msg_apply(node->msg, slot, entry->index, entry->term, payload, needs_result ? &entry->result : NULL, why);
 
-    /* The entry may have been applied in spite of a damaged row. That row must still be reported. */
+    /* A delete can succeed although the row of one of its messages is damaged. Report the damage, so that it is
+     * repaired. */
     if (msg_has_passed_damage(node->msg))
         damage_found(node, slot);
 
@@ -151,6 +155,8 @@ static enum err apply_run(struct node *node, struct disk_apply *apply, struct di
 {
     struct disk_entry *entries = &apply->entries[run->first];
     for (uint32_t i = 0; i < run->count; i++) {
+        /* An entry that is not in memory must be read from the Raft log. A job has limited time for such reads. When
+         * that is used up, the rest of the run waits for a later job. */
         if (!can_load(reads, &entries[i]))
             return pause_run(node, entries, run, i, reads, why);
         enum err err = load_entry(node, run->slot, &entries[i], reads, why);
@@ -169,7 +175,8 @@ static enum err apply_run(struct node *node, struct disk_apply *apply, struct di
             return err;
 
         if (entries[i].is_from_log) {
-            /* Free it now: after a restart, the entries of all slots may not fit into memory */
+            /* Free a payload that was read from the log at once. After a restart, one job may apply more entries than
+             * fit into memory. */
             blob_unref(entries[i].payload);
             entries[i].payload = NULL;
         }
@@ -257,7 +264,7 @@ static enum err apply_runs(struct node_disk_job *job, struct why *why)
     store_value_init(&reads.value);
 
     enum err err = OK;
-    bool has_stopped_run = false; /* in any slot; saves the search for one in the usual case */
+    bool has_stopped_run = false; /* whether any run of this job has stopped early */
     for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++) {
         struct disk_run *run = &job->apply.runs[r];
 
@@ -275,10 +282,10 @@ static enum err apply_runs(struct node_disk_job *job, struct why *why)
         if (run->damage != NULL) /* the replica halts, so there is nothing to compare */
             run->wants_digest = false;
 
-        /* If the next run is of the same slot, the loop has split the two at an index where replicas compare their
-         * digests. Record the digest before the next run changes it. */
-        bool is_split = r + 1 < job->apply.runs_count && job->apply.runs[r + 1].slot == run->slot;
-        if (err == OK && is_split && !is_stopped)
+        /* Replicas compare their digests at the ends of runs. The caller normally records the digests after all runs.
+         * But if the next run is of the same slot, it changes the digest, so record this one now. */
+        bool has_next_run_of_slot = r + 1 < job->apply.runs_count && job->apply.runs[r + 1].slot == run->slot;
+        if (err == OK && has_next_run_of_slot && !is_stopped)
             err = record_digest(node, run, why);
     }
     store_value_done(&reads.value);
@@ -298,8 +305,8 @@ static enum err run_apply_part(struct node_disk_job *job, struct why *why)
     if (err == OK && FAILPOINT_FAILS("apply.failed"))
         err = why_set(why, ERR_DISK_FAILED, "failed by a failpoint");
 
-    /* Record the digest for each complete run that wants one. apply_runs has done so where another run of the slot
-     * followed. */
+    /* Replicas are compared by their digests, so record the slot's digest in run->applied for each fully applied run.
+     * Skip a run that has one already: apply_runs records it early if the next run would change it. */
     for (uint32_t r = 0; r < job->apply.runs_count && err == OK; r++) {
         struct disk_run *run = &job->apply.runs[r];
         bool is_recorded = run->applied.index != 0;

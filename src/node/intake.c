@@ -40,7 +40,7 @@ void node_receive(struct node *node, const struct raft_packet *packet)
     peers_heard(node, packet->from);
     struct group *group = &node->groups[packet->slot];
 
-    /* Membership can forbid the packet, for example if this node belongs to no cluster yet. */
+    /* Drop the packet if this node must not take part in the slot, for example because it has joined no cluster yet. */
     if (!members_accept(group, packet))
         return; /* as if the packet were lost */
 
@@ -56,12 +56,14 @@ void node_receive(struct node *node, const struct raft_packet *packet)
     if (accepted == NULL)
         return;
 
-    /* The core only borrows the payloads, and hands them back in its next output (an *update*) to be written. So the
-     * group keeps them until then, or releases them at once if the core has no output. */
+    /* The core takes no references to the payloads, but its next output (an *update*) asks for them to be written. So
+     * the group holds references until then. */
     for (uint32_t i = 0; i < accepted->entries_count; i++)
         if (accepted->entries[i].payload != NULL)
             group_keep_payload(group, accepted->entries[i].payload);
-    /* An error means that the packet is out of date or not meant for this core. Such a packet changes nothing. */
+
+    /* raft_receive fails only for a packet that is out of date or not meant for this core, which can be ignored. If the
+     * packet causes no update, nothing needs the payloads. */
     (void)raft_receive(group->raft, accepted);
     if (!raft_has_update(group->raft))
         group_release_payloads(group);
@@ -146,13 +148,14 @@ void node_peer_down(struct node *node, node_id id, bool is_gone)
 {
     ASSERT_THREAD(&node->loop);
 
-    /* Mark the peer as down. The calls that were forwarded to it, and the chunks of installs that were sent to it, may
-     * be lost. */
+    /* Mark the peer as down. What was sent to it may be lost, so tell the code that forwards calls and the code that
+     * sends installs. */
     peers_lost(node, id);
     forward_lost(node, id);
     sender_lost(node, id);
 
-    /* If the process of a leader has ended, its followers need not wait for the election timeout. */
+    /* Tell each Raft core. If the peer led the slot and its process has ended, the core also forgets the leader, so
+     * that an election can begin before the timeout. */
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
         raft_unreachable(group->raft, id);

@@ -100,10 +100,10 @@ struct blob *node_job_ask_encode(enum node_job_ask what, struct bytes text);
 /* Decodes a job; its items and strings are allocated in arena. Returns false if the answer is malformed or from a
  * newer build. */
 bool node_job_answer_decode(struct bytes answer, struct arena *arena, struct node_job *ret);
+struct certificate_part;
 /* Decodes a node's part of a certificate of erasure into arena. A part without slots comes from a node with
  * nothing to sign. The caller adds the removed nodes, and the record of a delete.
  * Returns false if the answer is malformed or from a newer build. */
-struct certificate_part;
 bool node_attested_decode(struct bytes answer, struct arena *arena, struct certificate_part *ret);
 /* Returns the node that runs the job with this id, or 0 if the id is malformed. */
 node_id node_job_owner(struct bytes id);

@@ -56,8 +56,8 @@ static bool transfer_leadership(struct group *group)
     if (status.transferring)
         return true;
 
-    /* A transfer can fail, and the check must not wait for one attempt after another. So there is at most one in
-     * NODE_RECHECK_MS. hand_over_ms is the earliest time of the next. */
+    /* The caller delays its check of the slot while a transfer is in progress. If each failed transfer were retried at
+     * once, the check might never start. So wait NODE_RECHECK_MS between attempts, until hand_over_ms. */
     if (group->node->now_ms < checks->hand_over_ms)
         return false;
 
@@ -98,7 +98,8 @@ static bool can_check_help(const struct group *group)
     return !group_is_alone(group) && !group->node->has_damaged_table;
 }
 
-/* Starts a check of the slot if a damaged row was found, unless a check cannot help now or ran recently. */
+/* A reader that meets a damaged row reports it by setting group->is_damaged. This function, called once a second,
+ * reacts by starting a check of the slot. It drops the report if a check cannot help or ran recently. */
 static void check_if_damaged(struct group *group)
 {
     struct node *node = group->node;
@@ -212,18 +213,21 @@ void damage_run(struct node *node)
 
 void damage_stops_apply(struct group *group, const char *text)
 {
-    /* Halt the replica. But if an install has begun since the entry went to the disk thread, the damaged row is being
-     * replaced already, and the state stays. */
+    /* Halt the replica. REPLICA_DAMAGED is the halted state of a replica that is also quarantined.
+     *
+     * The disk thread reports the damage with a delay, and an install may have begun meanwhile. The install replaces
+     * the damaged row, so the replica then stays in REPLICA_INSTALLING. */
     if (group->state != REPLICA_INSTALLING)
         replica_enter(group, group->state == REPLICA_QUARANTINED ? REPLICA_DAMAGED : REPLICA_HALTED);
     receiver_halt(group); /* drops the entries that wait to be applied */
 
-    /* With other voters, a full install can repair the replica. The only voter can only stop. */
+    /* If another voter can lead the slot, quarantine this replica. The leader then sends it a full install. */
     if (!group_is_only_voter(group)) {
         digest_quarantine_damaged(group, text);
         return;
     }
 
+    /* This replica is the only voter, so nobody can repair it. Tell the operator. */
     alarm_raise(group->node, NODE_ALARM_CORRUPT, "slot %u is halted: %s", group->slot, text);
     log_error("node", "a committed entry needs a damaged row, and no other node has it: the slot is halted",
               "slot=%u applied=%" PRIu64 " detail=%s", group->slot, group->applied, LOG_QUOTED(text));

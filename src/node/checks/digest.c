@@ -73,10 +73,10 @@ struct comparison {
     raft_term term;          /* of this round */
     struct answer answers[RAFT_MEMBERS_MAX * 2];
     uint32_t answers_count;
-    bool is_voter;                  /* whether this replica is a voter */
+    bool self_is_voter;             /* whether this replica is a voter */
     enum node_checked self_checked; /* this replica's last result, at self_index */
     raft_index self_index;
-    bool is_quarantined; /* the leader found itself in the minority in this round */
+    bool has_quarantined_self; /* the leader found itself in the minority in this round */
 };
 
 /* Returns the slot's comparison, and creates it at the first call. */
@@ -212,24 +212,26 @@ void digest_note_install(struct group *group, node_id peer)
         answer->had_install = answer->is_being_replaced = true;
 }
 
-/* For the metrics: notices when a member that was behind has caught up from the Raft log alone, without an install, and
- * counts and logs that. Called once in each round. last_index is the end of the leader's log. */
+/* Keeps the metric that counts how often a member catches up from the Raft log alone, without an install. The leader
+ * calls this for each member in each round. `peer` is Raft's view of the member, and last_index is the end of the
+ * leader's log. */
 static void count_catchup_by_log(struct group *group, struct answer *member, const struct raft_progress_status *peer,
                                  raft_index last_index)
 {
     struct node *node = group->node;
     uint64_t lag = last_index - peer->match;
 
-    /* A member is behind if it misses entries while it is down, or if it lags far. */
+    /* A catch-up begins when the member misses entries while it is down, or lags far. */
     bool misses_entries = !peer->active && lag > 0;
     if (misses_entries || lag > node->options.replica_lag_threshold)
         member->was_behind = true;
 
-    /* A member can also get an install without being behind, as a repair. Forget that install once the member is up to
-     * date, or its next catch-up by log would not be counted. */
+    /* had_install is set whenever the leader begins an install for the member. If the member was not behind, the
+     * install was a repair. Clear the flag, so that the repair is not taken for a part of the next catch-up. */
     if (!member->was_behind && lag == 0)
         member->had_install = false;
 
+    /* The catch-up ends when the member has the whole log again. */
     bool is_up_to_date = peer->state == RAFT_REPLICATE && peer->active && lag == 0;
     if (!member->was_behind || !is_up_to_date)
         return;
@@ -268,15 +270,15 @@ static void reset_answers(struct group *group, const struct raft_status *status)
 
     memcpy(comparison->answers, members, count * sizeof(members[0]));
     comparison->answers_count = count;
-    comparison->is_voter = raft_is_voter(group->raft, status->self);
+    comparison->self_is_voter = raft_is_voter(group->raft, status->self);
 }
 
 /* Whether a majority of the voters has this digest in the current round. The leader counts with the digest that it
  * has sent. */
 static bool has_majority(const struct comparison *comparison, struct hash128 digest)
 {
-    uint32_t voters = comparison->is_voter;
-    uint32_t agreeing = comparison->is_voter && hash128_is_equal(comparison->sent.digest, digest);
+    uint32_t voters = comparison->self_is_voter;
+    uint32_t agreeing = comparison->self_is_voter && hash128_is_equal(comparison->sent.digest, digest);
     for (uint32_t i = 0; i < comparison->answers_count; i++) {
         const struct answer *answer = &comparison->answers[i];
         voters += answer->is_voter;
@@ -302,8 +304,9 @@ static bool find_majority(const struct comparison *comparison, struct hash128 *r
     return false;
 }
 
-/* Called at the end of a round. If digests differ and none has a majority, marks the slot as undecided, so that it
- * refuses appends until judge_round finds a majority. */
+/* Called by the leader at the end of a round. If the replicas are split (their digests differ) and no digest has a
+ * majority, nobody knows whose rows are right. The slot then becomes undecided: it refuses appends until a later round
+ * finds a majority. */
 static void detect_split(struct group *group)
 {
     assert(group->role == RAFT_LEADER);
@@ -340,7 +343,7 @@ static bool begin_round(struct group *group, struct wire_digest *ret)
     struct row_applied local;
     store_last_applied(node->store, group->slot, &local);
 
-    /* Results of an earlier term are out of date. */
+    /* If this node was elected again since its last round, the results of that round are out of date. */
     if (comparison->term != status.term) {
         comparison->answers_count = 0;
         comparison->sent.index = 0;
@@ -353,15 +356,15 @@ static bool begin_round(struct group *group, struct wire_digest *ret)
     reset_answers(group, &status);
     comparison->term = status.term;
 
-    /* Under load, the other replicas rarely record their state at this replica's last applied index. But all record it
-     * at the multiples of NODE_DIGEST_STRIDE. So ask about the newest multiple instead, if there is one since the last
-     * question. */
+    /* Choose the state to ask about. In an idle slot, all replicas stop at the same index, so the last applied state
+     * (`local`) will do. In a busy slot, only the multiples of NODE_DIGEST_STRIDE are recorded by all replicas. So
+     * prefer the newest multiple, if the slot has passed one since the previous question. */
     const struct row_applied *at_stride = ring_newest(&comparison->strides);
     if (at_stride != NULL && at_stride->index > comparison->sent.index)
         local = *at_stride;
 
     comparison->sent = local;
-    comparison->is_quarantined = false;
+    comparison->has_quarantined_self = false;
     *ret = (struct wire_digest){
         .slot = group->slot, .verdict = DIGEST_FROM_LEADER, .index = local.index, .digest = local.digest};
     return true;
@@ -485,8 +488,8 @@ static void judge_round(struct group *group)
 
     /* The leader itself is wrong. The next leader orders its install. */
     if (!hash128_is_equal(comparison->sent.digest, right)) {
-        if (!comparison->is_quarantined) {
-            comparison->is_quarantined = true;
+        if (!comparison->has_quarantined_self) {
+            comparison->has_quarantined_self = true;
             quarantine_as_leader(group, comparison->sent.index);
         }
         return;
@@ -542,7 +545,8 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
     if (!still_leads || digest->index != comparison->sent.index)
         return; /* it answers an earlier comparison */
 
-    /* Ignore a node that is no member, a second answer, and an answer that may describe rows from before an install. */
+    /* `answer` is the leader's record of the sender, or NULL if the sender is no member. Only a member's first answer
+     * counts. If an install for the member began in this round, its digest may still be that of the old rows. */
     if (answer == NULL || answer->has_answered || answer->is_being_replaced)
         return;
 
@@ -574,7 +578,8 @@ static void receive_verdict(struct group *group, node_id from, const struct wire
     const struct row_applied *local = comparison == NULL ? NULL : find_state(comparison, verdict->index);
     bool has_other_digest = local != NULL && !hash128_is_equal(local->digest, verdict->digest);
 
-    /* The replica's own records are its digest at that index, or its last check of all rows (check_slot.c). */
+    /* The leader can also base a verdict on a check, in which each replica hashes its rows from disk (check_slot.c). So
+     * the result of this replica's last check counts as confirmation too. */
     bool is_confirmed = has_other_digest || check_disagrees(group, verdict->index, verdict->digest);
     if (group->leader != from || !is_confirmed)
         return;
@@ -597,47 +602,47 @@ static void receive_question(struct group *group, node_id from, const struct wir
 {
     struct comparison *comparison = comparison_of(group);
 
-    /* A replica that reports its quarantine (below) gets a full install. But no install repairs a damaged SST file
-     * of RocksDB, so a node with such a file would get one install after another. To space them out, it keeps quiet
-     * about its quarantine until copy_due_ms. */
-    bool defers_copy =
+    /* A quarantined replica normally says so in its answer, and the leader then sends it a full install. But no install
+     * repairs a damaged RocksDB file (has_damaged_table), so a node with such a file would get installs without pause.
+     * After each install, it therefore hides a new quarantine until copy_due_ms. */
+    bool hides_quarantine =
         group->is_diverged && group->node->has_damaged_table && group->node->now_ms < checks_of(group)->copy_due_ms;
 
-    /* The answer is also "unknown" if the sender is not the leader, or an install is replacing the rows. */
-    if (group->leader != from || group->state == REPLICA_INSTALLING || defers_copy) {
+    /* Answer "unknown" if the sender is not the leader, the rows are being replaced, or the quarantine is hidden. */
+    if (group->leader != from || group->state == REPLICA_INSTALLING || hides_quarantine) {
         send_answer(group, from, question, /* local: unknown */ NULL);
         return;
     }
 
     if (atomic_load(&group->is_diverged)) {
-        /* A new leader may not know that this replica needs an install. The real digest need not show that, because
-         * damage on the disk does not change it. So send the agreed sign for "I am quarantined": the leader's digest
-         * with all bits inverted. */
-        struct row_applied wrong = {.digest = inverse_of(question->digest)};
-        send_answer(group, from, question, &wrong);
+        /* Tell the leader that this replica is quarantined. The sign for that is the leader's digest with all bits
+         * inverted. The real digest could look right, because damage on the disk does not change it. */
+        struct row_applied quarantine_sign = {.digest = inverse_of(question->digest)};
+        send_answer(group, from, question, &quarantine_sign);
         return;
     }
 
+    /* The normal case: this replica has recorded its digest when it applied the index. */
     const struct row_applied *local = find_state(comparison, question->index);
     struct row_applied stored;
     store_last_applied(group->node->store, group->slot, &stored);
 
-    /* The current state is not recorded yet if it was reached before a restart, or by an install. Take it from the
-     * store. */
+    /* Right after a restart or an install, even the last applied index has no record. But the store has its digest, so
+     * record it now. */
     if (local == NULL && question->index == group->applied && stored.index == question->index) {
         digest_applied(group, &stored);
         local = &stored;
     }
 
-    /* Entries up to group->applying are already being applied. For a later index, a batch of entries can still be made
-     * to end exactly there (digest_pause). So keep the question, which digest_applied then answers. */
+    /* This replica has not begun to apply the index. Keep the question: digest_applied answers it when the replica gets
+     * there. */
     if (local == NULL && question->index > group->applying) {
         comparison->pending = *question;
         comparison->pending_from = from;
         return;
     }
 
-    send_answer(group, from, question, local);
+    send_answer(group, from, question, local); /* "unknown" if local is still NULL */
 }
 
 void digest_receive(struct node *node, node_id from, const struct wire_digest *digests, uint32_t count)

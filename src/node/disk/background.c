@@ -88,13 +88,14 @@ struct background_reads background_tick_reads(struct node *node)
     struct background_reads ret = {0};
     uint64_t tick = ++node->background->tick, tick_ms = node->options.tick_ms;
 
-    /* Only running jobs are examined: the queued ones are newer, so none of them is the oldest. */
+    /* Find the longest waits of the read lanes. Queued jobs can be skipped: they are newer than the running ones. */
     for (unsigned lane = NODE_BACKGROUND_READ; lane < NODE_BACKGROUND_LANES; lane++) {
         const struct node_background_job *job = node->background->running[lane];
         if (job == NULL)
             continue;
 
-        /* The store increments the lane's count before and after each read. So any change is progress. */
+        /* The store increments state->reads before and after each read. So if the value has changed since the last
+         * tick, the lane does not hang. */
         struct read_lane *state = read_lane(node, lane);
         unsigned reads = atomic_load_explicit(&state->reads, memory_order_relaxed);
         if (reads != state->seen_reads)
@@ -170,6 +171,7 @@ bool background_cancel(struct node_background_job *job)
 
 void background_free(struct node *node)
 {
+    /* Each lane has a queue, except that all read lanes share the last one, waiting[NODE_BACKGROUND_READ]. */
     for (unsigned lane = 0; lane <= NODE_BACKGROUND_READ; lane++) {
         struct list *list = &node->background->waiting[lane];
         for (struct list *item = list_first(list); item != NULL; item = list_first(list)) {

@@ -35,7 +35,8 @@ struct background_reads {
     uint64_t hung_ms;   /* the longest time since a busy thread last finished a read */
     uint64_t oldest_ms; /* time since the oldest unfinished job was submitted */
 };
-/* Advances the count of ticks, and returns the current waiting times. Call it at each tick. */
+/* Measures how long reads are currently waiting for the disk, so that disk_watch can detect a slow disk. Call it
+ * exactly once per tick, because it keeps time by counting its calls. */
 struct background_reads background_tick_reads(struct node *node);
 
 #endif

@@ -350,9 +350,10 @@ bool disk_is_parked(const struct group *group)
     return disk_parked(group)->runs_count > 0;
 }
 
-/* Moves the slot's entries from one job or parked list to another. With only_unapplied, moves only the entries that
- * the disk thread has left unapplied. The runs in `from` stay, but without the moved payloads: the caller removes
- * them. */
+/* Moves the slot's entries from a disk job to the slot's parked entries, or back. Set only_unapplied if `from` is a
+ * finished job: the entries that it has applied then stay behind.
+ *
+ * The entries are copied to `to`, which takes over their payloads. The caller must remove the old runs from `from`. */
 static void move_runs(struct disk_apply *from, struct disk_apply *to, slot_id slot, bool only_unapplied)
 {
     for (uint32_t r = 0; r < from->runs_count; r++) {
@@ -385,9 +386,10 @@ void disk_park(struct group *group, struct disk_apply *from)
     drop_runs(group);
     assert(parked->entries[0].index == group->applied + 1);
 
-    /* If an entry's rows keep leaving the cache, it could be parked again and again. So count its failed attempts:
-     * after NODE_PARKINGS_MAX, the disk thread reads the rows itself. An entry that is not even loaded from the log
-     * was not attempted; the job has only run out of time. */
+    /* Count how often the first entry was parked for missing rows. If the cache keeps evicting them, that could go on
+     * for ever. So after NODE_PARKINGS_MAX times, the disk thread reads the rows itself.
+     *
+     * An entry is also parked if the job had no time left to load it from the log. That does not count. */
     bool was_tried = parked->entries[0].kind != DISK_ENTRY_NOT_LOADED;
     parked->entries[0].parkings += was_tried;
     STAT_ADD(group->node, apply_pauses_total, 1);
@@ -479,20 +481,23 @@ void disk_hand_over(struct node *node)
     assert(next_job->apply.runs_count == 0 && next_job->installed_count == 0);
     assert(list_is_empty(&next_job->install_tasks) && list_is_empty(&next_job->write_tasks));
 
-    /* This job keeps at most one install task, and the others move to the next job. Such a task takes milliseconds,
-     * and delays the writes of all groups. */
+    /* A task that writes rows of an install takes milliseconds, during which the writes of all groups wait. So this job
+     * keeps at most one such task, and the others move to the next job. */
     const struct disk_task *kept = find_runnable_task(&job->install_tasks);
     move_tasks(&job->install_tasks, &next_job->install_tasks, kept);
 
+    /* Decide which of the four parts the job has. */
     job->has_install = !list_is_empty(&job->install_tasks) || job->installed_count > 0;
     job->has_apply = job->apply.runs_count > 0;
     job->has_write = disk_write_is_due(node);
     job->has_upkeep = disk->upkeep_due;
 
-    /* job->installed has the last rows of installs. The same job must sync them, and only its part WRITE does that. */
+    /* job->installed lists the installs that this job completes. They must become durable, which takes the sync of the
+     * part WRITE. */
     assert(job->has_write || job->installed_count == 0);
 
-    /* A batch that is not due yet moves to the next job, together with its tasks. */
+    /* Without the part WRITE, the job may still have collected writes that are not urgent. Pass them and their tasks on
+     * to the next job, in exchange for its empty batch. */
     if (!job->has_write) {
         struct disk_write write = job->write;
         job->write = next_job->write;
@@ -587,8 +592,8 @@ static void begin_race(struct node *node)
     for (uint32_t i = 1; i <= node->groups_count; i++) {
         const struct group *group = &node->groups[(disk->race.slot + i) % node->groups_count];
 
-        /* Normally only a leader races. But a node that is outrun has given up its leaderships, and must still learn
-         * whether it is slow. */
+        /* Normally only a leader races. A node that is outrun has given up its leaderships, but keeps timing its parked
+         * entries to learn whether it is still slow. */
         bool may_race = group->role == RAFT_LEADER || disk->is_outrun;
         if (may_race && disk_is_parked(group)) {
             const struct disk_apply *parked = disk_parked(group);
@@ -608,13 +613,13 @@ static void lose_race(struct node *node)
     disk->races_lost++;
     disk->race_lost_ms = node->now_ms;
 
-    /* While is_slow is set (a write or read has hung recently), the node already avoids leading, and disk_watch
-     * controls the alarm. */
+    /* Do nothing more if the losses are still few, or if the disk has hung recently (is_slow). In the second case, the
+     * node already avoids leading and has raised the alarm. */
     if (disk->races_lost < NODE_RACES_LOST_MAX || disk->is_slow)
         return;
 
-    /* Also mark the reads as late, as of now. watch_late_reads then clears both flags and ends the alarm, once reads
-     * have not been late for NODE_READ_CALM_MS. */
+    /* is_outrun makes the node avoid leading. is_late and late_seen_ms start the timer that ends this state:
+     * watch_late_reads clears both flags and the alarm after NODE_READ_CALM_MS without slow reads. */
     disk->is_outrun = disk->is_late = true;
     disk->late_seen_ms = node->now_ms;
     log_warn("node", "reads of tables are slower than on other nodes, handing over leadership");
@@ -634,7 +639,7 @@ static void watch_race(struct node *node)
     const struct group *group = &node->groups[race->slot];
     uint64_t quick_ms = NODE_RACE_QUICK_MS + NODE_RACE_QUICK_TICKS * (uint64_t)node->options.tick_ms;
 
-    /* Either no race is running (index 0), or this node has applied the entry in time. */
+    /* If this node has applied the entry of the race in time, or no race is running (index 0), start a new race. */
     if (race->index <= group->applied) {
         race->index = 0;
         if (node->now_ms >= disk->race_resume_ms)
@@ -642,7 +647,7 @@ static void watch_race(struct node *node)
         return;
     }
 
-    /* Only a follower that applies the entry within quick_ms counts as quick. */
+    /* This node still waits for the entry. During the first quick_ms, note whether a follower has applied it. */
     race->age_ms += node->options.tick_ms;
     if (race->age_ms <= quick_ms)
         race->has_quick_peer |= has_peer_applied(group, race->index);
@@ -652,7 +657,8 @@ static void watch_race(struct node *node)
     /* This node has taken too long, and the race ends. */
     race->index = 0;
     if (disk->is_outrun)
-        /* The node is still slow, so restart the time after which it may lead again. */
+        /* The node already avoids leading because of earlier races, and is still slow. It may lead again only
+         * NODE_READ_CALM_MS after late_seen_ms, so this prolongs the wait. */
         disk->late_seen_ms = node->now_ms;
     else if (race->has_quick_peer)
         lose_race(node);
@@ -670,8 +676,8 @@ static void watch_late_reads(struct node *node, uint64_t oldest_ms)
 {
     struct disk *disk = node->disk;
     if (disk->is_slow) {
-        /* A write or read has hung recently. That worse state raises and ends the same alarm. So drop the two milder
-         * states, or their end would end the alarm too early. */
+        /* A write or read has hung recently, so update_is_slow has raised the same alarm and will end it. Clear the
+         * flags, so that the last branch below does not end the alarm too early. */
         disk->is_late = disk->is_outrun = false;
     } else if (oldest_ms > NODE_READ_LATE_MS) {
         disk->late_seen_ms = node->now_ms;
@@ -717,10 +723,10 @@ void disk_watch(struct node *node)
         return;
     }
 
-    /* The disk *hangs* if the running job or one single read takes too long. A long wait for many reads (oldest_ms)
-     * does not count: load can cause that on all nodes at once, and then none would lead. */
     struct background_reads reads = background_tick_reads(node);
 
+    /* The disk *hangs* if the running disk job or a single read (hung_ms) takes too long. The node must not lead
+     * then. */
     bool write_hangs = job_age_ms > NODE_DISK_SLOW_MS;
     enum raft_may_lead may_lead_before = may_lead_now(node);
     node->disk->is_hanging = write_hangs || reads.hung_ms > NODE_READ_HUNG_MS;

@@ -28,7 +28,7 @@ enum { NOT_IN_LOG = 0 }; /* the log index of a prefetch that is not for a log en
 struct prefetch {
     struct group *group;
     struct list link;     /* in its slot's list in reads.prefetches, until the prefetch ends */
-    struct list due;      /* in reads.due while it waits for step 1 */
+    struct list due_link; /* in reads.due while it waits for step 1 */
     struct blob *command; /* owned; NULL: the entry has no command, or `read` is set */
     raft_index index;     /* log index of the command, or NOT_IN_LOG */
     bool withholds;       /* a read thread calls msg_withhold once, instead of the two steps */
@@ -71,7 +71,7 @@ static struct prefetch *prefetch_new(struct group *group, raft_index index, stru
     prefetch->index = index;
     prefetch->command = command == NULL ? NULL : blob_ref(command);
 
-    list_init(&prefetch->due);
+    list_init(&prefetch->due_link);
     list_init(&prefetch->jobs);
     list_append(&reads->prefetches[group->slot], &prefetch->link);
     reads->prefetches_count++;
@@ -89,7 +89,7 @@ static void prefetch_free(struct prefetch *prefetch)
 static void prefetch_end(struct prefetch *prefetch)
 {
     assert(list_is_empty(&prefetch->jobs));
-    list_remove(&prefetch->due);
+    list_remove(&prefetch->due_link);
     list_remove(&prefetch->link);
     prefetch->group->node->reads->prefetches_count--;
 
@@ -129,8 +129,8 @@ void prefetch_release(struct prefetch *prefetch)
         return;
     }
 
-    /* Cancel the queued reads. They keep the command in memory, so abandoned commands could pile up behind a slow disk.
-     * A read that has begun cannot be cancelled, and the prefetch then continues in read_job_done. */
+    /* Cancel the queued read jobs, or the commands of abandoned prefetches could fill the memory while the disk is
+     * slow. A running job cannot be cancelled. If one remains, the prefetch ends and is freed after that job. */
     LIST_EACH (item, &prefetch->jobs) {
         struct read_job *read = CONTAINER_OF(item, struct read_job, link);
         if (background_cancel(&read->job))
@@ -156,27 +156,29 @@ static enum err filter_read_error(struct node *node, enum err err)
 
 /* ---- step 2: reads on the read threads ------------------------------------------------------- */
 
-/* Runs on a read thread: makes the reads of the prefetch, or this job's share of them. */
+/* Runs step 2 on a read thread: reads rows from disk, so that they are in the store's cache when the loop needs them.
+ * Which rows these are depends on the function that has started the prefetch. */
 static void read_job_run(struct node_background_job *job)
 {
-    struct read_job *read = CONTAINER_OF(job, struct read_job, job);
-    const struct prefetch *prefetch = read->prefetch;
+    struct read_job *read_job = CONTAINER_OF(job, struct read_job, job);
+    const struct prefetch *prefetch = read_job->prefetch;
 
-    /* A prefetch of reads_fetch: its caller has supplied the function that reads. */
+    /* Started by reads_fetch, whose caller has supplied a function that reads the rows. */
     if (prefetch->read != NULL) {
         prefetch->read(job->node, prefetch->group->slot, prefetch->arg);
         return;
     }
 
-    /* A prefetch of reads_withhold: a trial run brings the rows into the cache. Its result is not needed. */
+    /* Started by reads_withhold. Call msg_withhold only for the rows that it reads, and drop its result. The loop calls
+     * it again later. */
     if (prefetch->withholds) {
         blob_unref(msg_withhold(job->node->msg, prefetch->group->slot, blob_bytes(prefetch->command)));
         return;
     }
 
-    /* Any other prefetch: read the rows that step 1 has not found in memory. */
-    read->err = msg_read_missing(job->node->msg, prefetch->group->slot, command_bytes(prefetch->command),
-                                 &prefetch->missing, read->share, read->shares, &read->why);
+    /* The normal case: step 1 has listed the missing rows. Several jobs divide the list, so read this job's share. */
+    read_job->err = msg_read_missing(job->node->msg, prefetch->group->slot, command_bytes(prefetch->command),
+                                     &prefetch->missing, read_job->share, read_job->shares, &read_job->why);
 }
 
 /* Called instead of read_job_done if the node stops first. reads_free frees the prefetch. */
@@ -185,37 +187,40 @@ static void read_job_forget(struct node_background_job *job)
     read_job_free(CONTAINER_OF(job, struct read_job, job));
 }
 
-/* Called on the loop after a read job has run. When all jobs of the prefetch have, ends it or schedules step 1
- * again. */
+/* Called on the loop when a read job has finished. After the last job of a prefetch, decides how the prefetch goes
+ * on. */
 static void read_job_done(struct node_background_job *job)
 {
     struct read_job *read = CONTAINER_OF(job, struct read_job, job);
     struct prefetch *prefetch = read->prefetch;
 
-    /* The prefetch keeps only its first error. */
+    /* Only a damaged row or a disk failure counts as an error here. The prefetch keeps the first one. */
     if (filter_read_error(job->node, read->err) != OK && prefetch->why.err == OK)
         (void)why_set(&prefetch->why, read->err, "%s", read->why.text);
     read_job_free(read);
 
-    /* The last job of a round decides whether step 1 is repeated. */
     if (!list_is_empty(&prefetch->jobs))
         return;
-    bool runs_once = prefetch->read != NULL || prefetch->withholds;
+
+    /* Step 2 is complete. Normally step 1 now runs again, to see whether more rows are missing. But a prefetch that
+     * reads_fetch or reads_withhold has started has no step 1: its single job has read everything. */
+    bool skips_step_1 = prefetch->read != NULL || prefetch->withholds;
     prefetch->rounds++;
-    if (prefetch->why.err != OK || runs_once || prefetch->rounds == NODE_PREFETCH_ROUNDS)
+    if (prefetch->why.err != OK || skips_step_1 || prefetch->rounds == NODE_PREFETCH_ROUNDS)
         prefetch_end(prefetch);
     else
-        list_append(&prefetch->group->node->reads->due, &prefetch->due);
+        list_append(&prefetch->group->node->reads->due, &prefetch->due_link);
 }
 
-/* Starts step 2: divides the missing rows among up to NODE_PREFETCH_SHARES read jobs. A prefetch without a list of
- * missing rows gets one job. */
+/* Starts step 2: divides the missing rows among up to NODE_PREFETCH_SHARES read jobs, which run in parallel. There is
+ * always at least one job, because reads_fetch and reads_withhold need rows without listing them. */
 static void start_read_jobs(struct prefetch *prefetch)
 {
     struct node *node = prefetch->group->node;
     uint32_t shares = MAX(MIN(prefetch->missing.count, (uint32_t)NODE_PREFETCH_SHARES), 1u);
 
-    /* A lookup has needed the disk, so for a while prefetch the rows of every new log entry (reads_expect). */
+    /* These rows were not in memory, so those of the next commands may not be either. For a while, have the rows of
+     * every new log entry prefetched. */
     node->reads->prefetch_all_until_ms = node->now_ms + NODE_READS_SLOW_MS;
 
     for (uint32_t i = 0; i < shares; i++) {
@@ -257,7 +262,8 @@ static void prefetch_continue(struct prefetch *prefetch)
 {
     struct why why = {0};
 
-    /* No rows are needed if no caller holds the prefetch and its entry is applied already. */
+    /* The rows are needed if a caller waits for the result, or if the command is a log entry that is still to be
+     * applied. If neither is true any more, end the prefetch without further lookups. */
     bool is_needed = prefetch->is_held || prefetch->index > prefetch->group->applied;
     enum err err = is_needed ? try_lookups(prefetch->group, prefetch->command, &prefetch->missing, &why) : OK;
     if (err == ERR_WOULD_WAIT) {
@@ -276,7 +282,7 @@ void reads_turn(struct node *node)
     struct list *due = &node->reads->due;
     for (struct list *item = list_first(due); item != NULL && !disk_uses_msg(node); item = list_first(due)) {
         list_remove(item);
-        prefetch_continue(CONTAINER_OF(item, struct prefetch, due));
+        prefetch_continue(CONTAINER_OF(item, struct prefetch, due_link));
     }
 }
 
@@ -286,7 +292,8 @@ struct prefetch *reads_check(struct group *group, struct blob *command, enum err
 {
     struct msg_missing missing = {0};
 
-    /* While the disk thread uses the state machine, the lookups must wait for reads_turn. */
+    /* Looking up the rows (step 1) reveals any damage. Try that at once, unless the disk thread is using the state
+     * machine's caches. */
     bool is_postponed = disk_uses_msg(group->node);
     *ret_err = is_postponed ? ERR_WOULD_WAIT : try_lookups(group, command, &missing, why);
     if (*ret_err != ERR_WOULD_WAIT) {
@@ -297,8 +304,10 @@ struct prefetch *reads_check(struct group *group, struct blob *command, enum err
     struct prefetch *prefetch = prefetch_new(group, NOT_IN_LOG, command);
     prefetch->is_held = true;
     prefetch->missing = missing;
+
+    /* Either step 1 has yet to run and must wait in `due`, or it has run and step 2 must read the missing rows. */
     if (is_postponed)
-        list_append(&group->node->reads->due, &prefetch->due);
+        list_append(&group->node->reads->due, &prefetch->due_link);
     else
         start_read_jobs(prefetch);
     return prefetch;
@@ -349,7 +358,7 @@ struct prefetch *reads_withhold(struct group *group, struct blob *command, struc
 static struct prefetch *prefetch_soon(struct group *group, raft_index index, struct blob *command)
 {
     struct prefetch *prefetch = prefetch_new(group, index, command);
-    list_append(&group->node->reads->due, &prefetch->due);
+    list_append(&group->node->reads->due, &prefetch->due_link);
     return prefetch;
 }
 

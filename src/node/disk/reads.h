@@ -14,6 +14,7 @@ struct prefetch; /* the reads for one command or call */
 /* A function that makes the reads which some work will need, and ignores their results. Thread: loop or background */
 typedef void reads_function(struct node *node, slot_id slot, uint64_t arg);
 
+/* Creates node->reads, which keeps track of the running prefetches. */
 void reads_new(struct node *node);
 /* Call it after background_free. All prefetches of reads_check and reads_fetch must be released. */
 void reads_free(struct node *node);
@@ -32,8 +33,11 @@ void reads_for_parked(struct group *group);
  * Errors: ERR_CORRUPT       a row is damaged
  *         ERR_DISK_FAILED   the node will stop */
 struct prefetch *reads_check(struct group *group, struct blob *command, enum err *ret_err, struct why *why);
-/* Returns NULL if all rows that `read` needs are in memory. Otherwise a read thread calls `read`, and the caller
- * owns the returned prefetch until prefetch_release. arg is passed on to `read`. */
+/* Prefetches the rows that the function `read` looks up, so that the loop can then read them without blocking. arg is
+ * passed on to `read`.
+ *
+ * Returns NULL if the rows are in memory already. Otherwise a read thread calls `read`, and the caller owns the
+ * returned prefetch until prefetch_release. */
 struct prefetch *reads_fetch(struct group *group, reads_function *read, uint64_t arg);
 /* Removes from a command the payloads that must not reach the log (msg_withhold). If the rows that this needs are in
  * memory, sets *ret to the result of msg_withhold, and returns NULL. Otherwise a read thread reads them, and the

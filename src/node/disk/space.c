@@ -43,7 +43,7 @@ enum refusal {
     NO_DELETES = 4,  /* all other commands, unless they free space (frees_space) */
     /* As a follower: */
     NO_REPLICATION = 8,     /* installs, and appends that can commit without this node */
-    NO_NEEDED_ENTRIES = 16, /* also appends that cannot commit without this node (is_needed) */
+    NO_NEEDED_ENTRIES = 16, /* also appends that cannot commit without this node (is_needed_for_commit) */
     NO_DELETE_ENTRIES = 32, /* extends NO_REPLICATION to the commands that NO_DELETES refuses */
 };
 
@@ -176,7 +176,7 @@ static bool is_exhausted(const struct node *node, const struct raft_status *stat
  *
  * The leader must not propose one then. Entries commit in order, so the delete would block all later ones. After an
  * election that would even stop reads, because a new leader serves none until an entry of its own has committed. */
-static bool are_most_exhausted(const struct group *group)
+static bool are_half_exhausted(const struct group *group)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
@@ -196,7 +196,7 @@ bool space_is_exhausted_for(const struct group *group, uint8_t kind)
     /* A leader that still accepts appends has space for everything. Commands that free space are never refused. */
     if (!space_refuses_appends(group) || frees_space(kind))
         return false;
-    return refuses(group->node, NO_DELETES) || are_most_exhausted(group);
+    return refuses(group->node, NO_DELETES) || are_half_exhausted(group);
 }
 
 /* Whether a leader that refuses appends also refuses this command, which is a DELETE_JOB or a CONSUMER command. A
@@ -311,8 +311,8 @@ void space_follow_options(struct node *node, const struct node_options *before)
 
 /* ---- measuring: disk thread ------------------------------------------------------------------ */
 
-/* Fills in the sizes of *ret from the store. spare_bytes is the free space without what a released ballast has
- * freed. */
+/* Fills in the sizes of *ret from the store. spare_bytes is the value that is compared with the limits: the space that
+ * would be free if the ballast had not been released. */
 static void read_sizes(struct node *node, struct space_measurement *ret)
 {
     struct store_sizes sizes = store_get_sizes(node->store);
@@ -335,7 +335,8 @@ static bool needs_reserve(struct node *node, enum space_level level)
     return !store_has_space(node->store, /* bytes */ 0);
 }
 
-/* Returns how much of the reserve the store has used. The size of the reserve is fixed when it comes into use. */
+/* Returns how far the node has used up its reserve, the small amount that it may still write for deletes when the disk
+ * is almost out of space. */
 static enum space_reserve measure_reserve(struct node *node, const struct space_measurement *measured)
 {
     struct space *space = node->space;
@@ -344,12 +345,16 @@ static enum space_reserve measure_reserve(struct node *node, const struct space_
         return RESERVE_UNUSED;
     }
 
+    /* The space has just run out. Take a fraction of what is left as the reserve, and count the store's writes from now
+     * on. */
     if (!space->uses_reserve) {
         space->uses_reserve = true;
         space->reserve_start = measured->written_bytes;
         space->reserve_bytes = MIN(measured->free_bytes / RESERVE_DIVISOR, (uint64_t)RESERVE_MAX_BYTES);
     }
 
+    /* Beyond the reserve, a leader stops proposing deletes. Some are already on their way, so a follower refuses them
+     * only beyond twice the reserve. */
     uint64_t used_bytes = measured->written_bytes - space->reserve_start;
     if (used_bytes > 2 * space->reserve_bytes)
         return RESERVE_OVERDRAWN;
@@ -382,7 +387,8 @@ static void create_ballast(struct node *node)
     }
 }
 
-/* Creates or releases the ballast if the free space calls for it. Returns whether it has tried. */
+/* Releases the ballast if the disk is full, or creates it if there is enough space. Returns true if it has attempted
+ * either: the caller must then measure the free space again. */
 static bool adjust_ballast(struct node *node, const struct space_measurement *measured)
 {
     enum ballast_state state = node->space->ballast;
@@ -637,7 +643,7 @@ static uint32_t count_acceptable(const struct node *node, const struct raft_pack
  * Normally the other voters commit such an entry, and this follower catches up later. But their disks may be full too,
  * and deletes would then be stuck behind the entry. So the first call starts a timer. If the entry is still uncommitted
  * after NODE_SPACE_WAIT_MS, the follower accepts entries for NODE_SPACE_NEEDED_MS. */
-static bool is_needed(struct group *group, raft_index first_refused)
+static bool is_needed_for_commit(struct group *group, raft_index first_refused)
 {
     uint64_t now_ms = group->node->now_ms;
 
@@ -656,18 +662,22 @@ static bool is_needed(struct group *group, raft_index first_refused)
     return now_ms < group->needed_until_ms;
 }
 
-/* Limits a packet to what a follower accepts if its disk is full. Returns packet unchanged, or a shortened copy
- * stored in *shortened, or NULL if nothing can be accepted. */
+/* Keeps a follower whose disk is full from storing more messages: cuts the leader's packet off before the first entry
+ * that the follower refuses, such as an append. Returns packet unchanged, or a shortened copy stored in *shortened, or
+ * NULL if nothing can be accepted.
+ *
+ * group->refused remembers the log index of a refused entry (0: none), so that the follower notices if the other voters
+ * fail to commit that entry. */
 static const struct raft_packet *limit_if_full(struct group *group, const struct raft_packet *packet,
                                                struct raft_packet *shortened)
 {
-    /* The disk is not full. Accept everything, and forget any entry that was refused earlier (group->refused is its
-     * log index; 0: none). */
+    /* The normal case: the disk is not full, so accept everything. */
     if (!refuses(group->node, NO_REPLICATION)) {
         group->refused = 0;
         return packet;
     }
-    /* There is no space for a new copy of the slot. The leader offers it again. */
+    /* The leader offers a copy of the slot's rows (an install). Do not begin one without space; the leader will repeat
+     * the offer. */
     if (packet->kind == RAFT_INSTALL && group->state != REPLICA_INSTALLING)
         return NULL;
     if (group->refused != 0 && packet->commit >= group->refused)
@@ -677,10 +687,10 @@ static const struct raft_packet *limit_if_full(struct group *group, const struct
     if (acceptable_count == packet->entries_count)
         return packet;
 
-    /* Make an exception if the slot cannot commit without this follower. is_needed concludes that when a refused
-     * entry stays uncommitted for long. packet->pos is the entry before the packet's first one. */
+    /* If a refused entry has stayed uncommitted for long, the other voters evidently cannot commit it alone. Then
+     * accept the whole packet after all. The packet's entries begin at pos.index + 1. */
     raft_index first_refused = packet->pos.index + 1 + acceptable_count;
-    if (is_needed(group, first_refused))
+    if (is_needed_for_commit(group, first_refused))
         return packet;
 
     /* Accept only the entries before the refused one, because a log can have no gap. */

@@ -45,7 +45,8 @@ static enum err read_delete(struct node *node, slot_id slot, raft_index index, s
     return msg_get_proof(node->msg, slot, index, purge_scope_of(ret->record.origin.erases), &ret->proof, NULL);
 }
 
-/* Reads the job with this id, and the proof of its end. A job that is unknown or not done counts as not purged. */
+/* Reads what the slot has recorded about the job `id`: the job itself, and whether all nodes have purged its deletes
+ * (ret->proof). If the job is unknown or not done, *ret is all zeros, which means "not purged". */
 static enum err read_job(struct node *node, slot_id slot, struct bytes id, struct arena *arena, struct recorded *ret)
 {
     const struct msg_jobs_query query = {.slot = slot, .list = MSG_JOBS_WITH_IDS, .ids = &id, .ids_count = 1};
@@ -63,15 +64,18 @@ static enum err read_job(struct node *node, slot_id slot, struct bytes id, struc
 
 /* ---- prefetches (disk/reads.h). They ignore errors, because attest repeats the reads ---------- */
 
-/* Prefetches the rows of one delete. A prefetch has only one argument, so attest_has_rows packs two numbers into it:
- * index * SLOTS_MAX + slot. */
-static void prefetch_delete(struct node *node, slot_id unused, uint64_t packed)
+/* Brings the rows of one delete into the store's cache, by reading them and dropping the result. Errors are ignored
+ * here, and handled when add_slots reads the rows again.
+ *
+ * A prefetch callback gets only one number from its caller, so slot_and_index is the delete's log index * SLOTS_MAX +
+ * its slot. */
+static void prefetch_delete(struct node *node, slot_id unused, uint64_t slot_and_index)
 {
     struct arena arena;
     (void)unused;
     arena_init(&arena);
-    slot_id slot = (slot_id)(packed % SLOTS_MAX);
-    raft_index index = packed / SLOTS_MAX;
+    slot_id slot = (slot_id)(slot_and_index % SLOTS_MAX);
+    raft_index index = slot_and_index / SLOTS_MAX;
     enum err err = read_delete(node, slot, index, &arena, &(struct recorded){0});
     (void)err;
     arena_done(&arena);
@@ -84,10 +88,10 @@ static bool take_log_index(void *log_index, const struct job_entry *entry)
     return false;
 }
 
-/* Prefetches the rows that read_job needs, in all slots of which this node has a replica.
+/* Brings the rows of a job into the store's cache, for all slots of which this node holds a replica. Errors are ignored
+ * here, and handled when add_slots reads the rows again.
  *
- * To find out whether a prefetch is needed at all, the loop first runs this function itself, in a mode in which the
- * store does not read from disk. store_would_have_waited then becomes true at the first row that is not in memory. */
+ * A prefetch callback gets only one number from its caller, so the job is named by the hash of its id. */
 static void prefetch_job(struct node *node, slot_id unused, uint64_t id_hash)
 {
     struct store_value value;
@@ -96,14 +100,16 @@ static void prefetch_job(struct node *node, slot_id unused, uint64_t id_hash)
     store_value_init(&value);
     arena_init(&arena);
 
+    /* The event loop first calls this function with disk reads forbidden, only to learn whether any row is missing from
+     * memory. That call can stop at the first missing row (store_would_have_waited). */
     for (slot_id slot = 0; slot < node->groups_count && !store_would_have_waited(); slot++) {
         struct row_delete_job row = {0};
         uint64_t log_index = 0;
         if (!atomic_load(&node->groups[slot].holds))
             continue;
 
-        /* read_job needs the job's id, but a prefetch has only one number as its argument. So the hash of the id leads
-         * to the job's log index, and that to its row, which has the id. */
+        /* Find the job's log index by the hash, and its row by the log index. The row has the id that read_job
+         * needs. */
         enum err err =
             store_visit_jobs(node->store, NULL, slot, jobs_with_id_hash(id_hash), take_log_index, &log_index);
         if (err == OK)

@@ -72,6 +72,8 @@ bool node_attested_decode(struct bytes answer, struct arena *arena, struct certi
     if (!codec_is_done(&codec))
         return false;
 
+    /* Some fields were decoded into other members of `attested`, in a form that suits the codec. Put them into the
+     * statement. */
     *ret = attested->part;
     ret->statement.cluster = arena_string(arena, attested->cluster);
     ret->statement.build = arena_string(arena, attested->build);

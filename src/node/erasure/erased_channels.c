@@ -133,7 +133,8 @@ static void add_channels_of_job(struct channel_search *search, const struct row_
     }
 }
 
-/* A visitor for store_visit_jobs: adds the job's channels if the part must purge them. Returns whether to continue. */
+/* Called for each job that store_visit_jobs finds. Adds the job's channels to the search if the job has ended within
+ * the log indexes that are being purged, and concerns erasures. Returns false to stop if the search has failed. */
 static bool visit_job(void *arg, const struct job_entry *entry)
 {
     struct channel_search *search = arg;
@@ -144,9 +145,9 @@ static bool visit_job(void *arg, const struct job_entry *entry)
     if (!search->is_known)
         return false;
 
-    /* A job can concern erasures without being one. Suppose that a plain job deletes all messages of a user, and
-     * with them the user rows. If the user is erased later, no row leads to the user's channels any more, although
-     * the bytes are still in the files. So the channels of such a job are purged too. */
+    /* A job concerns erasures if it is one, or if it has deleted all messages of a user. In the second case it has also
+     * removed the user rows. A later erasure of the user could then not find the channels whose files still have the
+     * user's bytes. So these channels are purged now. */
     bool has_ended_in_part = job.ended_index > part->before.erased && job.ended_index <= part->target;
     if (has_ended_in_part && job_concerns_erasures(&job))
         add_channels_of_job(search, &job);

@@ -28,6 +28,7 @@ struct buf;
 struct group;
 
 /* ---- deleted messages in the files of this node ----------------------------------------------- */
+/* Creates the purge state of a node with this many slots. Both passes begin idle. */
 struct purge *purge_new(uint32_t slots);
 void purge_free(struct purge *purge); /* no background work may be open */
 /* Finds once a second what must be purged, and advances the purge by one step. The node loop calls it (turn.c). */
@@ -47,9 +48,15 @@ void purge_replaced(struct group *group, raft_index index, bool is_full);
 void purge_discarded(struct group *group, raft_index from);
 /* Returns the log index up to which the deletes of this scope are purged from all files of this node; 0 if none is. */
 raft_index purge_get(struct group *group, enum purge_scope scope);
-const char *purge_blocked_by(const struct group *group); /* what the slot's next purge waits for (static), or NULL */
+
+/* Returns a static string that tells the operator what holds up the slot's purge. Returns NULL if nothing does, or if
+ * the slot has nothing to purge. */
+const char *purge_blocked_by(const struct group *group);
 /* For a slot that this node does not hold: returns why its files may still have rows of the slot (static), or NULL. */
 const char *purge_find_leftover(struct group *group);
+
+/* Fills in the metrics on deletes that are not purged yet: how many there are, the time of the oldest, and whether
+ * their purge is overdue. */
 void purge_get_metrics(const struct node *node, struct node_metrics *ret);
 
 /* ---- what all nodes have applied and purged --------------------------------------------------- */
@@ -70,10 +77,13 @@ void proof_get_overdue(const struct group *group, struct node_metrics *ret);
 /* Returns whether the rows that attest needs for this id are in memory. If not, another thread reads them, and
  * `call` is started again afterwards. */
 bool attest_has_rows(struct group *group, struct node_call *call, struct bytes id);
-/* Answers NODE_JOB_ASK_ATTEST. id names a delete ("3-17") or a delete job. The statement covers the slots whose
- * replicas on this node have recorded that all nodes have purged it; there may be none. Appends it to out, with its
- * signature.
- * Errors: ERR_NOT_SUPPORTED  the node has no key;  and those of reading the store */
+/* Appends this node's signed statement to `out`, for the node that assembles a certificate of erasure. id names a
+ * delete ("3-17") or a delete job.
+ *
+ * The statement lists the slots in which, by this node's records, all nodes have purged the deleted messages. If there
+ * is no such slot, the statement is empty and not signed.
+ *
+ * Errors: ERR_NOT_SUPPORTED if the node has no signing key, and those of reading the store. */
 MUST_USE enum err attest(struct node *node, struct bytes id, struct buf *out, struct why *why);
 /* Appends a statement and its signature to buf, for node_attested_decode. */
 void attested_encode(struct buf *buf, const struct certificate_part *part);

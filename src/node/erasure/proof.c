@@ -215,12 +215,14 @@ static void prefetch_unproven(struct node *node, slot_id slot, uint64_t unused)
     (void)err; /* this only fills the cache; read_unproven reports the error */
 }
 
-/* Brings proof->known up to date: what the slot has proven, and its oldest deletes that are not proven. They are
- * read again in each new term, and after proof_reread. Returns false if that is not possible now. */
+/* Fills proof->known, the leader's cached copy of the slot's proof and of the oldest deletes that it does not cover.
+ * Returns false after a read error, or if the rows must be prefetched first. */
 static bool read_unproven(struct group *group, struct slot_proof *proof)
 {
     struct msg_unproven found;
-    if (proof->read_term == group->term) /* still up to date; proof_reread sets read_term to 0 */
+
+    /* The copy is valid for the Raft term in which it was read, unless proof_reread has reset read_term. */
+    if (proof->read_term == group->term)
         return true;
     if (!reads_pass(&proof->gate, group, prefetch_unproven, 0))
         return false;
@@ -239,10 +241,11 @@ static bool read_unproven(struct group *group, struct slot_proof *proof)
     return true;
 }
 
-/* Whether asking all nodes would probably advance the proof, as far as the leader can tell beforehand. That is so if
- * all nodes may have applied the oldest delete that is not proven to be applied (known->unapplied), or may have
- * purged the oldest delete or erasure that is not proven to be purged (->unpurged, ->unerased). Each is a log index;
- * 0: there is no such delete. */
+/* Whether it is worth asking all nodes now, because their answers would probably advance the proof.
+ *
+ * `known` has the log indexes that are next to be proven, each 0 if there is none: the oldest delete not proven to be
+ * applied (unapplied), the oldest delete not proven to be purged (unpurged), and the oldest erasure not proven to be
+ * purged (unerased). It is enough that all nodes may have got past one of the three. */
 static bool is_promising(struct group *group, const struct msg_unproven *known)
 {
     bool may_be_applied = known->unapplied != 0;

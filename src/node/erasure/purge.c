@@ -184,15 +184,16 @@ static void scan_slots(struct node *node)
     purge->scanned_ms = node->now_ms;
     purge->has_new_scan = true;
 
-    /* A slot normally reads its deletes again only after an event, such as a new delete. Also make a few slots do so in
-     * rotation, so that a missed event cannot prevent a purge. Each has its turn within NODE_PURGE_REREAD_SCANS
-     * scans. */
+    /* purge_due_read, below, reads a slot's deletes only after purge_reread has announced a change. A missed
+     * announcement must not prevent a purge. So announce one for a few slots in each scan, such that every slot has its
+     * turn within NODE_PURGE_REREAD_SCANS scans. */
     for (uint32_t i = 0; i <= node->groups_count / NODE_PURGE_REREAD_SCANS; i++) {
         purge_reread(&node->groups[purge->next_reread]);
         purge->next_reread = (purge->next_reread + 1) % node->groups_count;
     }
 
-    /* All slots share this limit on the delete records that one scan counts for the metrics. */
+    /* Find what is due in each slot, and count its unpurged deletes for the metrics. The counting reads at most
+     * max_records delete records in all slots together. */
     uint64_t max_records = NODE_PURGE_COUNT_MAX;
     for (struct group *group = node->groups; group < node->groups + node->groups_count && !node->is_failed; group++) {
         purged_index_load(group);
@@ -200,7 +201,7 @@ static void scan_slots(struct node *node)
         if (err == OK && replica_is_complete(group))
             err = purge_counts_read(group, purge_slot_of(group), &max_records);
         if (err == ERR_CORRUPT) {
-            purge_reread(group);
+            purge_reread(group); /* try again in the next scan */
             damage_found(node, group->slot);
         } else if (err != OK) {
             node_fail(node, err, "cannot read which deletes are purged");
@@ -255,7 +256,7 @@ static bool includes_slot(const struct pass *pass, const struct group *group)
     return has_unpurged_bytes(slot) && can_purge(group);
 }
 
-/* Adds the slot to the pass that is being planned. The part's target is the slot's applied index. */
+/* Adds the slot to the pass that is being planned, and notes how far the slot is purged and counted at this moment. */
 static void add_part(struct pass *pass, const struct group *group)
 {
     struct purge_slot *slot = purge_slot_of(group);
@@ -264,10 +265,9 @@ static void add_part(struct pass *pass, const struct group *group)
     assert(group->state != REPLICA_REMOVING); /* rewritten tables would still have its rows */
     assert(pass->parts_count < group->node->groups_count);
 
-    /* An incomplete replica is in a pass only to get rid of its dropped rows. An install may still write messages to
-     * it after the tables are rewritten, so the pass cannot vouch for any delete: its target is 0.
-     *
-     * later_at_start is for the metrics: these counts of unpurged deletes are subtracted when the pass ends. */
+    /* Normally the pass purges the deletes up to the slot's applied index. An incomplete replica is in the pass only so
+     * that its dropped rows leave the files. An install may write more messages to it after the rewrite, so no delete
+     * may count as purged afterwards: the target is 0. */
     struct purge_part *part = &pass->parts[pass->parts_count++];
     *part = (struct purge_part){.slot = group->slot,
                                 .before = slot->purged,
@@ -331,12 +331,11 @@ static void choose_working_pass(struct node *node)
     struct purge *purge = node->purge;
     struct pass *urgent = &purge->passes[PASS_URGENT], *routine = &purge->passes[PASS_ROUTINE];
 
-    /* Urgent passes must not starve the routine pass. So each of them grants it the time until routine_until_ms. If
-     * the routine pass has ended its last step (entered_ms) within that time, it takes another step, and no urgent
-     * pass is planned yet. */
+    /* Urgent passes must not starve the routine pass. So after each urgent pass, the routine pass has priority until
+     * routine_until_ms. If it has paused before that time (at entered_ms), it gets another step first. */
     bool has_routine_turn = routine->state == PASS_PAUSED && routine->entered_ms < purge->routine_until_ms;
 
-    /* scan_slots finds out what is due, so one decision after each scan is enough. */
+    /* What is due is found by scan_slots, once a second. So plan passes only once after each scan. */
     if (purge->has_new_scan && !has_routine_turn) {
         purge->has_new_scan = false;
         if (is_pass_due(node, routine))
@@ -345,6 +344,7 @@ static void choose_working_pass(struct node *node)
             plan_pass(node, urgent);
     }
 
+    /* A pass in PASS_PAUSED is ready to work: it was just planned, or is between two steps. */
     if (urgent->state == PASS_PAUSED)
         start_rewrite(node, urgent);
     else if (routine->state == PASS_PAUSED)
@@ -401,8 +401,8 @@ static void rewrite_failed(struct node *node, struct pass *pass)
     }
 }
 
-/* Handles the result of rewrite_run on the node loop: postpones the pass, pauses it, waits for old tables to go, or
- * continues with the Raft log. */
+/* Called on the node's event loop when the background thread has rewritten tables. Chooses the next state of the
+ * pass. */
 static void rewrite_done(struct node_background_job *job)
 {
     struct node *node = job->node;
@@ -413,8 +413,9 @@ static void rewrite_done(struct node_background_job *job)
         return;
     }
 
-    /* kept_by says why files with the deleted bytes still exist; NULL: none does. */
-    pass->postponed_by = NULL;
+    pass->postponed_by = NULL; /* stop reporting the cause of an earlier failure */
+
+    /* kept_by is the store's reason why tables with deleted bytes still exist, or NULL if none is left. */
     if (pass->kept_by == NULL) {
         /* The tables are clean. The Raft logs are next, each up to the entry that is applied at this moment. */
         for (uint32_t i = 0; i < node->groups_count; i++)
@@ -423,6 +424,7 @@ static void rewrite_done(struct node_background_job *job)
     } else if (strcmp(pass->kept_by, STORE_PURGE_PAUSED) == 0) { /* one step is done, and more follow */
         enter_state(node, pass, PASS_PAUSED, NULL);
     } else {
+        /* The old tables are still in use, for example by a snapshot. Wait, and try again. */
         enter_state(node, pass, PASS_TABLES_KEPT, pass->kept_by);
     }
 }
@@ -483,13 +485,14 @@ static void check_log_files(struct node *node, struct pass *pass)
 /* Asserts that the pass has left no file with the bytes that it purges. */
 static void assert_files_are_clean(const struct node *node, const struct pass *pass)
 {
+    /* The rewrite of the tables has run and succeeded, and no old table is left. */
     assert(pass->has_keys);
     assert(pass->err == OK);
     assert(pass->kept_by == NULL);
 
     uint32_t oldest, newest;
     store_get_log_files(node->store, &oldest, &newest);
-    assert_in_tests(oldest > pass->last_old_log);
+    assert_in_tests(oldest > pass->last_old_log); /* the old files of the Raft log are deleted */
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct purge_part *part = node->purge->slots[i].parts[pass->kind];
         if (part != NULL)
@@ -535,13 +538,14 @@ static void end_part(const struct pass *pass, const struct group *group)
         return;
     }
 
-    /* The part has purged all deletes that were applied until the time target_ms, so nothing is due any more. Keep
-     * that time in not_before_ms: a scan that finds a delete without a time then knows how old it is at most. That
-     * does not hold if an install has begun, which can bring deletes of any age (0: unknown). */
+    /* The part has purged all deletes, so reset what is due. Any delete that is still unpurged was applied after the
+     * pass began, at target_ms. Keep that time in not_before_ms, as a bound on the age of such deletes. If an install
+     * has begun, there is no bound (0), because it can bring deletes of any age. */
     slot->due = (struct purge_due){.not_before_ms = replica_is_complete(group) ? pass->target_ms : 0};
     purge_counts_drop(&slot->counts, part);
 
-    /* An urgent pass can purge all deletes too. A paused routine pass then has nothing left to do for this slot. */
+    /* An urgent pass gets here too if it could not limit itself to the erasures, and has purged all deletes instead.
+     * Take the slot out of a paused routine pass, whose work on it is then done. */
     slot->parts[PASS_ROUTINE] = NULL;
 }
 
@@ -606,8 +610,8 @@ const char *purge_blocked_by(const struct group *group)
     if (!has_unpurged_bytes(purge_slot_of(group)))
         return NULL;
 
-    /* Report the obstacle of either pass: a pass that is held up also holds up the other, or the other would meet
-     * the same obstacle. */
+    /* Only one pass works at a time, and both work on the same files. So an obstacle of either concerns this slot.
+     * postponed_by says why the last attempt has failed, and blocked_by what a running pass waits for. */
     for (enum pass_kind kind = 0; kind < PASS_KINDS; kind++) {
         const struct pass *pass = &group->node->purge->passes[kind];
         const char *cause = pass->postponed_by != NULL ? pass->postponed_by : pass->blocked_by;

@@ -57,6 +57,7 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
         *counts = (struct purge_counts){
             .is_counting = true, .counted_index = slot->purged.index, .last_old_index = group->applied};
 
+    /* The records in (counted_index, last_old_index] are still to be counted. */
     if (counts->counted_index >= counts->last_old_index || *max == 0)
         return OK;
     if (!reads_pass(&slot->counts_gate, group, prefetch_records, counts->counted_index))
@@ -78,9 +79,9 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
 
 void purge_counts_drop(struct purge_counts *counts, const struct purge_part *part)
 {
-    /* The subtraction below is right only if the same counting has run since the pass began. It has not if it was
-     * reset, or has started at a later log index than the pass's target. Then clear the counts, so that
-     * purge_counts_read counts anew. */
+    /* If the counting was reset during the pass, as by an install, it is now either off or has begun again after the
+     * pass's target. It is then unknown which of the counted deletes are purged. So clear the counts, and let
+     * purge_counts_read start over. */
     if (!counts->is_counting || counts->last_old_index > part->target) {
         *counts = (struct purge_counts){0};
         return;
@@ -98,17 +99,19 @@ void purge_counts_drop(struct purge_counts *counts, const struct purge_part *par
 
 void purge_get_metrics(const struct node *node, struct node_metrics *ret)
 {
-    /* is_loaded: the purged indexes of all slots are read. is_counted: so are the records of all their old deletes. */
+    /* After a start, the numbers are incomplete for a while. Each slot must first load its purged index, and then count
+     * its old deletes. */
     struct purge_count sum = {0};
-    bool is_loaded = true, is_counted = true, has_old = false;
+    bool are_all_loaded = true, are_all_counted = true, has_old = false;
     ret->unpurged_since_s = 0;
 
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct purge_slot *slot = purge_slot_of(&node->groups[i]);
         add_count(&sum, slot->counts.old);
         add_count(&sum, slot->counts.later);
-        is_loaded &= slot->purged.state != PURGED_UNREAD;
-        is_counted &= slot->purged.state != PURGED_UNREAD && slot->counts.counted_index >= slot->counts.last_old_index;
+        are_all_loaded &= slot->purged.state != PURGED_UNREAD;
+        are_all_counted &=
+            slot->purged.state != PURGED_UNREAD && slot->counts.counted_index >= slot->counts.last_old_index;
         has_old |= slot->counts.old.messages > 0;
         purge_offer_overdue(&node->groups[i], ret);
 
@@ -119,11 +122,11 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret)
     }
 
     /* A slot that is not loaded yet may have unpurged deletes. */
-    if (!is_loaded && ret->unpurged_since_s == 0)
+    if (!are_all_loaded && ret->unpurged_since_s == 0)
         ret->unpurged_since_s = NODE_UNKNOWN;
 
     /* Report no partial sums. The bytes are also unknown while there are old deletes, whose records have no sizes. */
-    ret->unpurged_deletes = is_counted ? sum.deletes : NODE_UNKNOWN;
-    ret->unpurged_messages = is_counted ? sum.messages : NODE_UNKNOWN;
-    ret->unpurged_bytes = is_counted && !has_old ? sum.bytes : NODE_UNKNOWN;
+    ret->unpurged_deletes = are_all_counted ? sum.deletes : NODE_UNKNOWN;
+    ret->unpurged_messages = are_all_counted ? sum.messages : NODE_UNKNOWN;
+    ret->unpurged_bytes = are_all_counted && !has_old ? sum.bytes : NODE_UNKNOWN;
 }

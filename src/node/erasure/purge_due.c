@@ -80,8 +80,12 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     due->is_read = true;
     due->is_urgent = state.erase > slot->purged.erased; /* state.erase: the log index of the latest erasure */
 
-    /* The deadline counts from the time of the oldest unpurged delete, which is in its record. But a busy slot
-     * removes old records long before their purge is due. So that time is saved in not_before_ms. */
+    /* The deadline counts from the time of the oldest unpurged delete. purge_due_add reports a candidate for that time,
+     * and `due` keeps the earliest.
+     *
+     * Normally the time is in `first`, the first record above the purged index (first.count is 0 if there is none). But
+     * a busy slot may remove that record before the purge. So save the time in not_before_ms while all records exist,
+     * and report the saved time once some are gone. */
     bool has_all_records = state.floor <= purged_index;
     if (has_all_records && first.count > 0)
         due->not_before_ms = MAX(first.oldest_ms, 1); /* 0 would mean that no time is saved */
@@ -92,8 +96,8 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     else
         due->is_undated = true; /* no time is saved, as after a restart: the age is unknown */
 
-    /* The first record is the oldest. Even without a record there can be something to purge: an erasure that has
-     * found no message, or deletes whose records are gone. */
+    /* Report the oldest record that still exists. Without one, a purge is needed all the same after an erasure that has
+     * found no message, or if records are gone. Report the current time then. */
     if (first.count > 0)
         purge_due_add(node, due, first.oldest_ms);
     else if (state.erase > purged_index || !has_all_records)
@@ -101,8 +105,8 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     return OK;
 }
 
-/* Updates slot->due from the slot's latest purge marker. There are several kinds of markers, and the row
- * STORE_SLOT_REMAINS has the latest of any kind. */
+/* Reads the slot's latest purge marker (the row STORE_SLOT_REMAINS). If the bytes that it stands for are not purged
+ * yet, notes in slot->due that they need a purge. */
 static enum err read_marker(struct group *group, struct purge_slot *slot)
 {
     struct row_purge_marker marker;
@@ -114,8 +118,8 @@ static enum err read_marker(struct group *group, struct purge_slot *slot)
     if (err != OK)
         return err;
 
-    /* Could a pass make progress on the marker? A pass purges only up to the applied index. So with a marker at 12,
-     * and the slot both applied and purged up to 10, nothing is due until entry 11 is applied. */
+    /* The marker needs a pass if it is above the purged index. It can even be above the applied index, but a pass
+     * purges only up to there. So ask for no pass while everything applied is purged already. */
     if (MIN(marker.log_index, group->applied) > slot->purged.index) {
         purge_due_add(group->node, &slot->due, marker.time_ms);
         /* Each marker overwrites the previous one. If this is the first read since the node started, an older
@@ -170,9 +174,9 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
     }
     slot->install.blocked_by = NULL; /* the purge waits for no install */
 
-    /* There are two sources, and each is read only if it may have news. The delete log may if is_read was cleared,
-     * as each new delete does. The marker may after any applied entry. But if something older already waits for its
-     * purge (since_ms is not 0), a new marker would not bring that purge forward. */
+    /* Skip the reads if they can bring no news. The delete log is unchanged while is_read is set, because each new
+     * delete clears the flag. The marker can change with any applied entry. But a new marker matters only if nothing
+     * older is waiting for a purge (since_ms is 0). */
     bool may_have_new_marker = due->since_ms == 0 && due->marker_read_index != group->applied;
     if (due->is_read && !may_have_new_marker)
         return OK;
@@ -230,26 +234,26 @@ void purge_offer_overdue(const struct group *group, struct node_metrics *ret)
     uint64_t deadline_ms = node->options.erase_deadline_ms;
     const char *blocked_by = purge_blocked_by(group);
 
-    /* Deletes or a marker wait for their purge. overdue_offer takes the time by which the deadline is missed, and
-     * ignores a negative one. */
+    /* The normal case: the slot has unpurged deletes or a marker. since_ms is the cluster time of the oldest. */
     if (slot->due.since_ms != 0) {
-        /* A wrong cluster time must not hide the delay. So also measure, on the monotonic clock, how long this
-         * process has known of the oldest one. */
+        /* A wrong cluster time must not hide the delay. So also count it on the monotonic clock, from when this process
+         * learned that a purge is needed (known_ms), and report the longer delay. */
         uint64_t known_for_ms = node->now_ms - slot->due.known_ms;
         uint64_t cutoff_ms = node_ago_ms(node, deadline_ms); /* deletes before this cluster time are late */
-        int64_t by_cluster_ms = (int64_t)(cutoff_ms - slot->due.since_ms);
-        int64_t by_monotonic_ms = (int64_t)(known_for_ms - deadline_ms);
-        overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, MAX(by_cluster_ms, by_monotonic_ms), blocked_by);
+        int64_t delay_by_cluster_ms = (int64_t)(cutoff_ms - slot->due.since_ms);
+        int64_t delay_by_monotonic_ms = (int64_t)(known_for_ms - deadline_ms);
+        overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, MAX(delay_by_cluster_ms, delay_by_monotonic_ms),
+                      blocked_by);
     }
 
-    /* The purge waits for an install. */
+    /* A slot cannot be purged during an install. Count the deadline from the start of that wait. */
     if (slot->install.blocked_by != NULL) {
         int64_t waited_ms = (int64_t)node->now_ms - slot->install.since_ms;
         overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, waited_ms - (int64_t)deadline_ms,
                       slot->install.blocked_by);
     }
 
-    /* The rows of a dropped replica wait for their purge. */
+    /* The rows of a dropped replica become due NODE_PURGE_DROPPED_MS after the drop. Count the deadline from then. */
     if (slot->purged.state == PURGED_DROPPED) {
         uint64_t due_ms = slot->purged.dropped_ms + NODE_PURGE_DROPPED_MS + deadline_ms;
         overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, (int64_t)(node->now_ms - due_ms), blocked_by);

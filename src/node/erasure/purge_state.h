@@ -106,8 +106,8 @@ struct erased_channels {
     struct map *names; /* owned; for erased_channels_has */
     struct arena arena;
 };
-/* Fills *ret, which the caller frees with erased_channels_done in any case. Returns false if the channels are not known
- * for certain, or are more than `max`. */
+/* Sets *ret to the channels that the part's erasures cover. Returns false if they are not known for certain, or are
+ * more than `max`. In either case, the caller frees *ret with erased_channels_done. */
 MUST_USE bool erased_channels_find(struct store *store, const struct purge_part *part, uint32_t max,
                                    struct erased_channels *ret);
 /* Whether the slot has kept all rows that refer to these channels and their deletes. Call it after the last read of
@@ -119,7 +119,8 @@ void erased_channels_done(struct erased_channels *channels);
 /* ---- purged_index.c --------------------------------------------------------------------------- */
 /* Returns the slot's purged index, and reads it from the store at the first call. */
 const struct purged_index *purged_index_load(struct group *group);
-/* Adds the slot's new purged or erased index to the next write of the disk thread, with the time time_ms. */
+/* Stores that a pass has purged the slot up to part->target, and that the files were clean at time_ms. The row goes
+ * into the next write of the disk thread. */
 void purged_index_save(struct group *group, const struct purge_part *part, uint64_t time_ms);
 /* Raises the slot's purged and erased index in memory. Call it when the write of purged_index_save is durable. */
 void purged_index_saved(struct purged_index *purged, const struct purge_part *part);
@@ -128,14 +129,16 @@ void purged_index_saved(struct purged_index *purged, const struct purge_part *pa
 void purge_put_marker(struct group *group, enum store_slot_key kind, raft_index index);
 
 /* ---- purge_due.c ------------------------------------------------------------------------------ */
-/* Brings slot->due up to date. If the rows for that are not in memory, only starts a prefetch. Errors: ERR_CORRUPT,
- * ERR_DISK_FAILED */
+/* Finds out what the slot has to purge, from its delete log and its purge marker, and updates slot->due. Called once a
+ * second. If the rows are not in memory, only starts a prefetch. Errors: ERR_CORRUPT, ERR_DISK_FAILED */
 MUST_USE enum err purge_due_read(struct group *group, struct purge_slot *slot);
 /* Notes that a delete or a purge marker with the cluster time time_ms is not purged yet. */
 void purge_due_add(const struct node *node, struct purge_due *due, uint64_t time_ms);
 /* Whether the slot needs a pass of this kind now. */
 bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum pass_kind kind);
-/* Reports the slot's pending purge to *ret, which keeps the most overdue work (health/overdue.h). */
+/* For the metrics: computes by how much the slot's purge has missed erasure.deadline, and passes the delay to
+ * overdue_offer. That function keeps the longest delay in *ret, and ignores negative ones (the deadline is still
+ * ahead). */
 void purge_offer_overdue(const struct group *group, struct node_metrics *ret);
 
 /* ---- purge_counts.c --------------------------------------------------------------------------- */

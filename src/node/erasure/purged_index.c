@@ -43,19 +43,20 @@ const struct purged_index *purged_index_load(struct group *group)
     if (purged->state != PURGED_UNREAD)
         return purged;
 
-    /* The two indexes are stored in the same format as a purge marker. The caller needs a value even after an error, so
-     * errors are handled last. */
-    struct row_purge_marker row = {0}, erased = {0};
-    enum err err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_PURGED, &row);
+    /* Each index is stored with a time, in the same row format as a marker. Errors are handled at the end, because
+     * *purged must get a value in any case. */
+    struct row_purge_marker purged_row = {0}, erased_row = {0};
+    enum err err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_PURGED, &purged_row);
     if (err == OK)
-        err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_ERASED, &erased);
+        err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_ERASED, &erased_row);
 
-    /* A special value in place of the purged index marks a dropped replica. Otherwise the erased index is the higher
-     * of the two rows: a pass for all deletes purges the erasures too, but stores only the purged index. */
-    if (row.log_index == DROPPED_ROW.log_index && row.time_ms == DROPPED_ROW.time_ms)
+    /* purge_dropped stores DROPPED_ROW in place of the purged index. In the normal case, take both indexes from their
+     * rows. The erased index is at least the purged index, because purging all deletes includes the erasures. */
+    if (purged_row.log_index == DROPPED_ROW.log_index && purged_row.time_ms == DROPPED_ROW.time_ms)
         *purged = dropped_now(group->node);
     else
-        *purged = (struct purged_index){PURGED_CURRENT, row.log_index, .erased = MAX(row.log_index, erased.log_index)};
+        *purged = (struct purged_index){PURGED_CURRENT, purged_row.log_index,
+                                        .erased = MAX(purged_row.log_index, erased_row.log_index)};
 
     /* No other node has a copy of a damaged index. So assume that nothing is purged, as for a dropped replica. */
     if (err == ERR_CORRUPT) {
@@ -82,8 +83,8 @@ void purged_index_save(struct group *group, const struct purge_part *part, uint6
         if (part->target > purged->erased)
             store_put_purged(batch, group->slot, STORE_SLOT_ERASED, row);
     } else if (part->target == 0) {
-        /* The target 0 means that the pass has purged only the rows of a dropped replica. There is no index to
-         * store. Remove DROPPED_ROW, or it would ask for the same purge after a restart. */
+        /* The target 0 means that the pass has purged only the rows of a dropped replica, so there is no index to
+         * store. The row of the purged index still says "dropped". Remove it, or a restart would repeat the purge. */
         store_put_slot_value(batch, group->slot, STORE_SLOT_PURGED, BYTES_NONE);
     } else if (part->target > purged->index) {
         store_put_purged(batch, group->slot, STORE_SLOT_PURGED, row);
@@ -117,6 +118,8 @@ void purge_dropped(struct group *group)
     slot->parts[PASS_URGENT] = slot->parts[PASS_ROUTINE] = NULL;
     slot->counts = (struct purge_counts){0};
 
+    /* Make that outlast a restart: replace the stored purged index with the special value DROPPED_ROW, and remove the
+     * stored erased index. */
     store_put_purged(batch, group->slot, STORE_SLOT_PURGED, DROPPED_ROW);
     store_put_slot_value(batch, group->slot, STORE_SLOT_ERASED, BYTES_NONE);
 }
@@ -147,21 +150,21 @@ static raft_index highest_purged_index(struct group *group)
     return ret;
 }
 
-/* Stores markers for the bytes that an install leaves in the files. The install brings the slot's state at log index
- * `index`. Even a replica that has applied nothing needs them: it can have the rows of an unfinished install. */
+/* An install discards rows and log entries of this replica. Their bytes stay in the files, and no delete refers to
+ * them. This function stores markers, so that they are purged all the same. The install brings the slot's state at log
+ * index `index`. */
 static void put_install_markers(struct group *group, raft_index index, bool is_full)
 {
-    /* The markers normally get the install's index, but must also cover what this replica had before. Suppose that
-     * it has applied and purged up to 10, its Raft log ends at 12, and the install is at 10. The install discards
-     * entries 11 and 12, whose bytes stay in the log's files. A marker at 10 would count as purged already, so it
-     * must be at 11. */
+    /* A marker causes a purge only if it is above the purged index, which can be as high as the applied index. The
+     * markers normally get the install's index, but never less than the applied index. If the install discards
+     * unapplied log entries, the markers must be above the applied index, so that these entries are purged too. */
     bool has_unapplied = group->last.index > group->applied;
     raft_index min_index = has_unapplied ? group->applied + 1 : group->applied;
     raft_index marker_index = MAX(index, min_index);
 
-    /* The kind of a marker tells the purge where to look. A full install removes rows of all kinds. A delta can
-     * remove two kinds to which no delete refers: the expired ids by which retries are recognized, and rows with the
-     * names of users. */
+    /* The kind of a marker tells the purge which rows to rewrite. After a full install, that is all rows (REPLACED).
+     * After a delta, it is the expired message ids by which retries were recognized (EXPIRED), and the rows with names
+     * of users (NAMES_REMOVED). */
     if (is_full) {
         purge_put_marker(group, STORE_SLOT_REPLACED, marker_index);
     } else {
@@ -169,9 +172,9 @@ static void put_install_markers(struct group *group, raft_index index, bool is_f
         purge_put_marker(group, STORE_SLOT_NAMES_REMOVED, marker_index);
     }
 
-    /* Every install also stores its progress: the key of a row, which can contain a name. These bytes are new, so
-     * their marker must be above the purged index, even if the slot is purged up to `index` already. A purged index
-     * beyond `index` does not count, because the caller resets it. */
+    /* While it runs, an install saves the key of the row that it has reached. A key can contain a name, so the saved
+     * keys must be purged too. Put their marker above the purged index, so that it always causes a purge. If the purged
+     * index is beyond `index`, the caller is about to reset it, hence the MIN. */
     raft_index purged_index = MIN(highest_purged_index(group), index);
     purge_put_marker(group, STORE_SLOT_VALUES_REPLACED, MAX(marker_index, purged_index + 1));
 }
@@ -196,7 +199,7 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
     /* The install can bring deletes of any number and age, so forget what was known about the unpurged ones. */
     slot->counts = (struct purge_counts){0};
     slot->due.not_before_ms = 0;
-    purge_reread(group); /* the periodic scan could miss a short install */
+    purge_reread(group); /* makes the next scan read the slot's deletes again */
 }
 
 /* ---- queries ---------------------------------------------------------------------------------- */
