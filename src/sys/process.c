@@ -59,11 +59,12 @@ static uint64_t wall_time_of_start(uint64_t start_since_boot_ms)
     uint64_t age_ms = uptime_ms > start_since_boot_ms ? uptime_ms - start_since_boot_ms : 0;
     uint64_t started_ms = clock_wall_ms() - age_ms;
 
-    /* Rounding and jumps of the wall clock would change the result from call to call, so all calls return the first
-     * one. A failed exchange puts that into stored_ms. */
+    /* The reported start time should be constant, but started_ms varies with rounding and with jumps of the wall clock.
+     * So the first call saves its result, and later calls return the saved one. */
     static atomic_uint_fast64_t first_result_ms;
     uint_fast64_t stored_ms = 0;
-    return atomic_compare_exchange_strong(&first_result_ms, &stored_ms, started_ms) ? started_ms : stored_ms;
+    bool is_first_call = atomic_compare_exchange_strong(&first_result_ms, &stored_ms, started_ms);
+    return is_first_call ? started_ms : stored_ms;
 }
 
 /* Reads the number of threads and the start time, fields 20 and 22 of /proc/self/stat. The second field is a name in
@@ -126,8 +127,8 @@ void process_get_metrics(struct process_metrics *ret)
 
 enum limit_word { FIRST_WORD, SECOND_WORD };
 
-/* Returns the number in the first or second word of a file of the control group in dir. Returns UINT64_MAX (no limit)
- * if the file is missing, or the word is "max" or -1. */
+/* Reads a limit from the cgroup file dir/file. Most of these files hold one number, but cpu.max holds two, so `word`
+ * says which to read. Returns UINT64_MAX if there is no limit: the file is missing, or says "max" or "-1". */
 static uint64_t read_limit(const char *dir, const char *file, enum limit_word word)
 {
     char path[PATH_MAX], text[64], *end;
@@ -180,10 +181,11 @@ static bool is_listed(char *list, const char *word)
     return false;
 }
 
-/* Returns the lowest limit among the control group of this process and all groups above it; UINT64_MAX: none.
- * `controller` names the resource in cgroup v1, "memory" or "cpu". limit_of reads the limit from the directory of
- * one group. `root` is as for process_get_limits. In a container, only the container's own group may be visible, as
- * the topmost one. */
+/* Returns the cgroup limit on one resource of this process, or UINT64_MAX if there is none. Control groups form a tree
+ * of directories, and the limit of a group also binds all groups below it. So the lowest limit counts.
+ *
+ * `root` is put before all paths; it is "" except in tests. `controller` is the name of the resource, "memory" or
+ * "cpu". limit_of reads the limit from the directory of one group, and returns UINT64_MAX if it finds none. */
 static uint64_t lowest_limit(const char *root, const char *controller, uint64_t (*limit_of)(const char *dir))
 {
     uint64_t lowest = UINT64_MAX;
@@ -192,7 +194,8 @@ static uint64_t lowest_limit(const char *root, const char *controller, uint64_t 
     buf_printf(&path, "%s/proc/self/cgroup", root);
     (void)read_text(buf_string(&path), text, sizeof(text));
 
-    /* Each line is ID:CONTROLLERS:GROUP, such as "4:cpu,cpuacct:/a/b" in cgroup v1, and "0::/a/b" in v2. */
+    /* The file lists the groups of this process, in lines of the form ID:CONTROLLERS:GROUP. cgroup v1 has several
+     * lines, such as "4:cpu,cpuacct:/a/b". cgroup v2 has one line for all resources, such as "0::/a/b". */
     for (char *line = strtok_r(text, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest)) {
         (void)strsep(&line, ":"); /* skips the ID */
         char *controllers = strsep(&line, ":");
@@ -203,7 +206,8 @@ static uint64_t lowest_limit(const char *root, const char *controller, uint64_t 
         if (!is_v2 && !is_listed(controllers, controller))
             continue;
 
-        /* GROUP is a path such as /a/b. Read the limit of each of its prefixes: "", "/a" and "/a/b". */
+        /* Visit each group from the top of the tree down to that of the process. For /a/b, these are "", "/a" and
+         * "/a/b". In v1, the tree is in a subdirectory that is named after the controller. */
         for (size_t len = 0; len <= strlen(group); len++) {
             if (group[len] != '/' && group[len] != '\0')
                 continue;

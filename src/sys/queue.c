@@ -74,6 +74,7 @@ enum err queue_push(struct queue *queue, void *item, size_t bytes)
     void *arg = queue->options.arg;
     mutex_unlock(&queue->mutex);
 
+    /* Wake the thread that takes the items. If the queue was not empty, an earlier push takes care of that. */
     if (err == OK && was_empty && on_wake != NULL)
         on_wake(arg);
     return err;

@@ -20,9 +20,10 @@ static struct {
 } tables;
 static pthread_once_t tables_once = PTHREAD_ONCE_INIT;
 
-/* Runs once, through pthread_once, before the first encoding or decoding. */
+/* Fills the lookup tables. Runs once, through pthread_once, before the first encoding or decoding. */
 static void fill_tables(void)
 {
+    /* For decoding: map each character to its 6 bits, or to NOT_A_DIGIT if it is not in the alphabet. */
     memset(tables.standard_values, NOT_A_DIGIT, sizeof(tables.standard_values));
     memset(tables.url_values, NOT_A_DIGIT, sizeof(tables.url_values));
 
@@ -31,6 +32,7 @@ static void fill_tables(void)
         tables.url_values[(uint8_t)url_digits[i]] = (uint8_t)i;
     }
 
+    /* For encoding: map each value of 12 bits to its two characters. */
     for (int i = 0; i < 4096; i++) {
         tables.pairs[i][0] = (uint8_t)standard_digits[i >> 6];
         tables.pairs[i][1] = (uint8_t)standard_digits[i & 63];
@@ -41,7 +43,7 @@ void base64_encode(struct bytes bytes, uint8_t *ret_text)
 {
     pthread_once(&tables_once, fill_tables);
 
-    /* Three bytes are 24 bits, which give two pairs of characters. */
+    /* Encode three bytes (24 bits) at a time. tables.pairs gives the two characters for each half of 12 bits. */
     const uint8_t *at = bytes.data;
     size_t left = bytes.len;
     while (left >= 3) {
@@ -69,15 +71,16 @@ void base64_append(struct buf *buf, struct bytes bytes)
     base64_encode(bytes, buf_extend(buf, base64_encoded_len(bytes.len)));
 }
 
-/* Decodes text without padding. `values` is the table of its alphabet. Returns false if the text is invalid. */
+/* Decodes base64 text that has no padding, into memory from arena. Returns false if the text is invalid. `values` maps
+ * each character of the alphabet to its 6 bits, and any other character to NOT_A_DIGIT. */
 static bool decode(struct bytes text, const uint8_t values[256], struct arena *arena, struct bytes *ret)
 {
     size_t rest = text.len % 4;
     if (rest == 1) /* one character has too few bits for a byte */
         return false;
 
-    /* Decode four characters at a time. An invalid character sets NOT_A_DIGIT in `seen`, which is checked at the
-     * end. */
+    /* Decode four characters at a time. NOT_A_DIGIT is a bit that no valid value has. So the values are ORed into
+     * `seen`, and one test at the end finds out whether any character was invalid. */
     uint8_t *out = arena_alloc(arena, text.len / 4 * 3 + 3), *to = out;
     const uint8_t *at = text.data;
     uint8_t seen = 0;
@@ -90,7 +93,8 @@ static bool decode(struct bytes text, const uint8_t values[256], struct arena *a
         *to++ = (uint8_t)bits;
     }
 
-    /* The last two or three characters give one or two bytes. The unused bits must be zero. */
+    /* The last two or three characters give one or two bytes. The bits that are left over must be zero, so that the
+     * same bytes have only one encoding. */
     if (rest >= 2) {
         uint8_t a = values[at[0]], b = values[at[1]], c = rest == 3 ? values[at[2]] : 0;
         seen |= a | b | c;

@@ -160,7 +160,7 @@ static enum err refuse_unknown_flag(const struct flag *flags, size_t count, cons
     struct bytes unknown = bytes_of(start, strcspn(start, "=")), suggestion = BYTES_NONE;
     struct buf names = BUF_INIT;
 
-    /* The names are collected for words_nearest, in case none ends with the unknown one. */
+    /* Look for a name with the right ending. Meanwhile, list the names for the search by similarity below. */
     for (size_t i = 0; i < count && suggestion.len == 0; i++) {
         const char *name = flags[i].name;
         if (ends_with_part(name, unknown))
@@ -195,8 +195,9 @@ static bool may_repeat(const struct flag *flag)
     return flag->kind == FLAG_SWITCH || flag->kind == FLAG_LIST || flag->set != NULL || flag->last_wins;
 }
 
-/* Finds the value of a flag that was written without '='. `next` is the following word, or NULL if there is none.
- * Sets *ret_value, to NULL if the flag's value is optional. Sets *ret_takes_next to whether `next` is the value. */
+/* Finds the value of a flag that was written without '='. Usually the value is the next word, as in `--output json`.
+ * `next` is that word, or NULL at the end of the command line. *ret_takes_next tells the caller whether the word has
+ * been used up. *ret_value is NULL if an optional value was left out. */
 static enum err find_value(const struct flag *flag, const char *next, const char **ret_value, bool *ret_takes_next,
                            struct why *why)
 {
@@ -209,8 +210,9 @@ static enum err find_value(const struct flag *flag, const char *next, const char
     }
 
     if (flag->kind == FLAG_OPTIONAL_TIME) {
-        /* An optional value needs '='. Refuse a duration that follows without it: in `erase --wait 10s`, 10s would
-         * be taken for the argument of the command, the user whose messages are erased. */
+        /* An optional value can only be given with '=', so this flag has none. But a user who writes `--wait 10s`
+         * probably means `--wait=10s`. Refuse that, or the command would take "10s" for its argument, such as the name
+         * of a user to erase. */
         if (next != NULL && is_duration(next))
             return why_set(why, ERR_BAD_PARAMETER, "write --%s=%.60s, or put the argument before --%s", flag->name,
                            next, flag->name);
@@ -237,7 +239,8 @@ static enum err apply_value(const struct flag *flag, const char *value, struct w
     return err;
 }
 
-/* Implements flags_parse. is_seen has one item for each flag, and records which flags were given. */
+/* Parses the command line for flags_parse. Applies each flag, and collects the other arguments in `words`, which is
+ * NULL if the command takes none. is_seen[i] records that flags[i] was given, to detect a repeated flag. */
 static enum err parse_words(const struct flag *flags, size_t count, bool *is_seen, int argc, char *const *argv,
                             struct flag_words *words, struct why *why)
 {
@@ -303,22 +306,23 @@ void flags_help(const struct flag *flags, size_t count, struct buf *out)
         if (flag->kind != FLAG_SWITCH)
             buf_printf(out, flag->kind == FLAG_OPTIONAL_TIME ? "[=%s]" : " %s", flag->value);
 
-        /* The description of a long flag begins on the next line. */
+        /* If the flag is too wide for the first column, its description begins on the next line. */
         size_t column = out->len - start;
         if (column > HELP_FLAG_COLUMNS) {
             buf_put_u8(out, '\n');
             column = 0;
         }
-        /* scripts/tools/help-to-man finds the description by the two spaces before it. */
+        /* Pad the first column, and separate it from the description by two spaces. The script that makes man pages
+         * from the help (scripts/tools/help-to-man) depends on these spaces. */
         buf_printf(out, "%*s  %s\n", (int)(HELP_FLAG_COLUMNS - column), "", flag->help);
     }
 }
 
-/* Appends one line of a help text, broken between words. line[len] must be its newline. */
+/* Appends one line of a help text to out, wrapped at HELP_COLUMNS. line[len] must be the line's newline. */
 static void wrap_line(const char *line, size_t len, struct buf *out)
 {
-    /* In a line such as "  --wait    waits for the end", continuation lines are indented to the description ("waits").
-     * To find it, take the last pair of spaces in the left half of the page. */
+    /* A line may have two columns, as in "  --wait    waits for the end". Wrapped text must stay in the second column,
+     * so set `indent` to where that begins: after the last two adjacent spaces in the left half of the page. */
     size_t indent = 0, column = 0;
     for (size_t i = 2; i < len && i < HELP_COLUMNS / 2; i++)
         if (line[i - 2] == ' ' && line[i - 1] == ' ')

@@ -64,7 +64,8 @@ MUST_USE enum err flags_parse(const struct flag *flags, size_t count, int argc, 
                               struct flag_words *words, struct why *why);
 /* Returns the flag that is written as `word`, such as --output or -o, or NULL. */
 const struct flag *flags_find(const struct flag *flags, size_t count, struct bytes word);
-/* Appends each flag and its description. The lines can be long; see flags_wrap_help. */
+/* Appends the list of flags for --help, in two columns: the flag, and its description. Long descriptions are not
+ * wrapped here; flags_wrap_help does that. */
 void flags_help(const struct flag *flags, size_t count, struct buf *out);
 /* Breaks the lines of a help text between words, so that they fit into 100 columns. In a row of two columns, which two
  * spaces separate, the second column keeps its indentation. The text must end with a newline. */

@@ -181,7 +181,8 @@ static void skip_plain(struct parser *p)
         p->at++;
 }
 
-/* Parses the string whose opening quote is at p->at. If ret is NULL, the string is only checked. */
+/* Parses the string whose opening quote is at p->at, and sets *ret to its decoded content. If ret is NULL, the string
+ * is only validated. A plain character is any but a quote, a backslash or a control character. */
 static enum err parse_string(struct parser *p, struct bytes *ret)
 {
     const uint8_t *first = ++p->at;
@@ -193,8 +194,8 @@ static enum err parse_string(struct parser *p, struct bytes *ret)
         return OK;
     }
 
-    /* Allocate the result, and copy the plain characters so far. The distance to the closing quote gives the size: a
-     * decoded string is never longer than its source. */
+    /* A string with escapes needs a decoded copy. Decoding never makes it longer, so allocate as many bytes as there
+     * are up to the closing quote. Then copy the plain characters that were skipped above. */
     uint8_t *out = NULL, *to = NULL;
     if (ret != NULL) {
         const uint8_t *closing_quote = p->at;
@@ -323,19 +324,20 @@ static enum err parse_literal(struct parser *p, struct jvalue *ret)
     return syntax_error(p, p->at, "an unexpected character");
 }
 
-/* Parses one element of an array or the value of one member of an object, and counts it in parent. Unless it is
- * deeper than p->node_depth, makes a node for it, and links that after *last, the previous child of parent (NULL:
- * none). *last is then the new node. key is empty in an array. */
+/* Parses a child of `parent`: an element of an array, or the value of an object's member `key`. Appends a node for the
+ * child to parent's list of children. *last is the tail of that list (NULL while it is empty), and is updated. */
 static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, struct jvalue *parent,
                             struct jvalue **last)
 {
+    /* A child deeper than node_depth gets no node, and is only counted and validated. parent is NULL if it is itself
+     * too deep to have a node. */
     if (parent != NULL)
         parent->count++;
     if (depth > p->node_depth)
         return parse_value(p, depth, NULL);
 
-    /* Limit the memory that a request can take. A caller asks for nodes at all depths only if it trusts the text, and
-     * the limit then does not apply. */
+    /* Limit the nodes, so that a hostile request cannot take much memory. Trusted text is exempt. The caller of
+     * jvalue_parse marks it by a node_depth of JVALUE_MAX_DEPTH or more. */
     bool is_trusted = p->node_depth >= JVALUE_MAX_DEPTH;
     p->nodes_count++;
     if (p->nodes_count > JVALUE_MAX_VALUES && !is_trusted)
@@ -422,7 +424,8 @@ static enum err push_key(struct parser *p, struct bytes key)
     return OK;
 }
 
-/* Parses `"key": value` in the object `ret`. *last is the object's previous child, as for parse_child. */
+/* Parses one `"key": value` of the object `ret`, and saves the key for the check for duplicates. *last is the tail of
+ * the object's list of children, and is updated. */
 static enum err parse_member(struct parser *p, uint32_t depth, struct jvalue *ret, struct jvalue **last)
 {
     skip_space(p);
@@ -475,7 +478,7 @@ static enum err parse_object(struct parser *p, uint32_t depth, struct jvalue *re
         break;
     }
 
-    /* This object's keys are on top of the stack. Check them, and pop them. */
+    /* parse_member has pushed this object's keys onto the stack p->keys. Check them, and pop them. */
     if (has_duplicate(p->keys + keys_before, p->keys_count - keys_before))
         return syntax_error(p, first, "a duplicate key in the object");
     p->keys_count = keys_before;
@@ -485,8 +488,8 @@ static enum err parse_object(struct parser *p, uint32_t depth, struct jvalue *re
 /* Parses a value of any kind, after optional white space. */
 static enum err parse_value(struct parser *p, uint32_t depth, struct jvalue *ret)
 {
-    /* A reply of the server nests a payload deeper than the request did. To read one, the caller raises the limit by
-     * passing a node_depth above JVALUE_MAX_DEPTH. */
+    /* Limit the recursion. The limit is JVALUE_MAX_DEPTH, unless the caller of jvalue_parse has asked for deeper
+     * nodes. */
     uint32_t depth_max = MAX(p->node_depth, (uint32_t)JVALUE_MAX_DEPTH);
     if (depth > depth_max)
         return why_set(p->why, ERR_TOO_LARGE, "the body is nested deeper than %d levels", JVALUE_MAX_DEPTH);

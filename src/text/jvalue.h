@@ -34,24 +34,27 @@ struct jvalue {
     struct jvalue *first, *next; /* its first child, and the next child of its parent; NULL: none */
 };
 
-/* Parses text, which must be a single value. Nodes are allocated in arena. Strings are in arena or borrowed from
- * text.
+/* Parses the JSON document `text` into a tree of nodes, and sets *ret to its root. The nodes are allocated in arena.
+ * Their strings are in arena or borrowed from text.
  *
- * Only values down to node_depth get nodes (0: only the outermost value). Deeper values are just validated; use the
- * raw text of their container. If node_depth is JVALUE_MAX_DEPTH, all values get nodes, and JVALUE_MAX_VALUES does
- * not apply: use that only for text from a trusted source. JVALUE_REPLY_DEPTH does the same, but also allows nesting
- * of that depth, and twice JVALUE_MAX_MEMBERS.
+ * node_depth says how deep the tree goes. Pass one of these:
+ * - For untrusted text, the deepest level that the caller inspects (0: only the root). Deeper values are validated, but
+ *   get no nodes. The tree may have at most JVALUE_MAX_VALUES nodes.
+ * - For trusted text, JVALUE_MAX_DEPTH. All values get nodes, however many they are.
+ * - For a reply of the server, JVALUE_REPLY_DEPTH. All values get nodes, and the limits on nesting and on keys are
+ *   higher, because a reply wraps the JSON of earlier requests in objects of its own.
  *
- * Errors: ERR_BAD_JSON (invalid JSON; `why` has the line and column); ERR_TOO_LARGE (nested too deeply, or too many
- * values) */
+ * Errors: ERR_BAD_JSON   invalid JSON; `why` has the line and column
+ *         ERR_TOO_LARGE  nested too deeply, or too many values */
 MUST_USE enum err jvalue_parse(struct bytes text, uint32_t node_depth, struct arena *arena, const struct jvalue **ret,
                                struct why *why);
 /* Returns a member of an object, or NULL. */
 const struct jvalue *jvalue_find(const struct jvalue *object, const char *key);
 /* Returns raw without white space between tokens, in arena. */
 struct bytes jvalue_compact(struct bytes raw, struct arena *arena);
-/* Appends raw, which must be valid JSON, indented by two spaces and with a final newline. Indentation can make
- * nested values 60 times as long, so once buf has JVALUE_PRETTY_MAX_BYTES, the rest is appended without line breaks. */
+/* Formats the valid JSON text `raw` for people, and appends it to buf: one member or element per line, two spaces of
+ * indentation per level, and a final newline. Indentation can make deeply nested text huge, so once buf has
+ * JVALUE_PRETTY_MAX_BYTES, the rest stays on one line. */
 void jvalue_append_pretty(struct buf *buf, struct bytes raw);
 
 #endif

@@ -57,19 +57,20 @@ static int64_t days_since_1970(uint32_t year, uint32_t month, uint32_t day)
     return days_before_year + days_before_month + day - 1;
 }
 
-/* Reads an optional fraction of a second at *at, and moves *at past it. Digits after the third are ignored. Returns
- * false if a point has no digit after it. */
-static bool read_fraction(struct bytes text, size_t *at, uint32_t *ret_ms)
+/* Reads an optional decimal fraction at the offset *at, and moves *at past it. The result is in thousandths: ".25"
+ * gives 250, and no fraction gives 0. Digits after the third are ignored. Returns false if no digit follows the
+ * point. */
+static bool read_fraction(struct bytes text, size_t *at, uint32_t *ret_thousandths)
 {
-    *ret_ms = 0;
+    *ret_thousandths = 0;
     if (*at >= text.len || text.data[*at] != '.')
         return true;
 
-    uint32_t digit_ms = 100;
+    uint32_t digit_weight = 100;
     size_t first_digit_at = ++*at;
     for (; *at < text.len && text.data[*at] >= '0' && text.data[*at] <= '9'; ++*at) {
-        *ret_ms += (uint32_t)(text.data[*at] - '0') * digit_ms;
-        digit_ms /= 10;
+        *ret_thousandths += (uint32_t)(text.data[*at] - '0') * digit_weight;
+        digit_weight /= 10;
     }
     return *at > first_digit_at;
 }
@@ -164,9 +165,11 @@ static uint64_t find_unit_ms(struct bytes name)
     return 0;
 }
 
-/* Consumes one term of a duration, such as the "1h" of "1h30m", from the start of *text, and sets *ret_ms to its
- * value. Returns false if it is invalid. Units must descend: *previous_unit_ms is the unit of the previous term, or
- * UINT64_MAX before the first, and is set to the unit of this one. */
+/* A duration such as "1h30.5m" consists of terms, each a number and a unit. This function removes the first term from
+ * *text, and sets *ret_ms to its value. Returns false if the term is invalid.
+ *
+ * Each unit must be smaller than the one before it. *previous_unit_ms carries the last unit from call to call; begin
+ * with UINT64_MAX. */
 static bool take_term(struct bytes *text, uint64_t *previous_unit_ms, uint64_t *ret_ms)
 {
     uint64_t whole;
@@ -185,9 +188,10 @@ static bool take_term(struct bytes *text, uint64_t *previous_unit_ms, uint64_t *
         return false;
     *previous_unit_ms = this_unit_ms;
 
-    /* Thousandths of a unit, times its milliseconds, are microseconds. */
+    /* Add the whole units and the fraction. The fraction must come to whole milliseconds: "1.5s" is valid, but "1.5ms"
+     * is not. */
     uint64_t fraction_us = thousandths * this_unit_ms;
-    if (fraction_us % 1000 != 0) /* a part of a millisecond */
+    if (fraction_us % 1000 != 0)
         return false;
     return !__builtin_mul_overflow(whole, this_unit_ms, ret_ms) &&
            !__builtin_add_overflow(*ret_ms, fraction_us / 1000, ret_ms);

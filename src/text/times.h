@@ -5,9 +5,12 @@
 
 #include "base/bytes.h"
 
-/* Accepts RFC 3339 ("2026-01-01T00:00:00.5Z", or with an offset), milliseconds since the epoch
- * ("1760000000123"), and a duration before now ("-1h"). Returns false for anything else, for years
- * outside 1970 to 9999, and for numbers that are probably seconds or microseconds. */
+/* Parses a point in time into milliseconds since 1970. The text has one of three forms:
+ * - a duration before now_ms: "-1h"
+ * - milliseconds since 1970: "1760000000123"
+ * - RFC 3339: "2026-01-01T00:00:00.5Z", or with an offset in place of the Z
+ * Returns false for anything else, for years outside 1970 to 9999, and for a number so small that it is probably in
+ * seconds. */
 bool times_parse(struct bytes text, uint64_t now_ms, uint64_t *ret_ms);
 /* Accepts "250ms", "2s", "10m", "1h" and "30d", and what Go prints: "24h0m0s", "1.5s". Returns false for anything else,
  * for parts of a millisecond, and if the duration is longer than max_ms. */

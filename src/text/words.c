@@ -28,14 +28,15 @@ size_t words_distance(struct bytes a, struct bytes b)
 {
     assert(b.len <= WORDS_MAX_BYTES);
 
-    /* This is the usual table of edit distances, of which only one row is kept. row[j] is the distance between the
-     * bytes of `a` so far and the first j bytes of b. */
+    /* The Wagner-Fischer algorithm fills a table whose cell (i, j) is the distance between the first i bytes of a and
+     * the first j bytes of b. A cell follows from three neighbors: left, above, and above left. So one row is enough,
+     * which is overwritten from left to right. */
     size_t row[WORDS_MAX_BYTES + 1];
     for (size_t j = 0; j <= b.len; j++)
         row[j] = j;
 
     for (size_t i = 0; i < a.len; i++) {
-        size_t diagonal = row[0]; /* the value that row[j] had before byte i */
+        size_t diagonal = row[0]; /* the neighbor above left, saved before it is overwritten */
         row[0] = i + 1;
         for (size_t j = 0; j < b.len; j++) {
             size_t by_changing = diagonal + (a.data[i] != b.data[j]);

@@ -34,9 +34,12 @@ static bool has_valid_origin(const struct call_request *request)
     return request->trace_id.len == 0 || origin_is_trace(request->trace_id);
 }
 
+/* Writes or reads a request, with which one node asks another to execute a call. */
 static void request_fields(struct codec *codec, struct call_request *request)
 {
     CODEC_NUMBERS(codec, &request->id);
+
+    /* Kinds begin at 1. An unknown kind is accepted here, so that the receiver can answer ERR_NOT_SUPPORTED. */
     codec_u8(codec, &request->kind, UINT8_MAX);
     codec_check(codec, request->kind != 0);
     codec_u8(codec, &request->hops, WIRE_HOPS_MAX);

@@ -39,9 +39,10 @@ struct call_response {
     struct bytes result; /* borrowed */
 };
 
-/* These functions append the body of a REQUEST or RESPONSE frame to buf. They assert that the fields are within their
- * limits, except response->text, which they truncate. */
+/* Appends the body of a REQUEST frame to buf. Asserts that the fields are within their limits. */
 void call_encode_request(struct buf *buf, const struct call_request *request);
+/* Appends the body of a RESPONSE frame to buf. An error message (response->text) that is too long is truncated. Asserts
+ * that the other fields are within their limits. */
 void call_encode_response(struct buf *buf, const struct call_response *response);
 /* Returns the maximum size of a request's body or a response's result. */
 size_t call_max_body_bytes(void);

@@ -88,7 +88,8 @@ static void rows_fields(struct codec *codec, struct chunk_rows *rows)
         return;
     }
 
-    /* Keep the rows encoded, for chunk_row_next. Each is decoded here only to find out whether it is valid. */
+    /* A reader leaves the rows encoded in rows->rows, and the receiver decodes them later with chunk_row_next. The loop
+     * only validates them: an invalid row makes the codec fail. */
     rows->rows = bytes_of(codec->in.at, reader_left(&codec->in));
     struct chunk_row row;
     for (uint32_t i = 0; i < rows->count && !codec->in.failed; i++)
@@ -110,14 +111,16 @@ static void config_field(struct codec *codec, struct raft_config *config)
     buf_done(&encoded);
 }
 
-/* Writes or reads an END chunk. It has the last log entry that the rows reflect (target) and the Raft configuration
- * there. It also has what the receiver must compare with its own result: the hash of the slot (digest), and the
- * number of rows of each family. */
+/* Writes or reads an END chunk, which the sender sends after all rows. */
 static void end_fields(struct codec *codec, struct chunk_end *end)
 {
+    /* `target` is the last log entry whose changes the rows contain. `config` lists the slot's replicas as of that
+     * entry, and config_pos is the entry that has set this list. */
     CODEC_NUMBERS(codec, &end->number, &end->target.term, &end->target.index, &end->config_pos.term,
                   &end->config_pos.index);
     config_field(codec, &end->config);
+
+    /* The receiver verifies its copy with a hash of the slot's data, and with the number of rows in each family. */
     codec_hash(codec, &end->digest);
     codec_u8(codec, &end->counts_count, WIRE_COUNTS_MAX);
     for (uint8_t i = 0; i < end->counts_count; i++)
@@ -176,7 +179,7 @@ bool chunk_out_add(struct chunk_out *out, const struct chunk_row *row)
 {
     assert(row->key.len <= WIRE_ROW_KEY_MAX_BYTES && row->value.len <= chunk_max_value_bytes());
 
-    /* The size is an upper bound: the family, and two lengths of at most 10 bytes each. */
+    /* An encoded row has one byte for the family, and a varint length of at most 10 bytes before key and value each. */
     size_t size = 1 + 10 + row->key.len + 10 + row->value.len;
     bool is_full = out->head.rows.count == WIRE_CHUNK_ROWS_MAX || out->rows.len + size > WIRE_CHUNK_SOFT_BYTES;
     if (is_full && !chunk_out_is_empty(out))
@@ -218,7 +221,7 @@ bool chunk_row_next(struct reader *rows, struct chunk_row *ret)
     if (rows->failed || reader_left(rows) == 0)
         return false;
 
-    /* Read through a codec, and copy its position and any failure back to the caller's reader. */
+    /* row_fields needs a codec, so wrap a copy of the reader in one. Afterwards, copy the advanced reader back. */
     struct codec codec = {.in = *rows};
     struct chunk_row row;
     row_fields(&codec, &row);

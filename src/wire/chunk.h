@@ -68,23 +68,25 @@ void chunk_encode(struct buf *buf, const struct chunk *chunk);
  *         ERR_CORRUPT       the rows do not match their CRC32C: fetch them again */
 MUST_USE enum err chunk_decode(struct bytes body, struct chunk *ret, struct why *why);
 
-/* Reads the next row; false at the end. Begin with reader_of(rows.rows). */
+/* Iterates over the rows of a received ROWS chunk. Initialize *rows with reader_of(chunk.rows.rows). Each call then
+ * decodes one row into *ret. Returns false when no row is left, or if the row is invalid. */
 bool chunk_row_next(struct reader *rows, struct chunk_row *ret);
 
 /* ---- building a chunk of rows ---------------------------------------------------------------- */
 
 struct chunk_out {
-    struct chunk head;
-    struct buf rows; /* owned */
+    struct chunk head; /* the fields of the chunk that is being built */
+    struct buf rows;   /* owned; the encoded rows that have been added to it */
 };
 
 void chunk_out_init(struct chunk_out *out, slot_id slot, uint64_t session, raft_term term, uint64_t number);
-/* Adds a row to the chunk. Returns false if the chunk is full (WIRE_CHUNK_SOFT_BYTES, WIRE_CHUNK_ROWS_MAX): call
- * chunk_out_end, then add the row again. The first row always fits. Asserts WIRE_ROW_KEY_MAX_BYTES and
- * chunk_max_value_bytes(). */
+/* Adds a row to the ROWS chunk that the sender is building. Returns false if the chunk is full: call chunk_out_end, and
+ * add the row again. An empty chunk takes even a row larger than WIRE_CHUNK_SOFT_BYTES, so the second try succeeds.
+ * Asserts that the key and the value are within their limits. */
 MUST_USE bool chunk_out_add(struct chunk_out *out, const struct chunk_row *row);
 bool chunk_out_is_empty(const struct chunk_out *out);
-/* Appends the frame to buf, and prepares out for the next chunk. cursor: where the next chunk begins */
+/* Finishes the ROWS chunk that chunk_out_add has filled, and appends it to buf as a frame, ready to be sent. `cursor`
+ * is the position after the chunk's last row. `out` can then be filled again. */
 void chunk_out_end(struct chunk_out *out, struct bytes cursor, struct buf *buf);
 void chunk_out_done(struct chunk_out *out);
 size_t chunk_max_value_bytes(void);

@@ -231,11 +231,12 @@ static enum err check_delete_job(const struct command_delete_job *job, struct wh
     if (job->step < DELETE_JOB_BEGIN || job->step > DELETE_JOB_STEP_LAST)
         return why_set(why, ERR_BAD_PARAMETER, "unknown step %u of a delete job", job->step);
 
-    /* Every step names its job, except UNBLOCK, which lifts all blocks on a user. */
+    /* UNBLOCK lifts the blocks of all jobs on a user, so it must have no job id. Every other step must have one. */
     bool needs_id = !is_unblock, has_id = job->job.len > 0;
     if (has_id != needs_id || job->job.len > DELETE_TEXT_MAX_BYTES)
         return why_set(why, ERR_BAD_PARAMETER, "the id of a job has %zu bytes", job->job.len);
 
+    /* A block is on a single user, so a step that sets or lifts one must select exactly one user. */
     bool changes_block = is_unblock || (job->step == DELETE_JOB_BEGIN && job->blocks);
     if (changes_block && selection_count_users(&job->selection) != 1)
         return why_set(why, ERR_BAD_PARAMETER, "'block' needs exactly one user in 'from_uid'");
@@ -370,7 +371,8 @@ static uint8_t options_of(const struct command_part *part)
     return options;
 }
 
-/* Writes or reads the messages of one channel. messages_max is how many messages the command may still have. */
+/* Writes or reads one part of an APPEND: a channel, optional preconditions on that channel (the "expect" fields), and
+ * the messages to store if these hold. A reader accepts at most messages_max messages. */
 static void part_fields(struct codec *codec, struct command_part *part, uint32_t messages_max)
 {
     codec_channel(codec, &part->channel, /* may_be_none */ false);
@@ -378,7 +380,8 @@ static void part_fields(struct codec *codec, struct command_part *part, uint32_t
     if (part->has_expected_last_seq)
         CODEC_NUMBERS(codec, &part->expected_last_seq);
 
-    /* One byte says which of the other optional fields the part has. */
+    /* The bits of `options` say whether the part has two more preconditions, and whether it has originals. A writer
+     * computes the byte from the part. A reader overwrites it from the input, and sets the part's flags from it. */
     uint8_t options = options_of(part);
     codec_u8(codec, &options, PART_ALL);
     bool has_originals = (options & PART_ORIGINALS) != 0;
@@ -429,16 +432,21 @@ static void delete_fields(struct codec *codec, struct command_delete *delete_, b
                       &limits->max_bytes, &limits->max_idle_ms, &limits->last_seq);
 }
 
-/* Writes or reads a step of a delete job, which deletes the messages that match a selection in many channels. Every
- * step has all fields, although it uses only some of them. */
+/* Writes or reads a step of a delete job, such as its beginning or its end. The job deletes the messages that match a
+ * selection in many channels. All steps have the same format, so unused fields are encoded too. */
 static void delete_job_fields(struct codec *codec, struct command_delete_job *job)
 {
     codec_u8(codec, &job->step, DELETE_JOB_STEP_LAST);
     codec_block(codec, &job->job, DELETE_TEXT_MAX_BYTES);
+
+    /* These fields define the job. `blocks`: new messages of the selected user are refused. `erases`: the nodes purge
+     * the deleted messages from their files at once. */
     codec_bool(codec, &job->blocks);
     codec_bool(codec, &job->erases);
     fields_codec(codec, selection_fields(&job->selection));
     fields_codec(codec, delete_origin_fields(&job->origin));
+
+    /* Except for began_ms, these are the results of the job, which the step that ends it reports. */
     CODEC_NUMBERS(codec, &job->deletes, &job->messages, &job->last_index, &job->began_ms, &job->held_messages);
 }
 
@@ -448,14 +456,19 @@ static void user_element_fields(struct codec *codec, struct bytes *from_uid)
     codec_block(codec, from_uid, MESSAGE_FROM_UID_MAX_BYTES);
 }
 
-/* Writes or reads a FORGET, which removes an empty channel together with its name. struct command_forget explains
- * the fields. */
+/* Writes or reads a FORGET, which removes an empty channel so that not even its name stays stored. */
 static void forget_fields(struct codec *codec, struct command_forget *forget)
 {
     codec_channel(codec, &forget->channel, /* may_be_none */ false);
+
+    /* `users` are those who had written in the channel as of the log index planned_at. name_key is a random key for the
+     * hash that is stored in place of the name. */
     CODEC_NUMBERS(codec, &forget->planned_at, &forget->name_key);
     CODEC_ARRAY(codec, forget->users, forget->users_count, FORGET_USERS_MAX, user_element_fields);
     codec_bool(codec, &forget->has_more_users);
+
+    /* These fields go into the record of the delete. That record lacks the channel's name, so the last two help to tell
+     * which consumers (registered readers of changes) it concerns. */
     fields_codec(codec, delete_origin_fields(&forget->origin));
     codec_block(codec, &forget->token_prefix, CHANNEL_ID_MAX_BYTES);
     codec_block(codec, &forget->foreign_consumers, FOREIGN_CONSUMERS_MAX_BYTES);
@@ -476,8 +489,9 @@ static void ttl_fields(struct codec *codec, struct command_ttl *row)
     CODEC_NUMBERS(codec, &row->expires_ms, &row->seq);
 }
 
-/* Writes or reads a command that creates a consumer (a registered reader of changes), confirms its cursor, or
- * removes it. */
+/* Writes or reads a command about a consumer: a registered reader of changes, whose position (cursor) the cluster
+ * stores. The action is to CREATE the consumer, to CONFIRM how far it has read, or to REMOVE it. command->stated
+ * describes the consumer and its cursor. */
 static void consumer_command_fields(struct codec *codec, struct command_consumer *command)
 {
     bool removes = command->action == CONSUMER_REMOVE;
@@ -488,8 +502,8 @@ static void consumer_command_fields(struct codec *codec, struct command_consumer
     if (!codec_is_reading(codec))
         return;
 
-    /* The format has no field for the action, so a reader derives it. `removes` marks REMOVE. Of the other two, only
-     * CONFIRM refers to an existing consumer, and so has that consumer's since_index, which is never 0. */
+    /* The action itself is not encoded, so a reader derives it. since_index tells CONFIRM from CREATE: in a CONFIRM it
+     * identifies the existing consumer and is never 0, and in a CREATE it is 0. */
     if (removes)
         command->action = CONSUMER_REMOVE;
     else
@@ -629,7 +643,8 @@ void command_set_time(struct blob *encoded, uint64_t time_ms)
     for (size_t i = 0; i < sizeof(difference.bytes); i++)
         difference.bytes[i] = old_header.bytes[i] ^ new_header.bytes[i];
 
-    /* Update the checksum from the bits that have changed, so that the body need not be read. */
+    /* Computing the checksum anew would read the whole body. A CRC allows a shortcut: which of its bits flip depends
+     * only on which bits of the input have flipped. */
     uint32_t crc = (uint32_t)load_le(encoded->data + OFFSET_CRC, 4);
     store_le(encoded->data + OFFSET_CRC, crc ^ crc_change(difference), 4);
 }

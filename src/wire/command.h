@@ -310,7 +310,8 @@ size_t command_size(const struct command *command);
 MUST_USE enum err command_check(const struct command *command, struct why *why);
 /* Encodes a command into a new blob with one reference. Asserts that the command passes command_check. */
 struct blob *command_encode(const struct command *command);
-/* Changes the time of an encoded command, and updates its checksum. The blob must not be shared yet. */
+/* Sets the time in an encoded command, and updates its checksum. The leader calls it just before it adds the command to
+ * the log. The blob is changed in place, so it must not be shared yet. */
 void command_set_time(struct blob *encoded, uint64_t time_ms);
 /* Decodes a command. Arrays are allocated in arena, and strings point into `encoded`. The result passes
  * command_check.

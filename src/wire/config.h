@@ -22,7 +22,8 @@ enum { WIRE_CONFIG_VERSION = 1, WIRE_CONFIG_MAX_BYTES = 5 + 4 * (1 + 3 * RAFT_ME
 void wire_config_encode(struct buf *buf, const struct raft_config *config);
 /* Returns the encoded configuration as a new blob with one reference. */
 struct blob *wire_config_blob(const struct raft_config *config);
-/* Errors: ERR_BAD_FORMAT    damaged or invalid data
+/* Decodes and validates a configuration that wire_config_encode has written.
+ * Errors: ERR_BAD_FORMAT    damaged or invalid data
  *         ERR_WRONG_FORMAT  unknown version */
 MUST_USE enum err wire_config_decode(struct bytes bytes, struct raft_config *ret, struct why *why);
 

@@ -116,7 +116,6 @@ void frame_put_clock(struct buf *body, const struct frame_clock *clock)
     buf_put_le64(body, clock->last_full_backup_ms);
 }
 
-/* Reads what frame_put_clock has written. *ret is overwritten even if the body is invalid. */
 enum err frame_decode_clock(struct bytes body, struct frame_clock *ret, struct why *why)
 {
     struct reader reader = reader_of(body);
@@ -189,9 +188,8 @@ static enum err check_header(const struct frame_reader *reader, const struct fra
     return OK;
 }
 
-/* Parses the frame at reader->at into *ret, and moves past it. *ret_has is false if the frame is not complete yet.
- * It is also false if the body is longer than skip_above: then skip_left is set to the bytes that the caller must
- * discard. */
+/* Parses the frame at reader->at into *ret, and moves past it. Sets *ret_has to false, and does not move, if the frame
+ * has not fully arrived or is to be skipped. */
 static enum err read_frame(struct frame_reader *reader, struct frame *ret, bool *ret_has, struct why *why)
 {
     size_t unparsed_len = reader->buf.len - reader->at;
@@ -216,6 +214,8 @@ static enum err read_frame(struct frame_reader *reader, struct frame *ret, bool 
         return err;
     }
 
+    /* skip_above is set for a peer that is not a known member, and so may send only small frames. A larger frame is
+     * skipped: frame_reader_next discards skip_left bytes as they arrive. */
     if (reader->skip_above != 0 && body_len > reader->skip_above)
         reader->skip_left = FRAME_HEADER_BYTES + (size_t)body_len;
     bool is_skipped = reader->skip_left > 0;
@@ -242,9 +242,11 @@ enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool 
     if (reader->failed)
         return why_set(why, ERR_BAD_FORMAT, "invalid data was received before");
 
-    /* A frame with a body of more than reader->skip_above bytes is discarded as it arrives. When read_frame finds one,
-     * it sets skip_left to the frame's size. The loop then discards the bytes that are here, and tries the next frame;
-     * later calls discard the rest. Without such a frame, skip_left is 0, and this is one call of read_frame. */
+    /* Normally skip_left is 0, and the loop calls read_frame once.
+     *
+     * But a peer that is not a known member may send only small frames. If read_frame meets a larger one, it sets
+     * skip_left to the frame's size. The loop discards that many bytes, and goes on to the next frame. Bytes that have
+     * not arrived yet are discarded by later calls. */
     enum err err;
     do {
         size_t skipped = MIN(reader->skip_left, reader->buf.len - reader->at);

@@ -45,13 +45,13 @@ uint32_t frame_max_bytes(uint8_t kind);
 
 /* Appends a frame to buf. Asserts frame_max_bytes. */
 void frame_encode(struct buf *buf, enum frame_kind kind, struct bytes body);
-/* Build a frame without copying its body: call frame_begin, append the body to buf, and pass the result of
- * frame_begin to frame_end. */
+/* Appends the header of a frame to buf, and returns its offset. The caller then appends the body directly to buf, and
+ * passes the offset to frame_end, which completes the header. */
 size_t frame_begin(struct buf *buf, enum frame_kind kind);
 void frame_end(struct buf *buf, size_t begin);
 
 void frame_encode_ping(struct buf *buf, bool is_pong, uint64_t number);
-/* Errors: ERR_BAD_FORMAT */
+/* Decodes the body of a PING or PONG frame. Errors: ERR_BAD_FORMAT */
 MUST_USE enum err frame_decode_ping(struct bytes body, uint64_t *ret_number, struct why *why);
 
 /* The body of a CLOCK frame. Two nodes learn each other's clock with three frames: a request, a reply that is also a
@@ -69,7 +69,8 @@ struct frame_clock {
 };
 /* Appends the body of a CLOCK frame. */
 void frame_put_clock(struct buf *body, const struct frame_clock *clock);
-/* Errors: ERR_BAD_FORMAT */
+/* Decodes the body of a CLOCK frame, with which a node tells a peer its time.
+ * Errors: ERR_BAD_FORMAT  the body has the wrong length; *ret is overwritten even then */
 MUST_USE enum err frame_decode_clock(struct bytes body, struct frame_clock *ret, struct why *why);
 
 /* Splits received data into frames. Until frame_reader_trust is called, it accepts only HELLO frames, which limits
@@ -89,8 +90,9 @@ void frame_reader_trust(struct frame_reader *reader);
 /* Adds received data, which is copied. Invalidates the body of the last frame. Read all frames after each call, to
  * limit the memory used. */
 void frame_reader_feed(struct frame_reader *reader, struct bytes bytes);
-/* Returns the next frame. *ret_has is false if it is not complete yet. The body is valid until the next call of feed,
- * trust or done. After an error close the connection; all later calls fail too.
+/* Takes the next frame from the data that frame_reader_feed has added. Sets *ret_has to false if no complete frame has
+ * arrived yet. ret->body is valid until the next frame_reader_feed, frame_reader_trust or frame_reader_done. After an
+ * error, close the connection; all later calls fail too.
  * Errors: ERR_BAD_FORMAT    damaged, too large or not a frame
  *         ERR_WRONG_FORMAT  unknown version or kind */
 MUST_USE enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool *ret_has, struct why *why);

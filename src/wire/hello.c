@@ -60,7 +60,8 @@ static bool is_valid_hello(const struct hello *hello)
     return hello->starts.len <= HELLO_STARTS_MAX * HELLO_START_BYTES && hello->starts.len % HELLO_START_BYTES == 0;
 }
 
-/* Writes or reads a HELLO. Reading fails unless the whole of it is valid. */
+/* Writes or reads a HELLO, in which a node tells a peer who it is, which cluster it belongs to, and which protocol
+ * versions it speaks. `to` and to_name say whom it expects to reach. All other fields describe the sender's side. */
 static void hello_fields(struct codec *codec, struct hello *hello)
 {
     codec_u16(codec, &hello->version_min, UINT16_MAX);

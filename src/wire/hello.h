@@ -48,8 +48,10 @@ struct hello_reply {
     struct hello hello; /* of the replying node */
 };
 
-/* These functions append a frame to buf. They assert the limits, except for reply->text, which they truncate. */
+/* Appends a HELLO frame to buf. Asserts that `hello` is valid. */
 void hello_encode(struct buf *buf, const struct hello *hello);
+/* Appends a HELLO_REPLY frame to buf, with which a node accepts or refuses a peer's HELLO. The reason for a refusal
+ * (reply->text) is truncated if it is too long. Asserts that the other fields are valid. */
 void hello_encode_reply(struct buf *buf, const struct hello_reply *reply);
 /* These functions decode the body of a HELLO or HELLO_REPLY frame. *ret points into body.
  * Errors: ERR_BAD_FORMAT  invalid data: close the connection */

@@ -117,8 +117,6 @@ void cluster_identity_encode_row(struct buf *buf, const struct cluster_identity 
     buf_done(&table);
 }
 
-/* Reads what cluster_identity_encode_row has written: the identity, and the table of the cluster's first members,
- * which may be empty. */
 enum err cluster_identity_decode_row(struct bytes row, struct cluster_identity *ret, struct members *ret_first,
                                      struct why *why)
 {

@@ -59,7 +59,9 @@ void cluster_identity_fields(struct codec *codec, struct cluster_identity *ident
  * founded the cluster together with other nodes that had no data, `first` is the table of these first members. `first`
  * is empty if the cluster began with existing data, or if this node was added later. */
 void cluster_identity_encode_row(struct buf *buf, const struct cluster_identity *identity, const struct members *first);
-/* The caller frees *ret_first with members_done.
+/* Decodes the database row in which a node records which cluster it belongs to. *ret gets the cluster's identity.
+ * *ret_first gets the members that have founded the cluster, or an empty table if the row does not list them. The
+ * caller frees *ret_first with members_done.
  * Errors: ERR_BAD_FORMAT, ERR_WRONG_FORMAT  damaged or invalid data */
 MUST_USE enum err cluster_identity_decode_row(struct bytes row, struct cluster_identity *ret, struct members *ret_first,
                                               struct why *why);

@@ -14,8 +14,9 @@ struct marker {
     node_id from;   /* the leader that sends the install */
 };
 
+/* Appends the marker to buf, in the form in which a replica stores it during an install. */
 void marker_encode(struct buf *buf, const struct marker *marker);
-/* Errors: ERR_CORRUPT */
+/* Decodes a stored marker that marker_encode has written. Errors: ERR_CORRUPT  the marker is damaged */
 MUST_USE enum err marker_decode(struct bytes bytes, struct marker *ret, struct why *why);
 
 /* Returns the marker for a replica that is removed from this node. It forces a full install if the slot returns. */

@@ -42,7 +42,7 @@ void members_operation_clear(struct members_operation *operation)
 /* Makes a deep copy, which the caller frees with members_done. */
 void members_copy(const struct members *from, struct members *ret)
 {
-    *ret = *from; /* this is enough for from->earlier, whose operations own no arrays */
+    *ret = *from;
 
     /* Each array gets one spare element, so that no allocation has the size 0. */
     ret->rows = alloc_array(from->rows_count + 1, sizeof(*ret->rows));
@@ -52,6 +52,7 @@ void members_copy(const struct members *from, struct members *ret)
     for (uint32_t i = 0; i < from->places_count; i++)
         ret->places[i] = from->places[i];
 
+    /* Of the operations, only the latest has arrays to copy. The earlier ones are kept without rows and moves. */
     const struct members_operation *operation = &from->operation;
     ret->operation.rows = alloc_array(operation->rows_count + 1, sizeof(*operation->rows));
     ret->operation.moves = alloc_array(operation->moves_count + 1, sizeof(*operation->moves));
@@ -79,7 +80,7 @@ struct members_row *members_find_named(const struct members *members, const char
         if (incarnation != 0 && row->incarnation == incarnation)
             return row;
 
-        /* While a node is being replaced, it and its successor may have the same name. Prefer the successor. */
+        /* Take the first match, but let a member that is not leaving override it. */
         if (ret == NULL || row->state != MEMBERS_LEAVING)
             ret = row;
     }
@@ -170,7 +171,8 @@ static void previous_place_fields(struct codec *codec, struct members_moved *mov
     place_fields(codec, &moved->from);
 }
 
-/* Writes or reads an operation. If there is none, only its state is stored. */
+/* Writes or reads an operation, such as the addition or the replacement of a node. The state MEMBERS_OPERATION_NONE
+ * means that there is no operation, so no fields follow it. */
 static void operation_fields(struct codec *codec, struct members_operation *operation)
 {
     codec_u8(codec, &operation->state, MEMBERS_OPERATION_CANCELLED);
@@ -184,6 +186,7 @@ static void operation_fields(struct codec *codec, struct members_operation *oper
     CODEC_NUMBERS(codec, &operation->started_ms, &operation->ended_ms);
     codec_u8(codec, &operation->replica_count, RAFT_MEMBERS_MAX);
 
+    /* A cancellation restores these: the states of the members and the places of the slots before the operation. */
     CODEC_ARRAY(codec, operation->rows, operation->rows_count, MEMBERS_ROWS_MAX, previous_row_fields);
     CODEC_ARRAY(codec, operation->moves, operation->moves_count, SLOTS_MAX, previous_place_fields);
 }
@@ -264,7 +267,7 @@ static bool is_table_valid(const struct members *members)
         if (!is_place_valid(members, &members->places[i]))
             return false;
 
-    /* An earlier operation is kept without its rows and moves. */
+    /* An earlier operation can no longer be cancelled, so it must have no rows or moves to restore. */
     for (uint32_t i = 0; i < members->earlier_count; i++) {
         const struct members_operation *operation = &members->earlier[i];
         if (operation->state == MEMBERS_OPERATION_NONE || operation->rows_count > 0 || operation->moves_count > 0)
@@ -299,8 +302,8 @@ enum err members_decode(struct bytes bytes, struct members *ret, struct why *why
 
     bool is_valid = codec_is_done(&codec) && is_table_valid(&members);
 
-    /* members_copy does not copy the arrays of the earlier operations, which are empty, but only their pointers. These
-     * point into the arena, and would dangle once it is freed. So clear them. */
+    /* The result must not point into the arena. Earlier operations have no rows or moves, but the decoder has given
+     * them empty arrays in the arena, and members_copy would keep these pointers. */
     for (uint32_t i = 0; i < members.earlier_count; i++) {
         members.earlier[i].rows = NULL;
         members.earlier[i].moves = NULL;

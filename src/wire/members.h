@@ -57,7 +57,7 @@ enum members_operation_state {
  * that it changed, so that any leader of slot 0 can report its progress and cancel it. */
 struct members_operation {
     uint8_t state;     /* enum members_operation_state */
-    uint8_t what;      /* enum node_member_what */
+    uint8_t what;      /* the kind of change: enum node_member_what */
     uint64_t revision; /* of the member table that the operation created */
     node_id node, replaced;
     uint64_t started_ms, ended_ms; /* since 1970; ended_ms 0: running */
@@ -92,9 +92,8 @@ struct members {
 void members_done(struct members *members); /* members may be zeroed */
 void members_copy(const struct members *from, struct members *ret);
 struct members_row *members_find(const struct members *members, node_id id); /* NULL if unknown */
-/* Finds the member row for a node that has a name and a data directory, but no id yet. Among the live members with
- * that name, it prefers the one with that incarnation, and then one that is not leaving. Returns NULL if no live
- * member has the name. */
+/* Returns the live member with this name, or NULL. Two members can share a name while one replaces the other. Then the
+ * one with the given incarnation wins. If neither has it, or incarnation is 0, the one that is not leaving wins. */
 struct members_row *members_find_named(const struct members *members, const char *name, uint64_t incarnation);
 /* Adds a row, zeroed except for the id, which must be new. */
 struct members_row *members_insert(struct members *members, node_id id);
@@ -106,7 +105,7 @@ bool members_has(const struct members_place *place, node_id id);
 
 /* Appends the encoded table to buf. Asserts the limits above. */
 void members_encode(struct buf *buf, const struct members *members);
-/* The caller frees *ret with members_done.
+/* Decodes and validates a table that members_encode has written. The caller frees *ret with members_done.
  * Errors: ERR_BAD_FORMAT    damaged or invalid data
  *         ERR_WRONG_FORMAT  unknown version */
 MUST_USE enum err members_decode(struct bytes bytes, struct members *ret, struct why *why);

@@ -21,8 +21,9 @@ static void change_fields(struct codec *codec, struct wire_change *change)
     CODEC_NUMBERS(codec, &change->channel, &change->index);
 }
 
-/* Writes or reads the changes of one slot in the log entries after `after`, up to `through`. If is_listed is false,
- * the list is not complete, and any channel may have changed. */
+/* Writes or reads the part of a notification that is about one slot. It tells the subscriber which channels were
+ * changed by the log entries with after < index <= through. If the sender could not list all of them, is_listed is
+ * false, and the subscriber must assume that any channel has changed. */
 static void slot_fields(struct codec *codec, struct wire_slot_notification *notification)
 {
     codec_u32(codec, &notification->slot, SLOTS_MAX - 1);

@@ -114,9 +114,10 @@ static void read_config(struct packet_codec *packets, struct bytes encoded, stru
     }
 }
 
-/* Writes or reads the description of an install: whether it sends all rows or only those changed since the log index
- * `base` (kind), the last log entry that the rows reflect (target), and the Raft configuration there, which is
- * optional. The id of the install (session) is a separate field of the packet. */
+/* Writes or reads the description of an install:
+ * - kind: whether all rows are sent, or only those that have changed since the log index `base`;
+ * - target: the last log entry whose changes the rows contain;
+ * - config: the Raft configuration as of `target`. config_pos is the log entry that has set it. */
 static void install_fields(struct packet_codec *packets, struct raft_install *install)
 {
     struct codec *codec = &packets->codec;
@@ -125,13 +126,14 @@ static void install_fields(struct packet_codec *packets, struct raft_install *in
     pos_fields(codec, &install->target);
     pos_fields(codec, &install->config_pos);
 
+    /* An empty configuration is left out. A reader overwrites this flag from the input. */
     bool is_config_present = is_config_set(&install->config);
     codec_bool(codec, &is_config_present);
     if (!is_config_present)
         return;
 
-    /* The configuration has its own format (wire/config.h), and is stored here as a block of bytes. For a writer,
-     * codec_block writes `bytes`. For a reader, it makes `bytes` point to the block in the input. */
+    /* The configuration is nested as a block of bytes. A writer encodes it, and then writes the block. A reader reads
+     * the block into `bytes`, and then decodes it. */
     struct buf encoded = BUF_INIT;
     if (!codec_is_reading(codec))
         wire_config_encode(&encoded, &install->config);
@@ -142,7 +144,8 @@ static void install_fields(struct packet_codec *packets, struct raft_install *in
     buf_done(&encoded);
 }
 
-/* Encodes one entry. term_before is the term of the entry before it. */
+/* Encodes one log entry: its kind, the increase of its term over that of the previous entry (term_before), and its
+ * payload, which may be empty. */
 static void write_entry(struct codec *codec, const struct raft_entry *entry, raft_term term_before)
 {
     assert(entry->kind >= RAFT_ENTRY_EMPTY && entry->kind <= RAFT_ENTRY_CONFIG);
@@ -160,15 +163,15 @@ static void write_entry(struct codec *codec, const struct raft_entry *entry, raf
         return;
     }
 
-    /* A CONFIG entry without a payload gets one, made from its configuration. */
+    /* This CONFIG entry has its Raft configuration only as a struct. Encode the struct, and write it as the payload. */
     assert(entry->config != NULL);
     struct blob *payload = wire_config_blob(entry->config);
     buf_put_block(codec->out, blob_bytes(payload));
     blob_unref(payload);
 }
 
-/* Decodes the entry that follows the one at `before`. *ret gets a copy of the payload, which packet_in_done
- * releases. */
+/* Decodes one log entry into *ret. Its term and index are computed from `before`, the position of the previous entry.
+ * *ret gets a copy of the payload, which packet_in_done releases. An invalid entry makes the codec fail. */
 static void read_entry(struct packet_codec *packets, struct raft_pos before, struct raft_entry *ret)
 {
     struct codec *codec = &packets->codec;
@@ -181,6 +184,7 @@ static void read_entry(struct packet_codec *packets, struct raft_pos before, str
     ret->pos = (struct raft_pos){before.term + term_increase, before.index + 1};
     codec_check(codec, ret->kind >= RAFT_ENTRY_EMPTY && ret->pos.term > 0);
 
+    /* The payload of a CONFIG entry is an encoded Raft configuration. The entry gets the decoded form too. */
     if (ret->kind == RAFT_ENTRY_CONFIG) {
         struct raft_config *config = arena_zero(codec->arena, sizeof(*config));
         read_config(packets, payload, config);
@@ -193,14 +197,16 @@ static void read_entry(struct packet_codec *packets, struct raft_pos before, str
     ret->size_bytes = (uint32_t)payload.len;
 }
 
-/* Writes or reads the entries of an APPEND. The first one follows packet->pos. */
+/* Writes or reads the log entries that a leader sends in a packet. packet->pos is the position just before the first of
+ * them. packets->entries_left is how many more entries the whole frame may have. */
 static void entries_fields(struct packet_codec *packets, struct raft_packet *packet)
 {
     struct codec *codec = &packets->codec;
     uint32_t count = packet->entries_count;
     codec_count(codec, &count, MIN(packets->entries_left, WIRE_PACKET_ENTRIES_MAX));
 
-    /* A packet with this field has at least one entry, and the index of its last one must be below INDEX_LIMIT. */
+    /* A packet without entries omits the whole list, so a count of 0 is invalid. Also, the index of the last entry,
+     * pos.index + count, must be below INDEX_LIMIT. */
     codec_check(codec, count > 0 && packet->pos.index <= INDEX_LIMIT - 1 - count);
 
     struct raft_pos previous_pos = packet->pos;
@@ -346,7 +352,8 @@ enum err packet_in_decode(struct bytes body, struct packet_in *ret, struct why *
     struct packet_codec packets = {.codec = codec_reader(body, &in.arena), .entries_left = WIRE_FRAME_ENTRIES_MAX};
     struct codec *codec = &packets.codec;
 
-    /* Compare the count with the bytes that are left before any memory is allocated for it. */
+    /* The body begins with the number of packets. Refuse more than the body can hold, so that a short frame cannot
+     * cause a large allocation. */
     uint32_t count = reader_le16(&codec->in);
     codec_check(codec, count <= WIRE_PACKETS_MAX && count <= reader_left(&codec->in) / PACKET_BYTES_MIN);
     if (!codec->in.failed) {

@@ -23,10 +23,12 @@ struct packet_out {
 
 /* Begins a frame in buf. kind: FRAME_PACKETS or FRAME_HEARTBEATS. Do not write to buf until packet_out_end. */
 void packet_out_begin(struct packet_out *out, struct buf *buf, enum frame_kind kind);
-/* Adds a packet. Returns false if the frame is full: end it, and add the packet to a new one. An empty PACKETS frame
- * has space for COMMAND_MAX_BYTES of payloads, an empty HEARTBEATS frame for a packet without entries.
- * Asserts that the packet is valid: slot, node ids and kind within their limits, at most WIRE_PACKET_ENTRIES_MAX
- * entries with consecutive indexes after pos and non-decreasing terms. CONFIG entries need a payload or a config. */
+/* Encodes a packet into the frame that packet_out_begin has begun. Returns false if the packet does not fit: call
+ * packet_out_end, and add the packet to a new frame. A new PACKETS frame has room for a packet whose entries have
+ * COMMAND_MAX_BYTES of payload. A new HEARTBEATS frame has room for a packet without entries.
+ *
+ * Asserts that the packet is valid. In particular, its log entries must follow packet->pos without a gap, their terms
+ * must not decrease, and a CONFIG entry must have a payload or a config. */
 MUST_USE bool packet_out_add(struct packet_out *out, const struct raft_packet *packet);
 /* Completes the frame, which may be empty. */
 void packet_out_end(struct packet_out *out);
@@ -44,7 +46,7 @@ struct packet_in {
     struct arena arena; /* owned */
 };
 
-/* Decodes the body of a frame. *ret does not borrow from body.
+/* Decodes all packets in the body of a received frame. *ret does not borrow from body; free it with packet_in_done.
  * Errors: ERR_BAD_FORMAT    invalid data: close the connection
  *         ERR_WRONG_FORMAT  a CONFIG entry has an unknown version */
 MUST_USE enum err packet_in_decode(struct bytes body, struct packet_in *ret, struct why *why);
