@@ -490,9 +490,9 @@ bool node_lacks_leader(struct node *node, uint32_t slot);
 /* Whether a COMMAND would be refused with ERR_QUEUE_FULL now. If so, counts it as refused. */
 bool node_refuses_command(struct node *node);
 
-/* Counts the deletes in the slot that a replica with the applied index `applied` has missed, up to
- * max. *ret_oldest_ms: time of the first one; 0: none.
- * Errors: ERR_WOULD_WAIT  only without may_wait */
+/* For the metrics: counts the deletes that a lagging replica of the slot has not applied yet. `applied` is that
+ * replica's applied index. Counting stops at max. *ret_oldest_ms is the time of the oldest of these deletes, or 0.
+ * Errors: ERR_WOULD_WAIT  may_wait is false, and the rows would have to be read from the disk */
 MUST_USE enum err node_count_deletes(struct node *node, uint32_t slot, raft_index applied, uint64_t max, bool may_wait,
                                      uint64_t *ret_count, uint64_t *ret_oldest_ms, struct why *why);
 

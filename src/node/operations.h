@@ -123,9 +123,8 @@ struct node_leader_plan {
     struct node_leader_count nodes[NODE_MEMBERS_MAX];
     struct node_leader_move *moves; /* at most one per slot */
 };
-/* Plans moves, but does not carry them out: use NODE_CALL_TRANSFER for each. ret->moves is in arena.
- * Unless options.balance is false, each node also hands over a few leaderships per second
- * automatically, if it has too many. */
+/* Plans which leaderships should move to which nodes, so that the leaders are spread evenly. An operator asks for this
+ * plan. The caller carries out each move with NODE_CALL_TRANSFER. ret->moves is allocated in arena. */
 void node_plan_leaders(struct node *node, struct arena *arena, struct node_leader_plan *ret);
 
 /* ---- copies of the data ---------------------------------------------------------------------- */
@@ -135,7 +134,7 @@ struct node_copies {
     uint32_t wanted;
     uint32_t up; /* voting replicas on nodes that are up, in the slot that has the fewest */
 };
-/* Returns how many copies of the data there should be, and how many are available. */
+/* Returns how many copies each slot should have, and how many are up in the slot that has the fewest. */
 struct node_copies node_get_copies(struct node *node);
 
 /* A full backup counts as a backup of both kinds, and a differential one only as NODE_BACKUP_ANY. */

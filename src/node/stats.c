@@ -134,6 +134,8 @@ static void list_replicas(const struct group *group, const struct raft_status *s
                                               .applied_index = status->applied};
     if (status->role != RAFT_LEADER) /* a leader never lags, even if its own write is not durable yet */
         view->replicas[0].lag = status->last.index - status->durable;
+
+    /* The leader compares the digests of the replicas from time to time. `checked` is the last result. */
     view->replicas[0].checked = (uint8_t)digest_checked(group, status->self, &view->replicas[0].checked_index);
 
     for (uint32_t i = 0; i < status->peers_count && view->replicas_count < ARRAY_LEN(view->replicas); i++) {
@@ -141,8 +143,9 @@ static void list_replicas(const struct group *group, const struct raft_status *s
         if (peer->peer == status->self)
             continue;
 
-        /* match is the last entry that the peer is known to share with the leader. A replica that needs an install
-         * has no such entry, so its applied index counts too. */
+        /* The lag is the number of entries that the peer lacks. Normally the peer has the log up to `match`. A peer
+         * that waits for an install has no matching entry, but it still has what it has applied. If the peer has never
+         * replied to this leader (unheard), its lag is unknown, and is shown as 0. */
         raft_index reached_index = MAX(peer->match, peer->applied);
         struct node_replica *replica = &view->replicas[view->replicas_count++];
         *replica = (struct node_replica){.node = peer->peer,
@@ -196,9 +199,9 @@ static void update_view(struct group *group, struct node_slot *view)
     struct raft_status status;
     raft_status(group->raft, &status);
 
-    /* Raft may have changed its leader since group->leader was last updated, and the view shows the newer state. In the
-     * middle of a handover, that state is "no leader", which other threads would take for an outage. So record now
-     * whether a handover is the cause (group->handover_ms, which is published with the view). */
+    /* During a handover, the slot briefly has no leader. Readers of the view tell that from an outage by
+     * group->handover_ms. Update that time first, because `status` may show a handover that the group has not noted
+     * yet. */
     group_note_leader(group, status.leader, status.term);
 
     view->slot = group->slot;
@@ -253,7 +256,8 @@ static void fill_gauges(struct node *node, struct node_metrics *ret)
     ret->tail_bytes = node->tail_bytes; /* the size of the newest Raft log entries, which are kept in memory */
     ret->log_max_bytes = node->options.log_max_bytes;
 
-    /* Each part of the node reports its late work. For each kind of work, the most overdue item is kept. */
+    /* ret->overdue has one element for each kind of background work, such as purges or expiry. Each call below stores
+     * its own late work there, if that is later than what the element has. */
     memset(ret->overdue, 0, sizeof(ret->overdue));
     purge_get_metrics(node, ret);
     upkeep_get_overdue(node, ret);
@@ -313,8 +317,8 @@ void stats_slot_call(struct group *group, struct node_call *call)
     if (route_to_leader(group, call))
         return;
 
-    /* The status includes counts from stored rows, and the loop must not wait for the disk. If the rows are not in
-     * memory, another thread reads them, and the call is then started again. */
+    /* node_get_slot will read stored rows, but the loop must not wait for the disk. If the rows are not in memory,
+     * checked_has_rows has another thread load them, and returns false. This function is then called again. */
     if (!checked_has_rows(group, call, prefetch_counts, /* arg */ 0))
         return;
 
@@ -326,8 +330,8 @@ void stats_slot_call(struct group *group, struct node_call *call)
     waiter_finish(group->node, call, OK, NULL);
 }
 
-/* Answers this replica's part of NODE_CALL_REPLICAS: how far it has applied and purged. The applied index is safe to
- * report, because applied entries are in the log on disk and survive a crash. */
+/* With NODE_CALL_REPLICAS, a slot's leader asks the nodes up to which log index they have applied and purged the slot.
+ * This function gives this node's answer. */
 static void answer_for_replica(struct group *group, struct node_call *call)
 {
     struct raft_status status;
@@ -340,10 +344,12 @@ static void answer_for_replica(struct group *group, struct node_call *call)
     for (enum purge_scope scope = 0; scope < PURGE_SCOPES; scope++)
         item->purged[scope] = purge_get(group, scope);
 
-    /* A replica says what keeps it from purging further, if anything does. */
+    /* The answer also has a text, skipped_reason. It names what the next purge waits for, and is otherwise
+     * empty. */
     const char *reason = status.installing ? "installing" : purge_blocked_by(group);
 
-    /* A node that neither has nor is receiving a replica says instead whether its files may still have old rows. */
+    /* The leader also asks nodes without a replica, because the slot may have moved away from them. Their text says
+     * whether their files may still have rows of the slot (NODE_FORMER_REPLICA) or not. */
     if (!atomic_load(&group->holds) && group->state != REPLICA_INSTALLING)
         reason = purge_find_leftover(group) == NULL ? NODE_NO_REPLICA : NODE_FORMER_REPLICA;
     (void)snprintf(item->skipped_reason, sizeof(item->skipped_reason), "%s", reason == NULL ? "" : reason);
@@ -367,8 +373,8 @@ static void add_returning_nodes(const struct group *group, struct node_admin *ad
     }
 }
 
-/* Called on the leader when all replicas have answered NODE_CALL_REPLICAS or failed to; admin has an item for each.
- * Ends the call. For a member that did not answer, uses the applied index that it last reported in a Raft reply. */
+/* With NODE_CALL_REPLICAS, the leader has asked each replica how far it has applied and purged. This function completes
+ * the result once all have answered or failed to. admin has one item for each replica. */
 static void replicas_answered(struct group *group, struct node_call *call, struct node_admin *admin)
 {
     struct raft_status status;
@@ -377,9 +383,9 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
         struct node_admin_item *item = &admin->items[i];
         const struct raft_progress_status *peer = group_find_progress(&status, item->node);
 
-        /* So far, item->unheard is set for each member that did not answer this call. The result tells two cases apart:
-         *   - is_silent only: the member has replied to this leader in Raft before, so an applied index is known.
-         *   - is_silent and unheard: nothing is known about the member. */
+        /* A replica that did not answer arrives here with `unheard` set. The result calls that is_silent, and keeps
+         * `unheard` only if the applied index is unknown. Raft replies also carry that index, so use the last one if
+         * the replica has ever replied to this leader. */
         item->is_silent = item->unheard;
         if (item->unheard && peer != NULL && !peer->unheard) {
             item->unheard = false;
@@ -508,13 +514,14 @@ bool node_get_slot_without_counts(struct node *node, uint32_t slot, struct node_
     mutex_lock(&node->view_lock);
     *ret = node->driver->views->slots[slot];
     uint64_t now_ms = node_now_us(node) / 1000;
+
+    /* These three fields depend on the time and on which nodes are up, so they are computed now. */
     ret->degraded = slot_is_degraded(ret, node, now_ms);
     ret->in_handover = leader_of(node, ret, now_ms) == 0 && is_in_handover(node, ret, now_ms);
     ret->leader = leader_of(node, ret, now_ms);
     mutex_unlock(&node->view_lock);
 
-    /* digest_index is the log index up to which the stored rows are applied. Unlike the digest and the counts, it needs
-     * no read of a row, so it is set here too. */
+    /* digest_index is the last log entry that the stored rows reflect. The store has that index in memory. */
     store_last_applied(node->store, slot, &applied);
     ret->has_counts = false;
     ret->digest_index = applied.index;
@@ -527,7 +534,8 @@ bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
     if (!node_get_slot_without_counts(node, slot, ret))
         return false;
 
-    /* If node_try_get_slot has forbidden disk reads and one was needed, the counts are incomplete. */
+    /* A caller that must not block forbids disk reads on its thread first. store_would_have_waited then tells whether a
+     * read was refused, which makes `state` unusable. */
     ret->has_counts = msg_get_slot_state(node->msg, slot, &state, NULL) == OK && !store_would_have_waited();
     if (ret->has_counts) {
         ret->delete_log_floor = state.floor;
@@ -648,8 +656,11 @@ static void count_slots(const struct node *node, uint64_t now_ms, struct node_cl
         if (view->read_only && ret->slots_read_only == 0)
             ret->first_read_only = i;
         ret->slots_read_only += view->read_only;
+
+        /* A read-only slot answers no reads either if its replica here has stopped at damaged rows. */
         ret->slots_halted += view->read_only && (view->state == REPLICA_HALTED || view->state == REPLICA_DAMAGED);
 
+        /* A slot is uncopyable if damaged rows keep its only copy from being sent to other nodes. */
         if (view->uncopyable && ret->slots_uncopyable == 0)
             ret->first_uncopyable = i;
         ret->slots_uncopyable += view->uncopyable;
@@ -673,7 +684,8 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     /* Read under the lock, so that no peer's contact_ms is later than now_ms */
     uint64_t now_ms = node_now_us(node) / 1000;
 
-    /* Copy what the loop has published. An idle loop publishes once per tick, so a stall is allowed one tick more. */
+    /* Copy what the loop has published. A healthy loop renews progress_ms once per tick, and the node is stalled if
+     * that is more than STALLED_MS late. */
     ret->slots_full = (uint32_t)node->driver->views->gauges.slots_full;
     ret->is_stalled = now_ms > node->driver->views->progress_ms + STALLED_MS + node->options.tick_ms;
     ret->readiness = node->driver->views->readiness;
@@ -689,6 +701,8 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
 
     list_peers(node, now_ms, ret);
     peers_list_down(node, now_ms, ret->down, sizeof(ret->down));
+
+    /* The notice tells an operator why the node is not ready. If there is no other reason, the clocks may be one. */
     if (ret->notice[0] == 0 && node->peers_count > 1 && !time_is_known(node))
         (void)snprintf(ret->notice, sizeof(ret->notice),
                        "the time is unknown until the clocks of a majority agree (nodes that are down: %s)", ret->down);
@@ -719,7 +733,7 @@ void node_plan_leaders(struct node *node, struct arena *arena, struct node_leade
         capacity[ret->nodes_count++] = may_lead ? UINT32_MAX : 0;
     }
 
-    /* balance_add_slot also counts the slots that each node leads now. */
+    /* Describe each slot for the planner in `slots`, and count in ret->nodes how many slots each node leads now. */
     for (uint32_t i = 0; i < slots_count; i++) {
         (void)node_try_get_slot(node, i, view);
         balance_add_slot(&slots[i], view, ret);

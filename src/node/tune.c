@@ -50,7 +50,8 @@ void tune_apply(struct node *node)
     /* Clear the flag before copying, so that a concurrent change is not lost */
     atomic_store(&node->driver->tune->is_wanted, false);
 
-    /* CONFIG_TUNE copies each option that is marked RELOAD from `from` to `to`. */
+    /* CONFIG_TABLE lists all options. Here it expands to one assignment from `from` to `to` for each option that may
+     * change while the node runs. */
     struct node_options before = node->options;
     mutex_lock(&node->driver->tune->lock);
     struct node_options *to = &node->options, *from = &node->driver->tune->wanted;

@@ -77,9 +77,11 @@ void node_update_clock(struct node *node)
     uint64_t skipped_ticks = due_ticks - NODE_TICKS_MAX;
     node->driver->ticked_ms += skipped_ticks * node->options.tick_ms;
 
-    /* The skipped time must not make the running disk job look slow. But the cores must know that it has passed,
-     * because their replicas may have grown out of date. raft_slept tells them, and starts no election. */
+    /* The pause was not the disk's fault, so do not count it towards the duration of the running disk job. */
     disk_discount_pause(node, skipped_ticks * node->options.tick_ms);
+
+    /* The replicas may have missed writes during the pause, and must not serve reads as if they were up to date.
+     * raft_slept tells a core how much time has passed, without advancing its election timer. */
     for (uint32_t i = 0; i < node->groups_count; i++)
         raft_slept(node->groups[i].raft, skipped_ticks);
 }
@@ -114,8 +116,8 @@ static void start_new_work(struct node *node)
     reads_turn(node);
     checked_turn(node);
 
-    /* Start the calls that other threads have queued. A node that was restored from a backup must record its first
-     * write, because from then on it has data that the backup lacks. */
+    /* Start the calls that other threads have queued. If one is a write (a command), tell members_note_write: a node
+     * that was restored from a backup must remember that it now has data which the backup lacks. */
     bool has_new_command = calls_take(node);
     if (has_new_command)
         members_note_write(node);
@@ -142,7 +144,8 @@ void node_turn(struct node *node)
         return;
     }
 
-    /* Begin to drain, once, after another thread has called node_drain. */
+    /* Another thread sets `draining` to stop the node. The first turn that sees it begins to hand over the leaderships,
+     * and asks running checks of the data to end. was_drained records that this has begun. */
     if (atomic_load_explicit(&node->draining, memory_order_relaxed) && !node->was_drained) {
         node->was_drained = true;
         route_drain(node);
@@ -165,12 +168,14 @@ void node_turn(struct node *node)
     if (node->is_failed) /* disk_watch has found that the disk hangs */
         return;
 
-    /* Background work proposes its commands before ready_run, so that they are written in this turn. */
+    /* End the calls that have timed out, and let background work propose its commands. */
     calls_expire(node);
     catchup_run(node);
     expiry_turn(node);
     delete_jobs_turn(node);
     sender_sweep_turn(node);
+
+    /* Tell followers of new commit indexes. Then take the output of the cores: what to write, send and apply. */
     ready_report_commits(node);
     ready_run(node);
     if (node->is_failed)
@@ -197,11 +202,13 @@ uint64_t node_next_deadline_ms(const struct node *node)
     if (node->is_failed)
         return UINT64_MAX;
 
-    /* If a core has output left, the next turn is due at once. But while the next disk job is full, that turn could
-     * do nothing. */
+    /* If a core has output left, the next turn is due at once. The exception is when the writes collected for the disk
+     * thread have reached their limit (disk_is_full), because a turn then takes no output. */
     if (!list_is_empty(&node->dirty) && !disk_is_full(node))
         return 0;
 
+    /* Otherwise wait for the earliest of: the next tick, the time to send a commit index to followers, and the timeout
+     * of a call. */
     uint64_t next_ms = node->driver->ticked_ms + node->options.tick_ms;
     uint64_t commits_ms = ready_next_report_ms(node);
     next_ms = MIN(commits_ms, next_ms);

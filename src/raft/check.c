@@ -38,6 +38,7 @@ static void check_indexes(const struct raft *raft)
         assert(raft->handed <= raft->commit);
     }
 
+    /* seq is the newest ticket. hard_seq is the ticket of the last write of the term and the vote. */
     assert(raft->durable_seq <= raft->seq);
     assert(raft->hard_seq <= raft->seq);
     /* No entry is from a later term than the node's own, unless the node has lost state. */
@@ -58,6 +59,8 @@ static void check_configs(const struct raft *raft)
             assert(at->pos.index <= raft->log.last);
             assert(raft_log_term(&raft->log, at->pos.index) == at->pos.term);
         }
+
+        /* A node that has not received a configuration yet has an empty one. */
         assert(at->config.voters_count == 0 || member_is_valid(&at->config));
     }
 
@@ -81,6 +84,8 @@ static void check_roles(const struct raft *raft)
         assert(raft->leader == 0);
     }
 
+    /* Only a leader transfers the leadership, and only a leader has reads that wait for its current (running) or next
+     * (gathering) round of heartbeats. The other nodes forward their reads to the leader. */
     if (!is_leader) {
         assert(raft->transfer_to == 0);
         assert(raft->reads.running_count == 0 && raft->reads.gathering_count == 0);

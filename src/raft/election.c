@@ -90,6 +90,9 @@ static void request_vote(struct raft *raft, node_id voter)
         return;
 
     struct raft_packet *packet = out_packet(raft, pre ? RAFT_PREVOTE : RAFT_VOTE, voter);
+
+    /* The reply repeats the number of the campaign, so that late replies to an earlier one can be ignored.
+     * RAFT_TRANSFER tells the voter that the current leader has asked for this election. */
     packet->number = raft->campaign;
     packet->pos = raft_log_last(&raft->log);
     if (raft->campaign_transfer)
@@ -193,6 +196,8 @@ void election_check_quorum(struct raft *raft)
         return;
     raft->check_elapsed = 0;
 
+    /* Count the contacts like an election: a peer votes yes if it has sent something since the last check
+     * (`active`). */
     enum quorum_vote heard = quorum_vote(member_config(raft), contact_ballot_of, raft);
     for (uint32_t i = 0; i < raft->peers_count; i++)
         raft->peers[i].active = false;

@@ -95,7 +95,10 @@ void install_succeed(struct raft *raft, struct progress *p, raft_index target_in
 
     p->match = target_index;
     p->next = target_index + 1;
-    p->match_boot = p->boot; /* the peer's current process has confirmed `match` */
+
+    /* `boot` counts the peer's starts. Remember it, to tell later whether the peer has restarted since it had
+     * `match`. */
+    p->match_boot = p->boot;
     end_install(p);
 
     raft->replicate_wanted = true;
@@ -148,8 +151,9 @@ enum err raft_order_install(struct raft *raft, node_id peer)
     if (p == NULL || p->offered)
         return ERR_IGNORED;
 
-    /* The peer acknowledges nothing during the install, so the other voters must form a majority that has all
-     * committed entries. Otherwise the group could stop permanently. */
+    /* The peer acknowledges nothing during the install. So the other voters must form a majority that has all committed
+     * entries, or the group could stop permanently. others_index is the last entry that a majority has if the peer is
+     * not counted. */
     struct without without = {raft, peer};
     raft_index others_index = quorum_index(member_config(raft), match_without, &without);
     if (others_index == 0 || others_index < raft->commit) /* 0: there is no majority without the peer */

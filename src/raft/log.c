@@ -93,6 +93,8 @@ void raft_log_init(struct raft_log *log, const struct raft_boot *boot)
     for (uint32_t i = 0; i < boot->trail_count; i++)
         push_run(log, boot->trail[i].term, boot->trail[i].first);
 
+    /* After an unfinished install or damage to the log, the applied index can be outside the log. The floor must not
+     * be. */
     raft_index applied = MIN(boot->applied, boot->last);
     log->floor = MAX(applied, log->base.index);
 
@@ -233,16 +235,18 @@ bool raft_log_survives(const struct raft_log *log, struct raft_pos target)
     return !has_applied_beyond && raft_log_term(log, target.index) == target.term;
 }
 
-/* Makes the target of a finished install the base of the log. The entries after it stay only if raft_log_survives. */
+/* Called when an install has finished. The rows now reflect all entries up to `target`, so the target becomes the base
+ * of the log. */
 void raft_log_install(struct raft_log *log, struct raft_pos target)
 {
+    /* If the log contains the target, and no later entry was applied, the entries after the target can stay. */
     if (raft_log_survives(log, target)) {
         raft_log_compact(log, target.index);
         raft_log_raise_floor(log, target.index);
         return;
     }
 
-    /* The log does not lead up to the target, so it starts again there, empty. */
+    /* Otherwise drop all entries. The log starts again at the target, empty. */
     log->trail_count = 0;
     log->pending_count = 0;
     free(log->sums);
@@ -308,7 +312,8 @@ void raft_log_raise_floor(struct raft_log *log, raft_index to)
     log->floor = to;
     log->floor_sum = sum;
 
-    /* With no entry above the floor, floor_sum is the only total needed. Free the ring if a burst has made it large. */
+    /* The array `sums` is needed only for entries above the floor. If none is left and the array has grown large, free
+     * it. The next append allocates a new one. */
     if (log->floor == log->last && log->sums_capacity > SUMS_KEEP) {
         free(log->sums);
         log->sums = NULL;

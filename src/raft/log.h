@@ -39,8 +39,10 @@ void raft_log_done(struct raft_log *log);
 /* Term of an entry; 0 below base and above last. */
 raft_term raft_log_term(const struct raft_log *log, raft_index index);
 struct raft_pos raft_log_last(const struct raft_log *log);
-/* Returns the last entry at or below index whose term is at most `term`, or base. A log that contains the entry
- * (index, term) cannot match this log beyond the result (thesis 3.5, accelerated backtracking). */
+/* Helps a leader and a follower to find where their logs match, after an APPEND was refused (thesis 3.5). The other
+ * node's log has an entry of `term` at `index`, so none of its earlier entries has a higher term. Returns the last
+ * entry of this log that can still match: the last one up to `index` whose term is at most `term`. Returns the base if
+ * there is none. */
 struct raft_pos raft_log_find_hint(const struct raft_log *log, raft_index index, raft_term term);
 
 void raft_log_append(struct raft_log *log, raft_term term, uint32_t size_bytes);
@@ -52,7 +54,8 @@ void raft_log_compact(struct raft_log *log, raft_index to);
 bool raft_log_survives(const struct raft_log *log, struct raft_pos target);
 void raft_log_install(struct raft_log *log, struct raft_pos target);
 
-/* Records that the ticket `seq` makes all entries up to high durable. */
+/* Adds a pending write: once the disk write with the ticket `seq` has finished, all entries up to `high` are
+ * durable. */
 void raft_log_ticket(struct raft_log *log, uint64_t seq, raft_index high);
 void raft_log_persisted(struct raft_log *log, uint64_t seq);
 /* Returns the ticket that makes the entry durable: 0 if it is durable, UINT64_MAX if no ticket covers it yet. */

@@ -130,15 +130,17 @@ void group_done(struct group *group)
     group->raft = NULL;
 }
 
-/* Outgoing voters (voters_old) and future learners (learners_next) exist only while the configuration changes. */
+/* While the configuration changes, voters_old has the previous voters, which still vote, and learners_next has those of
+ * them that will become learners. At other times both lists are empty. */
 void group_set_voters(struct group *group, const struct raft_config *config)
 {
     bool is_only_voter =
         config->voters_count == 1 && config->voters_old_count == 0 && config->voters[0] == group->node->options.id;
     bool has_learners = config->learners_count > 0 || config->learners_next_count > 0;
 
-    /* A new learner has no data yet. So a node that had the only copy still has it, until members/reconfigure.c sees a
-     * learner catch up. */
+    /* If this node is the only voter and has learners, the result depends on whether a learner has a complete copy. The
+     * configuration does not show that, so keep what is known. members/reconfigure.c ends RELIANCE_ONLY_COPY when a
+     * learner has caught up. */
     bool had_only_copy = group_has_only_copy(group);
     if (!is_only_voter)
         group->reliance = RELIANCE_SHARED;

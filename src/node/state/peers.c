@@ -89,8 +89,9 @@ void peers_second(struct node *node)
         struct peer *peer = &node->peers[i];
         uint64_t heard_ms = node->world.heard_ms(node->world.arg, peer->member.id);
 
-        /* now_ms was read earlier in this iteration of the loop, so heard_ms can be later. Ignore such a time, because
-         * the age of the contact would be negative. */
+        /* Skip a peer whose connection has broken (`lost`): it stays down until peers_heard is called. Also skip a time
+         * after now_ms, which was read earlier in this iteration of the loop. The age of that contact would be
+         * negative. */
         if (!peer->lost && heard_ms > peer->contact_ms && heard_ms <= node->now_ms) {
             mutex_lock(&node->view_lock);
             peer->contact_ms = heard_ms;
@@ -137,8 +138,8 @@ node_id group_route(const struct group *group)
     if (is_other_and_up(node, group->reported_leader))
         return group->reported_leader;
 
-    /* While the slot moves away from this node, the node may still be a voter. Raft then tells it of a new leader
-     * before the announcement arrives. */
+    /* The announced leader is unknown or down. But if this node is just giving up its replica, it may still be a Raft
+     * voter. Then Raft may already know the new leader. */
     if (is_other_and_up(node, group->leader))
         return group->leader;
 

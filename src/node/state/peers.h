@@ -50,8 +50,8 @@ uint32_t peers_count_wanted_copies(const struct node *node);
 
 void peers_heard(struct node *node, node_id id); /* records that data has arrived from the peer */
 void peers_lost(struct node *node, node_id id);  /* records that the link to the peer broke */
-/* Updates the time of the last contact from the links; call it each second. Nodes that share no slot exchange no
- * Raft packets, and would otherwise seem to be down. */
+/* Asks the network layer when any data last arrived from each peer, and records that as the last contact. Call it each
+ * second. Nodes that share no slot exchange no Raft packets, and would otherwise seem to be down. */
 void peers_second(struct node *node);
 
 /* Records what the peer has reported about itself in a successful handshake. */

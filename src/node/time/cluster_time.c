@@ -129,12 +129,13 @@ void time_receive(struct node *node, node_id from, const struct frame_clock *clo
     if (peer == NULL || from == node->options.id)
         return;
 
-    /* An answer echoes in answered_ms the boot clock at which this node has asked. */
+    /* A frame can be a request, an answer, or both. In an answer, answered_ms is this node's own boot clock at the time
+     * when it sent the request. So trip_ms is the round trip. */
     bool is_answer = clock->answered_ms != 0;
     bool is_timely = clock->answered_ms <= boot_ms && trip_ms <= TIME_TRIP_MAX_MS;
 
-    /* Ignore a late answer, and also a request in it. Otherwise two nodes with a slow link would ask each other
-     * forever. */
+    /* A late answer is too imprecise to use. If the frame is also a request, do not reply: the reply would ask for the
+     * peer's clock again, and two nodes with a slow link would go on forever. */
     if (is_answer && !is_timely)
         return;
 
@@ -163,8 +164,8 @@ static bool is_full_member(const struct peer *peer)
     return !peer->is_awaited && peer->state != MEMBERS_LEAVING;
 }
 
-/* Collects the recent clocks of the members as offsets, including this node's, and finds whether a majority of them
- * agrees with their median. ret.heard counts the clocks, and ret.members the nodes of which a majority is needed. */
+/* Finds out whether the clocks of a majority of the members agree with the median of all recent clocks, including this
+ * node's (rule 1). If they do not, the result has this node's own clock in place of the median. */
 static struct poll take_poll(const struct node *node)
 {
     int64_t clocks[NODE_MEMBERS_MAX + 1] = {own_offset(node)};
@@ -173,6 +174,9 @@ static struct poll take_poll(const struct node *node)
         const struct peer *peer = &node->peers[i];
         if (peer->member.id == node->options.id)
             continue;
+
+        /* A silent peer adds no clock. But it still counts among the members of which a majority must agree, unless it
+         * is leaving or has never connected. */
         if (has_recent_clock(node, peer, TIME_FRESH_MS)) {
             clocks[ret.heard++] = peer->clock_ms;
             ret.trusted_ms = MAX(ret.trusted_ms, peer->trusted_ms);
@@ -214,7 +218,8 @@ static bool follow_majority(struct node *node, const struct poll *poll)
     bool is_confirmed = poll->is_agreed && !must_wait;
 
     if (!time->has_time) {
-        /* There is no time to protect yet, so follow the poll at once. */
+        /* No majority has agreed since this node started, so the node has not used its time yet, and may change it
+         * freely. */
         atomic_store(&node->clock.offset_ms, poll->median_offset_ms);
     } else if (is_confirmed && is_step) {
         log_warn("node", "the clocks of a majority have jumped, following them", "step_ms=%" PRId64, ahead_ms);
@@ -271,7 +276,7 @@ static void update_is_lacking(struct node *node, const struct poll *poll)
     if (is_lacking == node->clock.is_lacking)
         return;
 
-    /* disk_report passes to the Raft cores whether this node may lead. */
+    /* Two things can make a node unfit to lead: its disk and is_lacking. disk_report tells the Raft groups of both. */
     node->clock.is_lacking = is_lacking;
     disk_report(node);
 }
@@ -285,6 +290,8 @@ static void store_trusted(struct node *node)
 
     struct buf value = BUF_INIT;
     buf_put_le64(&value, time->trusted_ms);
+
+    /* The value belongs to the whole node, and is stored under slot 0. */
     store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_TIME, buf_bytes(&value));
     disk_want_sync(node);
     buf_done(&value);
@@ -300,6 +307,7 @@ static void update_alarms(struct node *node, const struct poll *poll, bool is_co
     if (is_confirmed) {
         alarm_end(node, NODE_ALARM_CLOCK_UNCONFIRMED);
     } else if (poll->is_agreed) {
+        /* A majority agrees, but not for long enough yet, for example after a step (rule 2). */
         alarm_hold(node, NODE_ALARM_CLOCK_UNCONFIRMED,
                    "%s until the clocks have been steady for %d s: if this lasts, check NTP on all nodes", effect,
                    TIME_FRESH_MS / 1000);
@@ -332,9 +340,9 @@ static void apply_rules(struct node *node)
     struct poll poll = take_poll(node);
     bool is_confirmed = follow_majority(node, &poll);
 
-    /* Newly added nodes have no trusted time. If only such nodes have replied, the brake cannot notice a jump, and a
-     * wrong time would become the trusted one. A member that has not replied yet may know better. So give it
-     * TIME_FRESH_MS from when this node started or joined, and treat the time as unconfirmed meanwhile. */
+    /* The brake needs a trusted time to notice a jump. A newly added node has none, and must learn it from an older
+     * member. So if no trusted time is known and some members have not replied, wait for them before confirming the
+     * time. The wait ends TIME_FRESH_MS after this node has started or joined. */
     bool may_learn_trusted = poll.trusted_ms == 0 && poll.heard < poll.members;
     if (may_learn_trusted && boot_now(node) - time->joined_ms < TIME_FRESH_MS)
         is_confirmed = false;
@@ -378,9 +386,9 @@ bool time_turn(struct node *node)
         time->trusted_ms = node_time_ms(node);
     }
 
-    /* A node that belongs to no cluster yet (`history` is 0) must not apply the rules. It would be a majority by
-     * itself, trust its own clock, and later bring that trusted time into the cluster. It only updates joined_ms, which
-     * thus ends up as the time at which it joined. */
+    /* Apply the rules only once this node belongs to a cluster, which a nonzero `history` shows. Before that, the node
+     * would be a majority by itself, and would make its own, possibly wrong clock the trusted time. joined_ms advances
+     * until then, and so stops at the time of joining. */
     if (atomic_load(&node->history) == 0)
         time->joined_ms = boot_ms;
     else if (is_due || is_cleared || !time->has_time)

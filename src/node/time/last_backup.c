@@ -103,7 +103,8 @@ void last_backup_turn(struct node *node)
 {
     struct last_backup *backup = node->last_backup;
 
-    /* Take the times that clients have reported on other threads. */
+    /* Take the times that clients have reported on other threads. last_backup_hear puts each into known_ms, unless a
+     * later backup is known. */
     bool has_changed = false;
     for (enum node_backup_kind kind = 0; kind < NODE_BACKUP_KINDS; kind++) {
         struct backup_time *time = &backup->times[kind];

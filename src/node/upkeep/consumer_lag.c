@@ -127,8 +127,9 @@ void consumer_lag_second(struct node *node)
                                    .arg = lag,
                                    .read = {.queries = &lag->query, .queries_count = 1}};
 
-    /* If this node can read slot 0, skip the call. measure_slots then finds no answer in it, and reads the local
-     * replica. That may be slightly stale, which is good enough for a metric. */
+    /* The call fetches the list of consumers from slot 0. If this node has a readable replica of slot 0, go straight to
+     * the callback: for a call that was never submitted, the list is read from the local replica. It may be slightly
+     * stale, which is good enough for a metric. */
     if (replica_may(&node->groups[0], REPLICA_READ))
         on_consumers_read(&lag->call, lag);
     else if (node_submit(node, &lag->call, NULL) != OK)

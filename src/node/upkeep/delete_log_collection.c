@@ -28,6 +28,7 @@
  * Terms:
  *   old          older than delete_log_retention_ms, that is, from before the time young_ms. A record that is dated
  *                in the future, because clocks were ahead, is old once a later record is
+ *   front        a log index up to which no record is left. Searches of the delete log begin after it
  *   job          deletes the selected messages of a slot in many steps. It has a row of its own
  *   purge        to remove the bytes of deleted messages from all files of a node
  *   erasure      a delete, an edit or a delete job whose client has asked for a purge at once
@@ -61,7 +62,7 @@ struct collection_plan {
     uint32_t held_by_count;
     struct msg_awaited awaited; /* the job or erasure that keeps records which are old enough */
     bool waits_for_other_slots; /* an old job stays, because another slot may await it */
-    uint64_t due_ms;            /* how long the oldest record has been past the retention; 0: it is not */
+    uint64_t overdue_ms;        /* how long the oldest record has been past the retention; 0: it is not */
     bool has_more;              /* the scan stopped at its limit, and more records may be removable */
 };
 
@@ -145,9 +146,11 @@ static void prefetch_state(struct node *node, slot_id slot, uint64_t unused)
     (void)err; /* this only fills the cache; make_plan reports the error */
 }
 
-/* Returns whether the loop can search the delete log now without a long delay. That needs the front, which a new
- * leader does not know. If records stay below the floor, the first search of a term may pass any number of
- * tombstones. This function then starts it in the background, and returns false until it has ended. */
+/* Makes sure that a new leader can find the first record of the delete log without holding up the loop. Returns true if
+ * it can. Otherwise another thread is at work, and the caller must try again later.
+ *
+ * Removed records leave tombstones in RocksDB, and stepping over many of them is slow. So a background thread finds the
+ * front once in each Raft term, and later searches begin there. */
 static bool prepare_front(struct group *group)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
@@ -160,8 +163,9 @@ static bool prepare_front(struct group *group)
     struct msg_slot_state state;
     enum err err = msg_get_slot_state(group->node->msg, group->slot, &state, NULL);
 
-    /* If no record is left below the floor, the background search is not needed. After an error it is skipped too,
-     * and make_plan reports the error. */
+    /* If all records are above the floor, there is no first record to look for below it, so start no background search.
+     * The index 0 is always a valid front. Do the same after a read error, which make_plan will meet again and
+     * report. */
     if (err != OK || state.delete_log_count == state.above_floor_count) {
         front->term = group->term;
         front->index = 0;
@@ -180,9 +184,11 @@ static bool prepare_front(struct group *group)
 
 /* ---- the plan -------------------------------------------------------------------------------- */
 
-/* Finds the first record after `front` that is not dated in the future. Sets *ret to its log index if it is older
- * than young_ms, and otherwise to 0. The records before it were written earlier, so they are old too, whatever their
- * dates say. */
+/* Finds a log index before which all records are old, whatever their dates say. Sets *ret to it, or to 0.
+ *
+ * A record that was written while the clocks were ahead is dated in the future, and would hold up the removal until
+ * that date. But it is older than every record after it. So look for the first record that is not dated in the future.
+ * If that record is old, its log index is the result. */
 static enum err find_old_successor(struct node *node, slot_id slot, raft_index front, uint64_t young_ms,
                                    raft_index *ret)
 {
@@ -217,11 +223,11 @@ static enum err find_old_successor(struct node *node, slot_id slot, raft_index f
     return OK;
 }
 
-/* Raises both floors of the plan past the old records and jobs that no member needs any more: every member has
- * applied them, or they are already below the floor. Sets *ret_by_age to the log index of the last old record, even
- * if a member still needs it. */
+/* Step 1: raises both floors of the plan past the old records and jobs that no member needs any more. Reads at most
+ * NODE_COLLECT_MAX_RECORDS records. Sets *ret_last_old to the log index of the last old record that it has read, so
+ * that the caller can tell which members hold up the removal. */
 static enum err raise_past_old(struct group *group, const struct bounds *bounds, struct collection_plan *plan,
-                               raft_index *ret_by_age)
+                               raft_index *ret_last_old)
 {
     /* The records before old_before are old, even if they are dated in the future. */
     raft_index old_before;
@@ -230,29 +236,30 @@ static enum err raise_past_old(struct group *group, const struct bounds *bounds,
     struct store_iter *iter = store_iter_delete_log(group->node->store, NULL, group->slot, /* channel */ NULL,
                                                     bounds->front + 1, bounds->applied_here);
 
-    /* From the log index must_stay on, records are young or have not been read. Up to `unneeded`, no member needs a
-     * record. */
-    raft_index must_stay = bounds->applied_here + 1;
+    /* The loop lowers must_stay_from to the first record that is young, or that it has not read. */
+    raft_index must_stay_from = bounds->applied_here + 1;
+
+    /* No member needs the records up to this log index: all have applied them, or the floor has passed them already. */
     raft_index unneeded = MAX(bounds->applied_by_all, plan->floor_before);
-    *ret_by_age = 0;
+    *ret_last_old = 0;
 
     for (uint32_t seen = 1; seen <= NODE_COLLECT_MAX_RECORDS && store_iter_next(iter); seen++) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         bool is_dated_old = record->deleted_at_ms < bounds->young_ms;
         if (!is_dated_old && record->log_index >= old_before) {
-            must_stay = record->log_index;
+            must_stay_from = record->log_index;
             break;
         }
 
         /* The scan ends at its limit, and the records after this one have not been read. */
         if (seen == NODE_COLLECT_MAX_RECORDS)
-            must_stay = record->log_index + 1;
+            must_stay_from = record->log_index + 1;
 
         /* The first old record tells how long the removal has been due. */
-        if (is_dated_old && plan->due_ms == 0)
-            plan->due_ms = bounds->young_ms - record->deleted_at_ms;
+        if (is_dated_old && plan->overdue_ms == 0)
+            plan->overdue_ms = bounds->young_ms - record->deleted_at_ms;
 
-        *ret_by_age = record->log_index;
+        *ret_last_old = record->log_index;
         if (record->log_index <= unneeded) {
             plan->requested_after = record->log_index;
             plan->has_more = seen == NODE_COLLECT_MAX_RECORDS;
@@ -260,11 +267,12 @@ static enum err raise_past_old(struct group *group, const struct bounds *bounds,
     }
 
     /* Old jobs move the floor too, but not past a record that must stay. */
-    raft_index job_end = 0;
+    raft_index last_old_job = 0;
     if (err == OK)
-        err = msg_find_old_jobs(group->node->msg, group->slot, plan->requested_before, MIN(unneeded, must_stay - 1),
-                                bounds->young_ms, node_time_ms(group->node), &job_end);
-    plan->requested_after = MAX(plan->requested_after, job_end);
+        err =
+            msg_find_old_jobs(group->node->msg, group->slot, plan->requested_before, MIN(unneeded, must_stay_from - 1),
+                              bounds->young_ms, node_time_ms(group->node), &last_old_job);
+    plan->requested_after = MAX(plan->requested_after, last_old_job);
     plan->floor_after = MAX(plan->floor_after, plan->requested_after);
 
     enum err done = store_iter_done(iter);
@@ -317,8 +325,9 @@ static enum err keep_awaited(struct group *group, const struct bounds *bounds, b
     return err;
 }
 
-/* Lowers the plan's floor of requested deletes to below the first job that another slot may await. If there is one,
- * requests a poll of all slots, whose result a later plan uses. */
+/* Step 4: keeps the jobs that another slot may await, by lowering the plan's floor of requested deletes to below the
+ * first of them. This node learns what other slots await from a *poll*, which asks all slots (job_poll.c). A job stays
+ * until a poll has shown that no slot awaits it. */
 static enum err keep_for_other_slots(struct group *group, const struct bounds *bounds, struct collection_plan *plan)
 {
     raft_index floor = plan->requested_before, wanted = plan->requested_after;
@@ -332,8 +341,8 @@ static enum err keep_for_other_slots(struct group *group, const struct bounds *b
     plan->requested_after = kept - 1;
     plan->waits_for_other_slots = true;
 
-    /* One plan passes a limited number of records, and polls can be minutes apart. So the poll also covers the old jobs
-     * after these records. */
+    /* Request a new poll, so that a later plan can remove the job. Polls can be minutes apart. So ask about all old
+     * jobs, including those after `wanted`, which this plan has not reached. */
     raft_index last_old;
     err = msg_find_old_jobs(group->node->msg, group->slot, floor, bounds->applied_here, bounds->young_ms,
                             node_time_ms(group->node), &last_old);
@@ -352,8 +361,9 @@ static bool check_read(struct group *group, enum err err, const char *text)
     return err == OK;
 }
 
-/* Computes the new floors. With force, both become this node's applied index, whatever the records' age, except for
- * jobs that must stay. Returns false if the store cannot be read. */
+/* Computes the new floors in the four steps that the top of this file describes. `force` is an operator's force_floor:
+ * it raises both floors to this node's applied index, however young the records are. Returns false if the store cannot
+ * be read. */
 static bool make_plan(struct group *group, bool force, struct collection_plan *ret)
 {
     struct node *node = group->node;
@@ -373,17 +383,19 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
     struct bounds bounds;
     find_bounds(group, &status, &bounds);
 
-    /* Raise the floors by age, then by number or by force. Last, take back what certificates still need. */
-    raft_index by_age = 0;
+    /* Find where the records begin. Then raise the floors (steps 1 and 2). */
+    raft_index last_old_record = 0;
     err = find_front(node, group->slot, known_front(group), state.floor, &bounds.front);
     if (err == OK)
-        err = raise_past_old(group, &bounds, ret, &by_age);
+        err = raise_past_old(group, &bounds, ret, &last_old_record);
     if (err == OK)
         err = raise_past_excess(group, &bounds, state.above_floor_count, ret);
     if (force) {
         ret->is_forced = true;
         ret->requested_after = ret->floor_after = MAX(bounds.applied_here, state.floor);
     }
+
+    /* Lower the floor of requested deletes again, to keep what certificates still need (steps 3 and 4). */
     if (err == OK)
         err = keep_awaited(group, &bounds, force, ret);
     if (err == OK && !force)
@@ -397,31 +409,34 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
 
     /* List the members that keep old records from being removed, because they have not applied them. */
     for (uint32_t i = 0; i < status.peers_count && !force; i++)
-        if (status.peers[i].applied < by_age && ret->held_by_count < ARRAY_LEN(ret->held_by))
+        if (status.peers[i].applied < last_old_record && ret->held_by_count < ARRAY_LEN(ret->held_by))
             ret->held_by[ret->held_by_count++] = status.peers[i].peer;
     return true;
 }
 
-/* Notes since when the removal of old records has been due, and what it waits for, for the report of overdue work. */
+/* Records for the metrics whether the removal of old records is late: since when (owed->since_ms) and why
+ * (owed->blocked_by). If blocked_by stays NULL, the slot is not reported as late. */
 static void note_delay(struct group *group, const struct collection_plan *plan)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
     struct owed *owed = &upkeep->delete_log;
-    *owed = (struct owed){.since_ms = (int64_t)(group->node->now_ms - plan->due_ms)};
-    if (plan->due_ms == 0)
+    *owed = (struct owed){.since_ms = (int64_t)(group->node->now_ms - plan->overdue_ms)};
+    if (plan->overdue_ms == 0)
         return;
 
-    /* A job or erasure that is kept for its certificate lacks its proof until every node has purged it. */
+    /* plan->awaited is the job or erasure at which step 3 has stopped, if any. If it lacks its proof, some node has not
+     * purged it yet. plan->held_by lists the members that have not applied the old records. */
     bool lacks_proof = plan->awaited.index != 0 && !plan->awaited.is_proven;
     if (replica_is_halted(group)) {
         owed->blocked_by = "damaged";
     } else if (plan->held_by_count > 0 || lacks_proof) {
         owed->blocked_by = "replica_behind";
     } else if (plan->awaited.is_proven || plan->waits_for_other_slots) {
-        /* This wait is intended. If another slot is late, that slot is reported. */
+        /* The records are kept on purpose: a client may still fetch a certificate, or another slot awaits a job. This
+         * slot is not late, so only note the time. */
         upkeep->kept_ms = group->node->now_ms;
     } else {
-        /* The removal is under way. An intended wait before it is no delay. */
+        /* Nothing blocks the removal. If the records were kept on purpose until kept_ms, the delay counts from then. */
         owed->blocked_by = "running";
         if (upkeep->kept_ms != 0)
             owed->since_ms = MAX(owed->since_ms, (int64_t)upkeep->kept_ms);
@@ -433,8 +448,8 @@ static bool has_work(const struct collection_plan *plan)
     return plan->floor_after > plan->floor_before || plan->requested_after > plan->requested_before;
 }
 
-/* Proposes the plan's floors with a RAISE_FLOOR command, and logs that. is_ordered: an operator has requested it. */
-static enum err propose_floors(struct group *group, const struct collection_plan *plan, bool is_ordered,
+/* Proposes the plan's floors with a RAISE_FLOOR command, and logs that. is_by_operator: an operator asked for it. */
+static enum err propose_floors(struct group *group, const struct collection_plan *plan, bool is_by_operator,
                                struct raft_pos *ret_pos)
 {
     struct command command = {.kind = COMMAND_RAISE_FLOOR,
@@ -446,7 +461,7 @@ static enum err propose_floors(struct group *group, const struct collection_plan
 
     /* Each slot with a full or old delete log gets here every few seconds. That is worth a line in the node's log
      * only if an operator has asked for it, or if a member will need a full install because of it (is_forced). */
-    if (is_ordered) {
+    if (is_by_operator) {
         log_info("node", "removing old records of the delete log on request",
                  "slot=%u from=%" PRIu64 " to=%" PRIu64 " forced=%d", group->slot, plan->floor_before,
                  plan->floor_after, plan->is_forced);
@@ -460,8 +475,8 @@ static enum err propose_floors(struct group *group, const struct collection_plan
     return OK;
 }
 
-/* Prefetches the rows that make_plan will read, by making the same reads. Leaves out the records that are removed
- * only because of delete_log_max_records. `front` is the result of known_front. */
+/* Runs on another thread before make_plan. Makes the same reads and discards the results, so that make_plan finds the
+ * rows in the cache. It covers steps 1 and 3. `front` is the front as far as it is known, or 0. */
 static void prefetch_plan(struct node *node, slot_id slot, uint64_t front)
 {
     struct msg_slot_state state;
@@ -472,6 +487,8 @@ static void prefetch_plan(struct node *node, slot_id slot, uint64_t front)
         find_old_successor(node, slot, front, young_ms, &old_before) != OK)
         return;
 
+    /* As in raise_past_old: read the records up to the first young one. Those before the log index old_before are old
+     * whatever their dates. */
     struct store_iter *iter = store_iter_delete_log(node->store, NULL, slot, /* channel */ NULL, front + 1, UINT64_MAX);
     raft_index last_record = 0;
     for (uint32_t seen = 0; seen < NODE_COLLECT_MAX_RECORDS && store_iter_next(iter); seen++) {
@@ -482,12 +499,14 @@ static void prefetch_plan(struct node *node, slot_id slot, uint64_t front)
     }
     enum err err = store_iter_done(iter);
 
-    raft_index job_end = 0;
-    if (err == OK)
-        err = msg_find_old_jobs(node->msg, slot, state.requested_floor, UINT64_MAX, young_ms, UINT64_MAX, &job_end);
+    /* Read the old jobs. Then, as in keep_awaited, look for an awaited job or erasure among all that is old. */
+    raft_index last_old_job = 0;
     if (err == OK)
         err =
-            find_awaited(node, slot, state.requested_floor, front, MAX(last_record, job_end), &(struct msg_awaited){0});
+            msg_find_old_jobs(node->msg, slot, state.requested_floor, UINT64_MAX, young_ms, UINT64_MAX, &last_old_job);
+    if (err == OK)
+        err = find_awaited(node, slot, state.requested_floor, front, MAX(last_record, last_old_job),
+                           &(struct msg_awaited){0});
     (void)err; /* make_plan repeats the read, and reports the error */
 }
 
@@ -509,7 +528,8 @@ void delete_log_second(struct group *group)
     if (node->now_ms - upkeep->collected_ms < NODE_COLLECT_INTERVAL_MS)
         return;
 
-    /* make_plan runs on the loop, so other threads do its slow reads first. */
+    /* make_plan runs on the loop, which must not wait for the disk. So other threads first find the front, and then
+     * load the rows that make_plan reads. While either is running, return and try again in the next second. */
     if (!prepare_front(group))
         return;
     if (!reads_pass(&upkeep->collection_gate, group, prefetch_plan, known_front(group)))
@@ -526,7 +546,7 @@ void delete_log_second(struct group *group)
     if (!has_work(&plan) || replica_is_halted(group))
         return;
     struct raft_pos pos;
-    if (propose_floors(group, &plan, /* is_ordered */ false, &pos) != OK)
+    if (propose_floors(group, &plan, /* is_by_operator */ false, &pos) != OK)
         return; /* the next check retries */
 
     if (plan.has_more)
@@ -557,7 +577,7 @@ void delete_log_collect(struct group *group, struct node_call *call)
     }
 
     struct raft_pos pos;
-    enum err err = propose_floors(group, &plan, /* is_ordered */ true, &pos);
+    enum err err = propose_floors(group, &plan, /* is_by_operator */ true, &pos);
     if (err != OK) {
         waiter_finish(node, call, err, NULL);
         return;

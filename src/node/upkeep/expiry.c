@@ -303,6 +303,8 @@ static void propose_and_reschedule(struct group *group, const struct msg_expired
         if (!propose(group, &item->commands[i]))
             due.due_ms = old_due_ms;
 
+    /* schedule_add puts the channel back into the heap if it is due within AHEAD_MS. Otherwise schedule_release frees
+     * its item. */
     schedule_add(schedule, &due, old_due_ms, now_ms);
     schedule_release(schedule, due.channel);
 }
@@ -313,8 +315,8 @@ static void advance_scan(struct group *group, const struct msg_expired *found, u
     struct schedule *schedule = schedule_of(group);
     struct bytes id = found->next.id;
 
-    /* If the scan has skipped damaged rows, another one must try them again. A scan begins SCAN_EARLY_MS before an
-     * unscheduled channel is due. So pretend that one is due that long after the time of the retry. */
+    /* The scan has skipped damaged rows, so request another scan for rescan_ms. The next scan always begins at
+     * unscheduled_due_ms - SCAN_EARLY_MS, which is why SCAN_EARLY_MS is added here. */
     if (found->has_damage) {
         note_damage(group);
         uint64_t rescan_ms = now_ms + DAMAGED_MS;
@@ -340,17 +342,18 @@ static void use_step_result(struct group *group)
     const struct msg_expired *found = &expiry->found;
     uint64_t now_ms = expiry->now_ms;
 
-    /* Each step also reads the slot's retention rules. Slot 0 has the authoritative ones, which rule_copies.c copies
-     * to the other slots. */
+    /* The step has read the slot's retention rules. Those of slot 0 are the original, so pass them to rule_copies.c,
+     * which keeps the copies in the other slots up to date. */
     if (group->slot == 0)
         rule_copies_set(node, &found->rules);
 
     /* The ttl index lists the messages that have a ttl. Remove its stale rows, which the step has found. */
-    bool has_dropped = true;
+    bool are_drops_proposed = true;
     if (found->drops.count > 0)
-        has_dropped = propose(group, &(struct command){.kind = COMMAND_DROP_TTLS, .drop_ttls = found->drops});
+        are_drops_proposed = propose(group, &(struct command){.kind = COMMAND_DROP_TTLS, .drop_ttls = found->drops});
 
-    /* The channels of the query come first in the result. The others were found by the scan. */
+    /* The result begins with the channels that were due in the schedule, in the order of the query. Any further
+     * channels come from a scan. They had no due time, so they count as due now. */
     for (uint32_t i = 0; i < found->count; i++) {
         bool was_due = i < expiry->query.count;
         uint64_t old_due_ms = was_due ? expiry->query.channels[i].due_ms : now_ms;
@@ -358,7 +361,7 @@ static void use_step_result(struct group *group)
     }
 
     /* If the stale rows of the ttl index could not be dropped, check their channels again. */
-    for (uint32_t i = 0; !has_dropped && i < found->drops.count; i++)
+    for (uint32_t i = 0; !are_drops_proposed && i < found->drops.count; i++)
         schedule_add(schedule, &(struct msg_due){.channel = found->drops.rows[i].channel}, now_ms, now_ms);
 
     if (expiry->query.scans)
@@ -456,9 +459,8 @@ static void move_due_to_query(struct expiry *expiry, struct schedule *schedule)
         channels[query->count++] = (struct msg_due){
             .channel = {.type = item->key[0], .id = id}, .due_ms = item->node.key, .ttl_from_ms = item->ttl_from_ms};
 
-        /* ttl_from_ms is the time from which a check searches the channel for ended ttls. It should advance with each
-         * check, but schedule_add only ever lowers it. So set it to the maximum, now that the query has the old value.
-         * It then becomes the lower of the step's result and the ttl of any message that arrives during the step. */
+        /* No ttl in the channel ends before ttl_from_ms, so the step searches from that time on. The step will return a
+         * later value, but schedule_add keeps the minimum of the old and the new one. So reset the old value now. */
         item->ttl_from_ms = MSG_NEVER;
         remove_from_heap(schedule, item);
     }
@@ -549,6 +551,8 @@ static bool waits_for_recent_apply(const struct group *group)
 void expiry_turn(struct node *node)
 {
     struct expiry *expiry = node->upkeep->expiry;
+
+    /* Read the cluster time. Then reschedule the channels that newly applied commands have made due earlier. */
     update_time(node);
     msg_take_due(node->msg, on_due_earlier, expiry);
 
@@ -587,18 +591,21 @@ void expiry_second(struct node *node)
         struct schedule *schedule = &expiry->slots[i];
         bool is_leader = group->role == RAFT_LEADER;
 
+        /* A schedule is valid only in the Raft term in which this node has built it as the leader. Term 0 means that
+         * there is no schedule. */
         if (schedule->term != 0 && (!may_work(group) || schedule->term != group->term))
             discard_slot(expiry, i);
 
-        /* Record what blocks expiry. Damage that no step has met again for some time counts as repaired. */
+        /* Record for the metrics why a leader cannot delete expired messages, or clear the reason (NULL). A step that
+         * meets damaged rows also sets a reason, and retries after DAMAGED_MS. So clear it only when no step has met
+         * damage for twice that time. */
         if (is_leader && !may_work(group))
             owed_set(&schedule->blocked, node->now_ms, group->is_undecided ? "undecided" : "damaged");
         else if (!is_leader || node->now_ms - schedule->damage_ms > 2 * DAMAGED_MS)
             owed_set(&schedule->blocked, node->now_ms, NULL);
 
-        /* After a restore from a backup, reads wait until this node, as the leader, has deleted what has expired since.
-         * That may never happen if the slot has other voters, because one of them may lead instead, or if expiry is
-         * blocked. In these cases, let the reads go on. */
+        /* After a restore from a backup, reads wait until this node has deleted the messages that have expired since
+         * the backup. End that wait if it could last forever: another voter may lead the slot, or expiry is blocked. */
         if (!group_is_only_voter(group) || schedule->blocked.blocked_by != NULL)
             end_restore_wait(group);
     }

@@ -73,7 +73,8 @@ void flush_tick(struct node *node)
 {
     struct flush *flush = node->upkeep->flush;
 
-    /* The store says when a flush is due, except that one which has found the disk full is repeated at retry_ms. */
+    /* Normally the store says when a flush is due. If the last flush found the disk full, retry_ms is set, and the next
+     * attempt is due at that time. */
     bool is_due = flush->retry_ms != 0 ? node->now_ms >= flush->retry_ms : store_is_flush_due(node->store);
     if (flush->is_busy || !is_due)
         return;

@@ -59,8 +59,11 @@ struct job_poll {
 
 static void ask_next_slot(struct job_poll *poll);
 
+/* Resets the state for a new poll, which begins with slot 0. The caller then calls ask_next_slot. */
 static void begin_poll(struct job_poll *poll)
 {
+    /* Each slot has requested a poll for its old jobs up to the log index `wanted`. Fix that index now, because this
+     * poll must not cover jobs that become old while it runs. */
     for (slot_id slot = 0; slot < poll->node->groups_count; slot++)
         poll->slots[slot].asked = poll->slots[slot].wanted;
 
@@ -71,12 +74,15 @@ static void begin_poll(struct job_poll *poll)
     poll->spent_ms = 0;
 }
 
-/* Publishes the result, once all slots have answered. */
+/* Called when all slots have answered. Stores the result, from which each slot decides which old jobs it may remove. */
 static void end_poll(struct job_poll *poll)
 {
     struct node *node = poll->node;
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
         struct polled_jobs *jobs = &poll->slots[slot];
+
+        /* This poll covers the slot's jobs up to the log index `asked`, and the previous one up to `covered`. If more
+         * jobs are covered now, let the slot try to remove them without waiting for its next periodic check. */
         if (jobs->asked > jobs->covered)
             delete_log_check_soon(&node->groups[slot]);
         jobs->covered = jobs->asked;
@@ -84,10 +90,13 @@ static void end_poll(struct job_poll *poll)
 
     poll->awaited = poll->found;
     poll->is_running = false;
+
+    /* Pause in proportion to the time that the reads took, so that polls cause little load. */
     poll->pause_until_ms = node->now_ms + MIN(poll->spent_ms * PAUSE_FACTOR, (uint64_t)PAUSE_MAX_MS);
 }
 
-/* Gets the slot's answer, and widens poll->found to include its jobs. Thread: background */
+/* Reads which jobs the slot poll->next awaits, and widens the period poll->found to include the times at which they
+ * began. Thread: background */
 static void read_run(struct node_background_job *background)
 {
     struct job_poll *poll = CONTAINER_OF(background, struct job_poll, background);
@@ -111,7 +120,8 @@ static void end_read(struct node_background_job *background)
     poll->is_reading = false;
 }
 
-/* Moves on to the next slot if this one has answered. Otherwise job_poll_second asks it again. */
+/* Called on the node's event loop after read_run has processed the reply of the slot poll->next. Asks the next slot, or
+ * ends the poll after the last one. If the read has failed, job_poll_second asks the same slot again. */
 static void read_done(struct node_background_job *background)
 {
     struct job_poll *poll = CONTAINER_OF(background, struct job_poll, background);
@@ -140,9 +150,13 @@ static void on_call_done(struct node_call *call, void *arg)
         end_read(&poll->background);
 }
 
+/* Starts the read that asks the slot poll->next which jobs it awaits. on_call_done gets the outcome. If the read cannot
+ * be started, job_poll_second tries again. */
 static void ask_next_slot(struct job_poll *poll)
 {
     struct node *node = poll->node;
+
+    /* `below` is for listing jobs page by page. Its highest value excludes no job. */
     poll->query =
         (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS,
                            .jobs = {.slot = poll->next, .list = MSG_JOBS_AWAITED, .below = {UINT64_MAX, UINT64_MAX}}};
@@ -154,6 +168,8 @@ static void ask_next_slot(struct job_poll *poll)
                            .arg = poll,
                            .read = {.consistency = NODE_LINEARIZABLE, .queries = &poll->query, .queries_count = 1}};
 
+    /* Note since when the poll has waited for this slot. If no answer comes, the metrics show the delay with this
+     * reason. */
     owed_set(&poll->owed, node->now_ms, "replica_behind");
     poll->asked_ms = node->now_ms;
     poll->is_reading = true;

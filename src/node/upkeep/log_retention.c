@@ -344,9 +344,12 @@ static uint64_t min_entries_to_remove(const struct group *group, bool is_urgent)
 void group_log_second(struct group *group, uint64_t time_ms)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
+
+    /* The stored commit index is also brought up to date once a second. */
     group_log_save_commit(group);
 
-    /* Entries in the oldest file, and damaged entries, must go whatever the options say. */
+    /* Two kinds of entries must go even if the options would keep them: those that keep the oldest log file from being
+     * deleted when the files are too large, and those up to a damaged entry. 0 means that there are none. */
     raft_index must_go_through = vacate_oldest_file(group);
     if (group_log_has_damaged(group))
         must_go_through = MAX(must_go_through, upkeep->damaged_index);
@@ -355,14 +358,17 @@ void group_log_second(struct group *group, uint64_t time_ms)
     if (is_empty || group_log_is_compacting(group) || is_being_reset(group))
         return;
 
-    /* The first samples need reads from the disk. Postpone them if this turn of the event loop, which began at
-     * now_ms, is long already. */
-    bool reads_samples = upkeep->samples_count == 0 && count_from_before_start(group) > 0;
-    if (reads_samples && node_now_us(group->node) / 1000 - group->node->now_ms > SAMPLING_MS)
+    /* After a start, sample_applied first estimates samples for the existing log, which reads from the disk. With many
+     * slots, that could hold up the event loop. So try again later if the loop's current iteration, which began at
+     * now_ms, has already taken SAMPLING_MS. */
+    bool must_estimate_samples = upkeep->samples_count == 0 && count_from_before_start(group) > 0;
+    if (must_estimate_samples && node_now_us(group->node) / 1000 - group->node->now_ms > SAMPLING_MS)
         return;
     sample_applied(group, time_ms);
     end_long_installs(group);
 
+    /* The entries through `target` should go. Those through `to` can go now, and blocked_by says what needs the
+     * rest. */
     const char *blocked_by;
     raft_index wanted = find_target(group, time_ms);
     raft_index target = MAX(must_go_through, wanted);
@@ -423,14 +429,15 @@ static uint64_t removed_bytes(struct group_log_sample first, struct group_log_sa
     return bytes / (next.index - first.index) * (to - first.index);
 }
 
-/* Subtracts the entries through `to` from the size of the log. Call it before the base changes. */
+/* Updates the estimated size of the log (group_log_bytes) after a compaction has removed the entries through `to`. Call
+ * it before group->base changes. */
 static void reduce_size(struct group *group, raft_index to)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
     struct group_log_sample end = {.index = group->last.index, .bytes = upkeep->log_bytes};
 
-    /* Before the first sample is taken, log_bytes counts only the entries that were appended since the node started,
-     * which are those after last_at_start. `start` and `end` enclose them. Subtract the share that is removed. */
+    /* Just after the node has started, there are no samples yet. log_bytes is then simply the size of the entries after
+     * last_at_start. removed_bytes interpolates between `start` and `end` how much of that is gone. */
     if (upkeep->samples_count == 0) {
         struct group_log_sample start = {.index = MAX(group->base.index, group->last_at_start)};
         upkeep->log_bytes -= removed_bytes(start, end, to);
@@ -529,7 +536,7 @@ void group_log_compact(struct group *group, struct node_call *call)
         fan_out(group, call, /* on_all */ NULL); /* sends a part to each member, and ends the call with their answers */
         return;
     }
-    /* Without a replica this node does not know the members of the slot: one of them calls the others. */
+    /* Without a replica, this node does not know the slot's members. Forward the whole call to a node that does. */
     node_id to = group_route(group);
     if (to == 0)
         waiter_finish(group->node, call, ERR_NO_LEADER, NULL);
@@ -579,6 +586,8 @@ void group_log_continue(struct group *group)
             end_compact_call(group, call, why);
             continue;
         }
+
+        /* The operator wants the entries gone from the disk too, so have the log's files replaced. */
         disk_renew_log(node);
     }
 }

@@ -87,8 +87,7 @@ static uint64_t current_period(const struct node *node, const struct swept_slot 
     return (node_time_ms(node) + slot->shift % length_ms) / length_ms;
 }
 
-/* Begins to sweep the slot. sender_sweep_turn starts the steps. sweep->result replaces what is noted about the slot
- * only when the sweep is complete. */
+/* Sets up a sweep of the slot. sender_sweep_turn then starts its steps. */
 static void begin_sweep(struct sender_sweep *sweep, struct group *group)
 {
     const struct swept_slot *slot = &sweep->slots[group->slot];
@@ -98,15 +97,17 @@ static void begin_sweep(struct sender_sweep *sweep, struct group *group)
     sweep->slot = group->slot;
     sweep->search = msg_sweep_new(group->node->msg, group->slot, MSG_SWEEP_WINDOW);
     sweep->term = raft_current_term(group->raft);
+
+    /* Note in which period of erasure.deadline and at which applied index the sweep begins. These decide when the slot
+     * is due again. They are copied to sweep->slots only at the end, so that an interrupted sweep does not count. */
     sweep->result = (struct swept_slot){
         .shift = slot->shift, .period = current_period(group->node, slot), .applied = group->applied};
     sweep->awaited_index = 0;
     sweep->unawaited_count = 0;
 
-    /* A command of the sweep must not put an erased name back into the log. So the sweep uses only rows that were read
-     * after the last entry that erases names, whose index is last_name_removal. This node sets that index when it
-     * proposes such an entry, but does not know those of earlier leaders. To be safe, treat the log's last entry as
-     * one. */
+    /* last_name_removal is the log index of the last entry that erases names. The sweep proposes nothing until that
+     * entry is applied (see the top of this file). This node tracks only the entries that it has proposed itself, and
+     * an earlier leader may have proposed others. So assume that the log's last entry erases names. */
     group->last_name_removal = status.last.index;
 }
 
@@ -215,8 +216,9 @@ static void step_done(struct node_background_job *job)
         return;
     }
 
-    /* Damaged rows have hidden names from the sweep, so it must be repeated in the next period. But a slot is skipped
-     * while its applied index equals the one noted for its last sweep. So note 0 instead. */
+    /* Any other error means damaged rows. The sweep may then have missed names, and must be repeated when the slot is
+     * next due. A slot is normally skipped if it has applied nothing since result.applied. The value 0 prevents
+     * that. */
     if (sweep->err != OK || sweep->found.has_damage) {
         sweep->result.applied = 0;
         damage_found(job->node, group->slot);

@@ -34,15 +34,18 @@ void upkeep_get_overdue(const struct node *node, struct node_metrics *ret);
 MUST_USE enum err upkeep_check_delete(const struct group *group, struct channel channel, const struct range *ranges,
                                       uint32_t ranges_count, struct why *why);
 struct command;
-/* Like upkeep_check_delete, for any command. */
+/* Checks that a maintenance command needs no damaged row. Call it before proposing the command. It checks only if this
+ * node is the slot's only voter, because otherwise another replica can repair the damage.
+ * Errors: ERR_CORRUPT, ERR_DISK_FAILED. Thread: any */
 MUST_USE enum err upkeep_check_command(const struct group *group, const struct command *command, struct why *why);
 
 /* ---- rows in memory --------------------------------------------------------------------------- */
 void flush_tick(struct node *node); /* starts a flush in the background if one is due */
 
 /* ---- the Raft log of this replica ------------------------------------------------------------ */
-/* Carries out an operator's NODE_CALL_COMPACT: every member of the slot removes applied entries from its Raft log.
- * This node passes the call to all members, and each gets its part of the call through this function too. */
+/* Carries out an operator's NODE_CALL_COMPACT: every member of the slot removes applied entries from its Raft log. This
+ * function first gets the operator's call, and sends a request (a *part*) to each member. It is then called on each
+ * member with that part. */
 void group_log_compact(struct group *group, struct node_call *call);
 void group_log_appended(struct group *group, uint64_t bytes); /* adds a new entry's payload to the size of the log */
 /* Called when the batch that removes the entries through `to` has been written. */
