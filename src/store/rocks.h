@@ -128,33 +128,48 @@ enum { ROCKS_PERF_DISABLE = 1, ROCKS_PERF_COUNT = 2 };                          
 /* Flushes both column families, as engine_ops.flush describes. */
 MUST_USE enum err rocks_flush(struct engine *engine, bool wait, struct why *why);
 
-/* rocks_wal.c. Adds the markers to a batch that show which batches a column family has. Numbers begin at 1. */
+/* rocks_wal.c. Numbers a batch before it is written: makes it replace marker number - 1 with marker `number` in each
+ * column family. From the markers, a start can tell whether batches were lost. Numbers begin at 1. */
 void rocks_mark_batch(struct rocks *rocks, rocksdb_writebatch_t *batch, uint64_t number);
-MUST_USE enum err rocks_read_last_batch(struct engine *engine, uint64_t *ret_number, struct why *why); /* engine.h */
-/* Returns the number of a batch in the form in which the write-ahead log stores it; 0: it has no marker. */
+
+/* Sets *ret_number to the number of the last batch in the database, or to 0 if it has none. Also checks that no earlier
+ * batch is missing. Call it while nothing is written.
+ * Errors: ERR_LOG_TOO_SHORT  data was lost: a column family lacks a batch, or has a damaged table
+ *         ERR_DISK_FAILED */
+MUST_USE enum err rocks_read_last_batch(struct engine *engine, uint64_t *ret_number, struct why *why);
+/* Takes the bytes of a batch as the write-ahead log stores them, and returns the number in its batch marker. Returns 0
+ * if the batch does not end with a marker. */
 uint64_t rocks_batch_number(struct bytes batch);
 /* Returns whether both column families have a gap after the same batch, and sets *ret_last_before to its number. */
 bool rocks_find_common_gap(struct engine *engine, uint64_t *ret_last_before);
-/* Call it when a database that is open read-only has passed all checks, with its last batch. Makes the files agree with
- * what was checked: if the database was read up to a gap, the log is cut there. Sets *ret_is_intact to whether the log
- * exists, and ended with that batch. Errors: as in sys/file.h */
+/* The last step of checking the write-ahead log at a start. The caller has opened the database read-only, and has found
+ * that the batches up to last_batch include all synced ones. If a gap follows last_batch, this function cuts the log
+ * there, so that the open for writing sees the same batches.
+ *
+ * Sets *ret_is_intact to true if the log exists and had nothing after last_batch. Errors: as in sys/file.h */
 MUST_USE enum err rocks_accept_wal(struct engine *engine, uint64_t last_batch, bool *ret_is_intact, struct why *why);
 
 /* rocks_wal_files.c. Returns the size of all files of the write-ahead log; 0: unknown. */
 uint64_t rocks_wal_bytes(const struct rocks *rocks);
-/* Plans the cut that makes the write-ahead log end with last_batch. Call rocks_wal_cut_done, also after an error.
- * This function and the next three have the errors of sys/file.h. The database must not be open for writing. */
+/* Finds where to cut the write-ahead log so that it ends with last_batch: in which file, and after how many bytes.
+ * Changes no file. The database must not be open for writing. Call rocks_wal_cut_done, also after an error.
+ * Errors: as in sys/file.h */
 MUST_USE enum err rocks_plan_cut(const struct rocks *rocks, uint64_t last_batch, struct rocks_wal_cut *ret,
                                  struct why *why);
-MUST_USE enum err rocks_make_cut(const struct rocks_wal_cut *cut, struct why *why); /* changes the files durably */
+
+/* Makes a planned cut durably. The database must not be open for writing. Errors: as in sys/file.h */
+MUST_USE enum err rocks_make_cut(const struct rocks_wal_cut *cut, struct why *why);
 /* A temporary directory in which this process sees the write-ahead log as it would be after a cut. */
 struct rocks_wal_preview {
     char *dir; /* owned */
     int *fds;  /* owned; the files to which the links in `dir` point */
     size_t fds_count;
 };
-/* Creates a preview. Call rocks_wal_preview_done, also after an error. */
+/* Creates a preview of the cut, so that a start can check the database before it changes any file. Call
+ * rocks_wal_preview_done, also after an error. Errors: as in sys/file.h */
 MUST_USE enum err rocks_preview_cut(const struct rocks_wal_cut *cut, struct rocks_wal_preview *ret, struct why *why);
+
+/* Removes the preview's directory, and frees the preview. Errors: as in sys/file.h */
 MUST_USE enum err rocks_wal_preview_done(struct rocks_wal_preview *preview, struct why *why);
 void rocks_wal_cut_done(struct rocks_wal_cut *cut); /* it may be all zero */
 /* Lets an existing database open on a nearly full disk. Call it before the database is opened for writing. */
@@ -163,7 +178,9 @@ MUST_USE enum err rocks_prepare_recovery(struct rocks *rocks, struct why *why);
 /* rocks_space.c. The database is opened without compactions; rocks_space_start switches them on. */
 void rocks_space_init(struct rocks_space *space);
 MUST_USE enum err rocks_space_start(struct rocks *rocks, struct why *why);
-void rocks_space_stop(struct rocks_space *space); /* before the database is closed */
+
+/* Ends the thread that watches the free space, and frees its locks. Call it before the database is closed. */
+void rocks_space_stop(struct rocks_space *space);
 /* Changes options of a column family. Returns false and changes nothing if the disk is too full for that. The caller
  * holds space.switching. */
 bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t count, const char *const *names,
@@ -181,8 +198,9 @@ bool rocks_may_flush(struct rocks *rocks);
 uint64_t rocks_flush_bytes(struct rocks *rocks); /* returns the most bytes that a flush would write now */
 /* Flushes and waits, but only if the reserve stays free. Errors: ERR_DISK_FULL, and as rocks_flush */
 MUST_USE enum err rocks_flush_if_space(struct rocks *rocks, struct why *why);
-/* Compacts the tables with keys from start to end, both included. It may leave some garbage. Thread: one at a time.
- * Errors: ERR_DISK_FULL  the compaction was aborted, because the free space fell to the reserve */
+/* Runs a manual compaction of the tables with keys from start to end, both included, and waits for it. One compaction
+ * does not always drop all deleted rows. Thread: one at a time.
+ * Errors: ERR_DISK_FULL  the compaction was refused or aborted, because only the reserve was free */
 MUST_USE enum err rocks_compact_keys(struct rocks *rocks, enum rocks_column_family cf, struct bytes start,
                                      struct bytes end, struct why *why);
 
@@ -210,9 +228,12 @@ void rocks_garbage_done(struct rocks_garbage *garbage);
 MUST_USE enum err rocks_find_garbage(struct rocks *rocks, const struct store_purge *purge,
                                      const struct store_purge_range *range, struct rocks_garbage *ret, struct why *why);
 
-/* rocks_table.c. Calls `visit` for each range tombstone [start, end) in the file of a table, whose size is `bytes`.
- * Errors: ERR_CORRUPT, and as file_open */
+/* rocks_table.c. Receives a range tombstone, which removes the keys [start, end). `sequence` is RocksDB's number of the
+ * write that added it. */
 typedef void rocks_tombstone_visitor(void *arg, struct bytes start, struct bytes end, uint64_t sequence);
+
+/* Calls `visit` for each range tombstone in the table at `path`. `bytes` is the size of the file.
+ * Errors: ERR_CORRUPT, and as file_open */
 MUST_USE enum err rocks_visit_range_tombstones(const char *path, uint64_t bytes, rocks_tombstone_visitor *visit,
                                                void *arg, struct why *why);
 
@@ -237,9 +258,13 @@ uint64_t rocks_levels_step_bytes(struct rocks *rocks); /* how much of a long ran
 /* Returns to the sizes for writes once much has been written since the last purge. Call it regularly. */
 void rocks_levels_follow_writes(struct rocks *rocks);
 
-/* rocks_wait.c. Returns true if this thread's next read must use only the block cache. Otherwise a timer runs: call
- * rocks_time_reads after one or a few reads, to detect a slow disk. */
+/* rocks_wait.c. Call it before a read. Returns true if the read must use only RocksDB's block cache, because this
+ * thread must not wait and the disk has recently been slow. If it returns false, call rocks_time_reads after the
+ * read. */
 bool rocks_avoids_files(struct rocks *rocks);
+
+/* A cheap first check for a slow disk. Call it after one or a few reads. If they took long and the thread has slept in
+ * them, the thread's next reads are timed one by one (rocks_begin_timed_read). */
 void rocks_time_reads(void);
 /* Once rocks_time_reads has seen slow reads, single reads are timed, to tell whether files are the cause. Call
  * rocks_begin_timed_read just before each read. If it returns true, count the blocks that the read takes from files,
@@ -249,8 +274,8 @@ void rocks_end_timed_read(struct rocks *rocks, uint64_t file_blocks);
 /* Records that a thread has slept for took_us in a read of a file. */
 void rocks_add_slow_read(struct rocks *rocks, uint64_t took_us, uint64_t now_us);
 
-/* rocks_purge.c. Implements the function store_purge (store.h), which erases the bytes of removed rows from the
- * files. *ret_kept names the reason why old files still exist, or is NULL when none does. */
+/* Implements store_purge (store.h), which erases the bytes of removed rows from the files. The caller repeats the call
+ * until *ret_kept is NULL. Until then, *ret_kept names the reason why old files still exist. See rocks_purge.c. */
 MUST_USE enum err rocks_purge(struct engine *engine, struct store_purge *purge, const char **ret_kept, struct why *why);
 
 #endif

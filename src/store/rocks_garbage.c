@@ -53,12 +53,14 @@ static bool can_span_names(struct bytes start)
     return start.len > 0 && (start.data[0] == STORE_DEDUP || start.data[0] == STORE_USERS);
 }
 
-/* Called for each range tombstone [start, end) of a table. Adds it to the result if it overlaps the range of the
- * search.
+/* Called for each range tombstone [start, end) of a table. If the purge must get rid of the tombstone, this adds its
+ * keys to search->found, so that the purge compacts them. There are two cases:
  *
- * A tombstone from before the purge's snapshot is garbage, and goes to found->keys. A later one is not, but it can
- * preserve a name that is to be purged: RocksDB may cut [ann, zoe) at the removed key "bob", into [ann, bob) and [bob,
- * zoe). So it goes to found->later_pieces, unless all keys that it covers have the same name. */
+ * A tombstone that was written before the purge's snapshot is garbage. Its keys go to found->keys.
+ *
+ * A later tombstone is not garbage, but it may have picked up a name that must be purged. For example, RocksDB may cut
+ * [ann, zoe) at the removed key "bob", and then both pieces have "bob" as a bound. Its keys go to found->later_pieces.
+ * A later tombstone within a single channel cannot pick up another name, and is ignored. */
 static void note_range_tombstone(void *arg, struct bytes start, struct bytes end, uint64_t sequence)
 {
     struct garbage_search *search = arg;
@@ -67,8 +69,8 @@ static void note_range_tombstone(void *arg, struct bytes start, struct bytes end
     if (!overlaps || (is_later && !can_span_names(start)))
         return;
 
-    /* A range tombstone can extend beyond its table, but only a compaction of the table's own keys rewrites the
-     * table. So limit it to these keys. */
+    /* The goal is to have this table rewritten, so report only the part of the tombstone that lies between the table's
+     * first and last key. */
     struct bytes first = bytes_compare(start, search->table_first) > 0 ? start : search->table_first;
     struct bytes last = bytes_compare(end, search->table_last) < 0 ? end : search->table_last;
     struct rocks_span *span = is_later ? &search->found->later_pieces : &search->found->keys;
@@ -76,7 +78,8 @@ static void note_range_tombstone(void *arg, struct bytes start, struct bytes end
     rocks_span_include(span, last);
 }
 
-/* Searches table i for range tombstones, unless its keys lie outside the range of the search. */
+/* Reads the range tombstones of table i of `files`, and passes each to note_range_tombstone, which fills search->found.
+ * Skips a table whose keys all lie outside search->range. */
 static enum err search_table(struct garbage_search *search, const rocksdb_livefiles_t *files, int i, struct why *why)
 {
     if (!rocks_table_is_in(files, i, rocks_column_family_of_range(search->range)))
@@ -89,7 +92,7 @@ static enum err search_table(struct garbage_search *search, const rocksdb_livefi
     if (is_before || is_after)
         return OK;
 
-    /* RocksDB's name of a table begins with a slash. */
+    /* The + 1 skips the slash with which RocksDB begins the name of a table. */
     char *path = store_path_in(search->rocks->path, rocksdb_livefiles_name(files, i) + 1);
     enum err err =
         rocks_visit_range_tombstones(path, rocksdb_livefiles_size(files, i), note_range_tombstone, search, why);

@@ -73,7 +73,8 @@ uint64_t rocks_levels_step_bytes(struct rocks *rocks)
     return STEP_TABLES * table_bytes_for_purges(rocks);
 }
 
-/* Gives RocksDB these sizes, unless it has them already. The caller holds space.switching. */
+/* Switches the running database to the sizes in `levels`. If the disk is too full to change options, the old sizes
+ * stay. The caller holds the mutex rocks->space.switching. */
 static void set_levels(struct rocks *rocks, struct rocks_levels levels)
 {
     static const char *const names[] = {"max_bytes_for_level_base", "target_file_size_base",
@@ -82,6 +83,7 @@ static void set_levels(struct rocks *rocks, struct rocks_levels levels)
     char digits[ARRAY_LEN(names)][24]; /* enough for any 64-bit number */
     const char *values[ARRAY_LEN(names)];
 
+    /* Do nothing if these sizes are in use. table_factor need not be compared: it never changes alone. */
     if (levels.base_bytes == rocks->levels.base_bytes && levels.table_bytes == rocks->levels.table_bytes &&
         levels.overlap_bytes == rocks->levels.overlap_bytes)
         return;

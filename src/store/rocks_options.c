@@ -180,11 +180,14 @@ static void set_table(rocksdb_options_t *options, rocksdb_cache_t *cache)
     rocksdb_block_based_options_set_block_cache(table, cache);
     set_indexes(table);
 
-    /* Build the filters from prefixes instead of whole keys, so that is_in_bloom_filter can leave keys out. */
+    /* A bloom filter lets a lookup skip a table that lacks the key. Keys that are mostly scanned should stay out of the
+     * filter, but RocksDB can leave keys out only if it filters by prefix. So filter by prefix, with a prefix extractor
+     * that returns the whole key, and that accepts only the keys chosen by is_in_bloom_filter. */
     rocksdb_block_based_options_set_whole_key_filtering(table, 0);
     rocksdb_block_based_options_set_filter_policy(
-        table, rocksdb_filterpolicy_create_bloom_full(BLOOM_BITS)); /* owned by the table */
-    /* `options` takes ownership of the prefix extractor. */
+        table, rocksdb_filterpolicy_create_bloom_full(BLOOM_BITS)); /* `table` takes ownership */
+    /* `options` takes ownership of the extractor. is_in_bloom_filter serves as both of RocksDB's callbacks in_domain
+     * and in_range. */
     rocksdb_options_set_prefix_extractor(options, rocksdb_slicetransform_create(NULL, free_nothing, whole_key,
                                                                                 is_in_bloom_filter, is_in_bloom_filter,
                                                                                 filter_name));
@@ -255,19 +258,20 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
     if (err != OK)
         return err;
 
-    /* Flushes are short, so all of them together count as one of the background jobs. */
+    /* Of the max_background_jobs, one is set aside for flushes, and the others are compactions. The flush threads count
+     * as a single job because flushes are short. */
     rocksdb_options_set_max_background_flushes(ret->db, FLUSH_THREADS);
     rocksdb_options_set_max_background_compactions(ret->db, MAX((int)options->max_background_jobs - 1, 1));
 
-    /* A file of the write-ahead log stays until both column families have flushed its rows, and the small delete log
-     * rarely fills a memtable. This limit forces a flush then. It matters in a restore; a running node flushes much
-     * earlier by itself (store_is_flush_due). */
+    /* Make RocksDB flush when the write-ahead log, or all memtables together, grow too large. The log needs a limit of
+     * its own: a memtable that gets few rows rarely fills, and the log cannot be deleted until they are flushed. */
     rocksdb_options_set_max_total_wal_size(ret->db, options->memtable_bytes / 2);
     rocksdb_options_set_db_write_buffer_size(ret->db, options->memtable_bytes);
 
-    /* The database has two parts with memtables of their own (column families): one for the delete log, and `default`
-     * for all other rows. Each has up to three memtables, which RocksDB calls write buffers. So `default` gets 3 * 1/4
-     * of the memory, and the delete log 3 * 1/12. */
+    /* The database has two parts with memtables of their own (column families). The small one has the delete log, the
+     * list of past deletes. `default` has all other rows. Each part has up to three memtables, which RocksDB calls
+     * write buffers. One memtable of `default` gets 1/4 of the memory, and one of the delete log 1/12, so that all six
+     * add up to the whole. */
     uint64_t write_buffer_bytes = options->memtable_bytes / 4;
     ret->levels = (struct rocks_levels){.base_bytes = MAX(LEVEL0_FILES * write_buffer_bytes, LEVEL_BASE_LEAST_BYTES),
                                         .table_bytes = TABLE_LEAST_BYTES,

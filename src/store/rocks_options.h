@@ -35,8 +35,9 @@ struct rocks_options {
 /* Creates the block cache and the options. Automatic compactions are off until rocks_space.c switches them on.
  * Errors: ERR_DISK_FAILED  RocksDB refuses an option */
 MUST_USE enum err rocks_options_init(struct rocks_options *ret, const struct store_options *options, struct why *why);
-/* Makes RocksDB keep the write-ahead log, which has wal_bytes, instead of writing tables when it opens the database.
- * Errors: as above */
+/* Adjusts the options for opening the database on a nearly full disk. Normally RocksDB begins by writing the rows of
+ * its write-ahead log to new tables. With these options it keeps the log instead. wal_bytes is the size of the log.
+ * Errors: ERR_DISK_FAILED  RocksDB refuses an option */
 MUST_USE enum err rocks_options_keep_wal(struct rocks_options *options, uint64_t wal_bytes, struct why *why);
 void rocks_options_done(struct rocks_options *options); /* options may be all zero */
 

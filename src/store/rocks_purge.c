@@ -70,7 +70,7 @@ static bool can_merge(struct rocks *rocks, const struct store_purge_range *first
     return rocks_bytes_between(rocks, cf, first->end, second->start) <= GAP_MAX_BYTES;
 }
 
-/* Sorts the ranges, and merges those that are close together. With many deletes, a range can grow to a whole slot. */
+/* Sorts the purge's ranges of keys, and merges those that are close together, so that one compaction covers them. */
 static void merge_ranges(struct rocks *rocks, struct store_purge *purge)
 {
     uint32_t merged_count = 1;
@@ -265,11 +265,9 @@ static bool has_no_other_snapshot(struct rocks *rocks)
     return false;
 }
 
-/* Compacts a range until a search finds no garbage in it, at most COMPACTIONS_MAX times. Sets *ret to the outcome.
- *
- * A removed key can outlive the garbage: RocksDB may have cut a newer range tombstone into *pieces* at that key, which
- * is then one of their bounds. No compaction drops them while the purge holds its older snapshot. So if only such
- * pieces are left, *range is set to their keys, for a later call with a new snapshot. */
+/* Does stage 3 for one range: searches it for garbage, compacts the garbage, and searches again, with at most
+ * COMPACTIONS_MAX compactions. Sets *ret to the outcome. With CLEAN_NEEDS_NEW_SNAPSHOT, it also changes *range to the
+ * keys that the next call must clean. */
 static enum err clean_range(struct rocks *rocks, struct store_purge *purge, struct store_purge_range *range,
                             enum cleaning *ret, struct why *why)
 {
@@ -280,19 +278,19 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
 
     enum err err = rocks_find_garbage(rocks, purge, range, &found, why);
 
-    /* Renew the purge's snapshot before compacting, to save work. The search of a long range takes a while, and more
-     * rows are deleted meanwhile. The old snapshot still sees those rows, so the compaction would keep them, and
-     * RocksDB would have to rewrite the same tables again later. What was garbage before stays garbage.
+    /* An optimization for long purges (takes_steps): more rows may have been deleted during the search. A compaction
+     * must keep them as long as the purge's snapshot sees them. With a new snapshot it drops them too, which saves a
+     * second rewrite of the same tables.
      *
-     * Do not renew it if someone else has a snapshot. That one would then be older than the purge's, and the purge
-     * would have to wait for it (stage 1). */
+     * Skip this if a reader has a snapshot, because the purge must wait for all snapshots older than its own (stage
+     * 1). */
     if (err == OK && purge->takes_steps && !rocks_span_is_empty(garbage) && has_no_other_snapshot(rocks))
         take_snapshot(rocks, purge);
 
     for (int i = 0; err == OK && i < COMPACTIONS_MAX && !rocks_span_is_empty(garbage); i++) {
         *ret = CLEAN_BY_REWRITE;
 
-        /* If the first compaction has left garbage, it may have stopped above the last level. */
+        /* A compaction can leave garbage because it stops above the last level. Make each retry reach that level. */
         if (i > 0)
             widen_to_last_level(rocks, cf, garbage);
         err = rocks_compact_keys(rocks, cf, buf_bytes(&garbage->first), buf_bytes(&garbage->last), why);
@@ -303,6 +301,9 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
     if (err != OK || !rocks_span_is_empty(garbage)) {
         *ret = CLEAN_NOT_YET;
     } else if (!rocks_span_is_empty(pieces)) {
+        /* The garbage is gone, but one of its keys may survive in a range tombstone that was written after the purge's
+         * snapshot. For example, RocksDB may have cut [ann, zoe) into two pieces at the removed key "bob". A compaction
+         * cannot drop the pieces while an older snapshot exists, so the next call must clean them with a new one. */
         *ret = CLEAN_NEEDS_NEW_SNAPSHOT;
         store_purge_set_range(range, buf_bytes(&pieces->first), buf_bytes(&pieces->last));
     }
@@ -314,14 +315,15 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
  * range that stays unclean. Sets *ret to the outcome. */
 static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enum cleaning *ret, struct why *why)
 {
+    /* The first call for a purge gives the ranges a useful size. */
     if (!purge->is_planned) {
         merge_ranges(rocks, purge);
         split_large_ranges(rocks, purge);
         purge->is_planned = true;
     }
 
-    /* A step takes ranges until their estimated work reaches step_bytes. One range per step would be slow, because
-     * each step repeats stages 1 and 2. */
+    /* The ranges are cleaned in order, so purge->clean_count is also the index of the next one. work_bytes estimates
+     * the work of this call. A purge that takes steps pauses before that work would exceed step_bytes. */
     uint64_t step_bytes = rocks_levels_step_bytes(rocks);
     *ret = CLEAN_AT_ONCE;
     for (uint64_t work_bytes = 0; purge->clean_count < purge->ranges_count; purge->clean_count++) {
@@ -333,11 +335,13 @@ static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enu
             return OK;
         }
 
+        /* A range that stays unclean is left to the next call. An error also gives CLEAN_NOT_YET. */
         enum err err = clean_range(rocks, purge, range, ret, why);
         if (*ret == CLEAN_NOT_YET || *ret == CLEAN_NEEDS_NEW_SNAPSHOT)
             return err;
 
-        /* Estimate the work: a compaction has a minimum cost, and a search alone is cheaper than a compaction. */
+        /* A range that was compacted counts with its size, but with a minimum, because even the shortest compaction
+         * rewrites whole tables. A range without garbage was only searched, which is faster. */
         if (*ret == CLEAN_BY_REWRITE)
             work_bytes += MAX(bytes, step_bytes / STEP_COMPACTIONS_MAX);
         else
@@ -467,6 +471,7 @@ static const char *find_reason_for_old_files(const struct rocks *rocks, const st
 /* Does stages 1 to 4. If they must be repeated, sets *ret_kept to the reason. */
 static enum err try_rewrite(struct rocks *rocks, struct store_purge *purge, const char **ret_kept, struct why *why)
 {
+    /* The purge's own snapshot fixes what it must erase: all that was deleted before the snapshot. */
     if (purge->snapshot == NULL)
         take_snapshot(rocks, purge);
 
@@ -482,8 +487,8 @@ static enum err try_rewrite(struct rocks *rocks, struct store_purge *purge, cons
     enum cleaning cleaning;
     enum err err = rewrite_tables(rocks, purge, &cleaning, why);
 
-    /* Only what was deleted before the purge's snapshot counts as garbage. So keep the snapshot if the next call must
-     * try the same range again: each new one would add the latest deletes, and the range might never become clean. */
+    /* After CLEAN_NOT_YET, the next call tries the same range again. Keep the snapshot for that call. A new snapshot
+     * would add the latest deletes to the garbage, and so a busy range might never become clean. */
     if (cleaning != CLEAN_NOT_YET)
         store_purge_free_snapshot(purge);
     if (!purge->is_rewritten)
@@ -497,6 +502,8 @@ enum err rocks_purge(struct engine *engine, struct store_purge *purge, const cha
     struct file_names names = {0};
     *ret_kept = NULL;
 
+    /* Refuse to purge if a table is damaged, or if the one-time self-test shows that purges do not work with this
+     * RocksDB library. Then do stages 1 to 4, unless an earlier call has completed them. */
     enum err err = rocks_check_damage(rocks, why);
     if (err == OK)
         err = rocks_test_purge(rocks, why);
@@ -514,8 +521,9 @@ enum err rocks_purge(struct engine *engine, struct store_purge *purge, const cha
     if (err == OK && *ret_kept == NULL)
         err = file_sync_dir(rocks->path, why);
 
-    /* An old file that no reader needs remains only because RocksDB has not looked for such files yet. Make it look.
-     * The kept_by_* reasons are unique constants, so comparing the pointers is enough. */
+    /* RocksDB can be late in deleting a file that nothing needs: an old write-ahead log, or a replaced table
+     * (kept_by_iterator) whose readers have all finished. Prompt it, so that a later call finds the file gone. The
+     * kept_by_* strings are unique constants, so comparing the pointers is enough. */
     bool is_unused = *ret_kept == kept_by_log || (*ret_kept == kept_by_iterator && !has_old_reader(rocks));
     if (err == OK && is_unused)
         err = prompt_removal_of_unused_files(rocks, purge, why);

@@ -69,14 +69,15 @@ static enum err write_table(struct engine *engine, struct engine_batch *batch, s
     return err == OK ? engine->ops->flush(engine, /* wait */ true, why) : err;
 }
 
-/* Does step 1: writes the rows of the samples to one table, and what hides them to another. A single flush would
- * drop the hidden rows. */
+/* Does step 1: plants each kind of garbage. It writes rows to one table, and then overwrites or deletes them in a
+ * second table. If both were written together, RocksDB would drop the old rows at once. */
 static enum err plant_samples(struct engine *engine, struct why *why)
 {
     const struct engine_ops *ops = engine->ops;
     struct engine_batch *batch = ops->batch_new(engine);
     struct store_key key, end;
 
+    /* The last two arguments are the name in the row's key, and the row's value. */
     put_row(engine, batch, LIVE_ROWS, "a", "live");
     put_row(engine, batch, LIVE_ROWS, "b", "live");
     put_row(engine, batch, OLD_VERSION, "a", secret);
@@ -85,6 +86,8 @@ static enum err plant_samples(struct engine *engine, struct why *why)
     enum err err = write_table(engine, batch, why);
 
     if (err == OK) {
+        /* Turn every row that has the secret into garbage. The secret sorts before "z", so the range covers its row.
+         * LONE_TOMBSTONE deletes a key that was never written. */
         put_row(engine, batch, OLD_VERSION, "a", "live");
         ops->batch_delete_range(engine, batch, STORE_MESSAGES, key_of(&key, RANGE_TOMBSTONE, secret),
                                 key_of(&end, RANGE_TOMBSTONE, "z"));
@@ -171,7 +174,8 @@ static enum err check_files(const char *dir, struct why *why)
 }
 
 /* ---- the whole test ----------------------------------------------------------------------------- */
-/* Runs the three steps of the test in a new scratch database in `dir`, which gets the sizes of `rocks`. */
+/* Runs the three steps of the test (see the top of this file) in a new scratch database in `dir`. `rocks` is the real
+ * database, and only supplies the options. */
 static enum err run_test_in(const struct rocks *rocks, const char *dir, struct why *why)
 {
     struct engine *engine = rocks_new(dir);
@@ -198,7 +202,7 @@ enum err rocks_test_purge(struct rocks *rocks, struct why *why)
     if (rocks->has_tested_purge || rocks->is_scratch)
         return OK;
 
-    /* A crash can have left the last scratch database. It is removed also if there is no space for a new one. */
+    /* First remove the scratch database of an earlier test, in case a crash has left it behind. */
     char *dir = store_path_in(rocks->dir, STORE_PURGE_TEST);
     enum err err = file_remove_tree(dir, why);
     if (err == OK)
@@ -213,8 +217,8 @@ enum err rocks_test_purge(struct rocks *rocks, struct why *why)
     if (err == OK || err == ERR_NOT_SUPPORTED)
         return err;
 
-    /* Another program can fill the disk during the test. Any other error becomes ERR_IO, so that no caller mistakes
-     * it for an error of the real database. */
+    /* The test could not be completed. If the disk is full now, report that as the cause. Any other error becomes
+     * ERR_IO, so that no caller mistakes it for damage to the real database. */
     if (err == ERR_DISK_FULL || !rocks_has_space(rocks, SCRATCH_BYTES))
         return rocks_no_space(why);
     (void)why_wrap(why, "cannot test the purge");

@@ -58,7 +58,8 @@ bool rocks_may_flush(struct rocks *rocks)
 
 /* ---- compactions that RocksDB starts ---------------------------------------------------------- */
 
-/* Returns the size of level 0 plus that of the next level that has tables, or UINT64_MAX if it is unknown. */
+/* Estimates how much a compaction of level 0 rewrites: the size of level 0 plus that of the next level that has tables.
+ * Returns UINT64_MAX if RocksDB does not report the sizes. */
 static uint64_t top_levels_bytes(struct rocks *rocks, enum rocks_column_family cf)
 {
     /* The property is a text with one line for each level: its number, its files, and its size in whole MiB. One MiB
@@ -175,7 +176,8 @@ static void watch_free_space(void *arg)
             rocksdb_disable_manual_compaction(rocks->db); /* waits until the compaction has ended */
         }
 
-        /* Do this about every IDLE_MS, although the thread wakes more often during a manual compaction. */
+        /* The loop runs every IDLE_MS, but every WATCH_MS during a manual compaction. The next two calls are needed
+         * only every IDLE_MS, so most of the fast rounds skip them. */
         if (!space->has_manual_compaction || checks % (IDLE_MS / WATCH_MS) == 0) {
             rocks_switch_compactions(rocks);
             rocks_levels_follow_writes(rocks);
@@ -223,10 +225,11 @@ enum err rocks_compact_keys(struct rocks *rocks, enum rocks_column_family cf, st
 
     run_manual_compaction(rocks, cf, start, end);
 
-    /* If the thread has aborted the compaction, it has done so by disabling all manual ones. Enable them again. */
+    /* The watching thread aborts a compaction by disabling all manual compactions, so enable them again. RocksDB counts
+     * these calls: if store_stop_compacting has disabled them too, they stay disabled. */
     mutex_lock(&space->lock);
     bool was_aborted = space->has_aborted;
-    if (was_aborted) /* RocksDB counts disables and enables, so this does not undo store_stop_compacting */
+    if (was_aborted)
         rocksdb_enable_manual_compaction(rocks->db);
     space->has_manual_compaction = space->has_aborted = false;
     mutex_unlock(&space->lock);

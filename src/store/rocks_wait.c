@@ -28,10 +28,10 @@ enum {
 
 /* What this thread knows about its recent reads. */
 static _Thread_local struct {
-    uint64_t section;     /* the value of engine_no_wait_section when the fields below were set */
-    uint64_t read_us;     /* when the last read ended */
-    uint64_t sleeps;      /* the value of thread_block_count after the last slow read */
-    uint32_t timed_reads; /* reads that remain to be timed individually */
+    uint64_t section;       /* the value of engine_no_wait_section when the fields below were set */
+    uint64_t start_us;      /* when the current measurement began */
+    uint64_t sleeps;        /* the value of thread_block_count after the last slow read */
+    uint32_t reads_to_time; /* reads that remain to be timed individually */
 } timer;
 
 /* Returns whether recent reads were so slow that files must be avoided. Also clears a debt that is paid off, so that
@@ -56,7 +56,7 @@ static bool is_debt_too_high(struct rocks *rocks)
 bool rocks_avoids_files(struct rocks *rocks)
 {
     uint64_t section = engine_no_wait_section();
-    if (section == 0) /* outside a section, the thread may wait */
+    if (section == 0) /* store_forbid_waiting is not in effect, so the thread may wait for the disk */
         return false;
 
     if (is_debt_too_high(rocks)) {
@@ -64,12 +64,12 @@ bool rocks_avoids_files(struct rocks *rocks)
         return true;
     }
 
-    /* The thread may read files, so its timer must run, to notice slow reads. Start it unless it already runs for this
-     * section. */
+    /* The disk has been fast enough, so the thread may read files. Time these reads, to notice if the disk becomes
+     * slow. Each section has a new number, so the first read of a section starts the timer. */
     if (timer.section != section) {
         timer.section = section;
         timer.sleeps = thread_block_count();
-        timer.read_us = clock_mono_us();
+        timer.start_us = clock_mono_us();
     }
     return false;
 }
@@ -85,27 +85,28 @@ void rocks_time_reads(void)
     if (!is_timer_running())
         return;
 
-    uint64_t now_us = clock_mono_us(), took_us = now_us - timer.read_us;
-    timer.read_us = now_us;
+    uint64_t now_us = clock_mono_us(), took_us = now_us - timer.start_us;
+    timer.start_us = now_us;
     if (took_us < SLOW_US)
         return;
 
-    /* The reads were slow. If the thread has slept in them, time the next ones individually to find out why. */
+    /* The reads were slow. If the thread's count of sleeps has grown, it has waited for the disk or for a lock. Time
+     * the next reads one by one to find out which. */
     uint64_t sleeps_count = thread_block_count(); /* preemption does not count as a sleep */
     if (sleeps_count != timer.sleeps)
-        timer.timed_reads = TIMED_READS;
+        timer.reads_to_time = TIMED_READS;
     timer.sleeps = sleeps_count;
 }
 
 bool rocks_begin_timed_read(void)
 {
     /* Timing a single read has a cost, so it is done only for the TIMED_READS reads that follow a long sleep. */
-    if (timer.timed_reads == 0 || !is_timer_running())
+    if (timer.reads_to_time == 0 || !is_timer_running())
         return false;
 
-    timer.timed_reads--;
+    timer.reads_to_time--;
     timer.sleeps = thread_block_count();
-    timer.read_us = clock_mono_us();
+    timer.start_us = clock_mono_us();
     return true;
 }
 
@@ -122,7 +123,7 @@ void rocks_add_slow_read(struct rocks *rocks, uint64_t took_us, uint64_t now_us)
 
 void rocks_end_timed_read(struct rocks *rocks, uint64_t file_blocks)
 {
-    uint64_t now_us = clock_mono_us(), took_us = now_us - timer.read_us;
+    uint64_t now_us = clock_mono_us(), took_us = now_us - timer.start_us;
 
     /* Only a slow read that has used a file, and in which the thread has slept, is the fault of the disk. */
     if (file_blocks > 0 && took_us >= SLOW_US && thread_block_count() != timer.sleeps)

@@ -61,7 +61,7 @@ uint64_t rocks_batch_number(struct bytes batch)
     if (batch.len <= marker.len)
         return 0;
 
-    /* The first byte of the key is its family. */
+    /* The first byte of a key tells the kind of row. For markers it is STORE_DEFAULT. */
     const uint8_t *key = batch.data + batch.len - 1 - marker.len;
     uint64_t number;
     bool is_marker = key[0] == STORE_DEFAULT && key_batch_marker_parse(bytes_of(key + 1, marker.len - 1), &number);
@@ -91,7 +91,8 @@ static enum err read_markers(struct rocks *rocks, enum rocks_column_family cf, s
         size_t len;
         const char *key = rocksdb_iter_key(rows, &len);
 
-        /* The markers come in ascending order, so each is the highest so far. The first byte of a key is its family. */
+        /* The markers come in ascending order, so each is the highest so far. The parser takes the key without its
+         * first byte, which only tells the kind of row. */
         if (!key_batch_marker_parse(bytes_of(key + 1, len - 1), &ret->highest))
             err = ERR_CORRUPT;
         if (ret->count == 0)
@@ -130,6 +131,7 @@ enum err rocks_read_last_batch(struct engine *engine, uint64_t *ret_number, stru
             return why_set(why, ERR_LOG_TOO_SHORT, STORE_LOST_WAL "column family '%s' has a gap; " STORE_RESYNC, name);
     }
 
+    /* Every batch leaves a marker in both column families, so both must end with the same batch. */
     uint64_t of_messages = markers[ROCKS_DEFAULT].highest, of_delete_log = markers[ROCKS_DELETE_LOG].highest;
     if (of_messages != of_delete_log)
         return why_set(why, ERR_LOG_TOO_SHORT,
@@ -160,14 +162,15 @@ enum err rocks_accept_wal(struct engine *engine, uint64_t last_batch, bool *ret_
     struct rocks *rocks = rocks_of(engine);
     assert(rocks->is_read_only); /* RocksDB must not write to the files while they are cut */
     *ret_is_intact = false;
+
+    /* If the read-only open has stopped at a gap, it has also planned the cut. */
     if (rocks->has_gap)
         return rocks_make_cut(&rocks->gap_cut, why);
 
-    /* Without a gap, the files stay as they are: RocksDB skips a damaged end by itself. It remains to find out whether
-     * there is such an end. rocks_plan_cut tells that without changing anything: if a cut after last_batch would remove
-     * bytes, something follows that batch.
+    /* There is no gap, but a half-written batch may follow last_batch. RocksDB ignores such a batch, so it only has to
+     * be reported. To detect it, plan a cut after last_batch without making it, and see whether it would remove bytes.
      *
-     * RocksDB always keeps a file for the next batch, so a log without files is not intact either. */
+     * RocksDB always keeps at least one log file. If there is none, the log was lost. */
     struct rocks_wal_cut cut;
     enum err err = rocks_plan_cut(rocks, last_batch, &cut, why);
     *ret_is_intact = cut.files.count > 0 && !cut.removes_bytes;

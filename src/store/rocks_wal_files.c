@@ -99,9 +99,9 @@ enum err rocks_prepare_recovery(struct rocks *rocks, struct why *why)
     if (rocks_has_space(rocks, 2 * wal_bytes))
         return OK;
 
-    /* There is no space for these tables, so the rows must stay in the old files of the log. Sync those files:
-     * RocksDB syncs only the files that it has written itself, so a power cut could lose the end of an old file and
-     * keep later batches that were synced. */
+    /* There is no space for these tables, so RocksDB must keep the existing log files. The previous process may have
+     * left their ends unsynced, and RocksDB will sync only its new files. So sync the old ones now. Otherwise a power
+     * cut could lose old batches and keep newer ones. */
     struct file_names files = {0};
     enum err err = list_files(rocks->path, &files, why);
     for (size_t i = 0; err == OK && i < files.count; i++)
@@ -176,8 +176,8 @@ static enum err read_record(struct wal_reader *reader, struct why *why)
     }
 }
 
-/* Sets *ret_bytes to how much of the file a cut after last_batch keeps: its batches up to the first one that is
- * damaged or has a higher number. 0 means that it keeps none. */
+/* Sets *ret_bytes to the size of the log file at `path` after a cut behind last_batch. The file keeps all batches
+ * before the first one that is damaged or has a number above last_batch. If it keeps none, the size is 0. */
 static enum err measure_kept_prefix(const char *path, uint64_t last_batch, uint64_t *ret_bytes, struct why *why)
 {
     struct wal_reader reader = {.record = BUF_INIT};
@@ -190,13 +190,15 @@ static enum err measure_kept_prefix(const char *path, uint64_t last_batch, uint6
         uint64_t number = rocks_batch_number(buf_bytes(&reader.record));
         if (number > last_batch)
             break;
-        if (number != 0) /* RocksDB writes a record without a marker when it opens a database */
+
+        /* Number 0 is not a batch of ours, but a record that RocksDB writes when it opens a database. */
+        if (number != 0)
             *ret_bytes = reader.offset;
     }
 
     buf_done(&reader.record);
     (void)close(reader.fd);
-    return err == ERR_NOT_FOUND ? OK : err;
+    return err == ERR_NOT_FOUND ? OK : err; /* ERR_NOT_FOUND: no intact record follows */
 }
 
 enum err rocks_plan_cut(const struct rocks *rocks, uint64_t last_batch, struct rocks_wal_cut *ret, struct why *why)
@@ -204,11 +206,12 @@ enum err rocks_plan_cut(const struct rocks *rocks, uint64_t last_batch, struct r
     *ret = (struct rocks_wal_cut){0};
     enum err err = list_files(rocks->path, &ret->files, why);
 
-    /* Find the file in which the cut falls: the newest one that keeps a batch. last_file_bytes is 0 until then.
+    /* Go from the newest file to the oldest, and stop at the first one that has a batch to keep (last_file_bytes > 0).
+     * The cut falls in that file.
      *
-     * The search must go backwards. Suppose that an old file ends with a damaged batch 7. The next start has skipped
-     * it, and written new batches 7 to 9 to a new file. A forward search for batch 9 would stop at the damage, and cut
-     * off those three. */
+     * A forward search would stop at the first damaged batch, and that can be too early. For example, a crash leaves
+     * half of batch 7 at the end of a file. After the restart, new batches 7 to 9 go to the next file. They must be
+     * kept. */
     ret->last_file = ret->files.count;
     while (err == OK && ret->last_file > 0 && ret->last_file_bytes == 0) {
         const char *path = ret->files.items[--ret->last_file];
@@ -280,8 +283,7 @@ static enum err replace_with_prefix(int *fd, uint64_t bytes, struct why *why)
     return err;
 }
 
-/* Adds file i of the log to the preview, as a link to a descriptor of this process. For the file in which the cut
- * falls, that descriptor is a shortened copy in memory. */
+/* Makes file i of the log appear in the preview's directory, as a symbolic link with the same name. */
 static enum err add_to_preview(struct rocks_wal_preview *preview, const struct rocks_wal_cut *cut, size_t i,
                                struct why *why)
 {
@@ -292,11 +294,13 @@ static enum err add_to_preview(struct rocks_wal_preview *preview, const struct r
         return err;
     preview->fds_count++;
 
+    /* The cut shortens the last file. The real file must not change, so use a shortened copy in memory. */
     if (i == cut->last_file)
         err = replace_with_prefix(fd, cut->last_file_bytes, why);
     if (err != OK)
         return err;
 
+    /* A copy in memory has no path. So each link points to the open descriptor, through /proc. */
     char target[32];
     (void)snprintf(target, sizeof(target), "/proc/self/fd/%d", *fd);
     char *link = store_path_in(preview->dir, strrchr(path, '/') + 1);

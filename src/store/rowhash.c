@@ -141,6 +141,7 @@ struct hash128 row_deleted_hash(uint32_t slot, struct channel channel, const str
     return hash_of_input(&input, SEED_DELETED);
 }
 
+/* Hashes the record of one delete, which tells when and why which messages of a channel were deleted. */
 struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_record *row)
 {
     struct hash_input input;
@@ -176,14 +177,13 @@ struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_rec
     return hash_of_input(&input, SEED_DELETE_RECORD);
 }
 
-/* The id lets a slot recognize a retried send. It uses SHA-256 and not XXH3, the hash of the other functions,
- * because XXH3 of a short text can be inverted, and because a sender could craft an XXH3 collision with another
- * sender's id. */
+/* Unlike the other hashes in this file, this one is SHA-256. With XXH3, a short name could be recovered from the id,
+ * and a sender could craft a message with the id of another sender's message. */
 struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struct bytes client_msg_no)
 {
     struct hash_input input = {0};
 
-    /* The lengths come first, so that different names cannot give the same bytes. */
+    /* Hash the lengths before the strings, so that "ab", "c" and "a", "bc" differ. The last string needs no length. */
     add_number(&input, channel.type);
     add_number(&input, channel.id.len);
     add_number(&input, from_uid.len);
@@ -228,8 +228,8 @@ struct hash128 row_user_channel_hash(uint32_t slot, struct channel channel, stru
     add_number(&input, row->log_index);
     add_number(&input, row->first_seq);
 
-    /* A row is marked as idle when its user has no message left in the channel. If that has never happened,
-     * idle_index is 0, and the hash leaves both fields out. */
+    /* is_idle says that the user has no message left in the channel, and idle_index is the log index at which is_idle
+     * last changed. The two fields are hashed only if it has ever changed. */
     if (row->idle_index != 0) {
         add_number(&input, row->idle_index);
         add_number(&input, row->is_idle);

@@ -268,7 +268,8 @@ struct row_peer {
     uint8_t nonce[PEER_NONCE_BYTES];
 };
 
-/* Returns the id in the key of a message's dedup row: a hash of the three arguments. */
+/* Returns the id by which a slot recognizes a retried send: a hash of the channel, the sender, and the client's own
+ * number for the message. It is a part of the key of the message's dedup row. */
 struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struct bytes client_msg_no);
 
 /* Returns the hash of a message: slot, channel, seq and all fields except `totals` and `edit.excess`. */

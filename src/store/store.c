@@ -269,28 +269,28 @@ static enum err find_slot_behind(struct store *store, bool *ret, struct why *why
     return err == ERR_DISK_FAILED ? why_set(why, err, "%s", check_why.text) : OK;
 }
 
-/* Sets *ret to whether the slots are suspect. Normally the promise file shows exactly what the Raft log has lost. It
- * cannot do so in two cases:
- * - One of the two is missing.
- * - The Raft log has lost data, and a power cut may have taken the matching promises too, because they were not
- *   synced yet. */
+/* Decides at a start whether the Raft log may have lost more acknowledged data than the promise file shows. If so, sets
+ * *ret to true, and all slots are suspect. That is the case if the promise file or the Raft log is missing. It is also
+ * the case if a power cut may have taken the newest promises, and the Raft log shows a sign of loss.
+ *
+ * boot_id identifies the current boot of the machine; 0: unknown. */
 static enum err find_suspect(struct store *store, uint64_t boot_id, bool *ret, struct why *why)
 {
     *ret = store->promise == NULL || store->log == NULL;
     if (*ret)
         return OK;
 
-    /* Unsynced promises survive in the page cache until the machine restarts, and a clean stop syncs them. In both
-     * cases the promise file is complete. */
+    /* No promise was lost if the machine has not rebooted, because the page cache keeps unsynced writes. Nor was one
+     * lost if the node has stopped cleanly, because it syncs the file then. */
     struct promise_cover cover = promise_get_cover(store->promise);
     bool is_same_boot = boot_id != 0 && cover.boot_id == boot_id;
     bool has_stopped_cleanly = cover.place == COVER_WHOLE_LOG;
     if (is_same_boot || has_stopped_cleanly)
         return OK;
 
-    /* After a power cut, the promise file may lack the promises for the part of the Raft log that follows
-     * cover.place, so it cannot show a loss there. There may be such a loss if damage reaches into that part, or if
-     * the log ends before it. */
+    /* There may have been a power cut. The promises are then complete only up to cover.place, a position in the Raft
+     * log. Nothing tells what was acknowledged after that position, so the log must be neither damaged nor cut off
+     * there. */
     struct raftlog_places places = {0};
     raftlog_get_places(store->log, &places);
     bool is_damaged_after_cover = places.damaged_to > cover.place;
@@ -299,9 +299,9 @@ static enum err find_suspect(struct store *store, uint64_t boot_id, bool *ret, s
     if (*ret)
         return OK;
 
-    /* The last sign of a loss is a slot whose log lacks a promised entry: later entries may be gone too, together with
-     * their unsynced promises. But if the previous start has found such a slot already (was_behind), the loss is older
-     * than this power cut, and *ret stays false. */
+    /* The last sign of loss is a slot that is *behind*: its log lacks a promised entry. Later entries may then be gone
+     * too. This sign does not count if a slot was already behind at the previous start (was_behind), because an old
+     * loss says nothing about this power cut. */
     return cover.was_behind ? OK : find_slot_behind(store, ret, why);
 }
 
@@ -314,14 +314,12 @@ enum err store_get_suspect(struct store *store, uint32_t slot, bool *ret)
     enum err err = store_get_slot_value(store, /* snapshot */ NULL, slot, STORE_SLOT_SUSPECT, &value, &bytes);
     store_value_done(&value);
 
-    /* When store_open finds the slots suspect, it stores this value for each, so its existence is the answer. A
-     * read-only open cannot store anything, and keeps its finding in store->is_suspect instead. */
+    /* store_open stores the mark STORE_SLOT_SUSPECT for each suspect slot, so finding the mark (OK) means yes. A
+     * read-only open cannot store marks, and only sets store->is_suspect. */
     *ret = err == OK || (store->read_only && store->is_suspect);
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-/* Sets *ret to whether the slot is suspect because a start has found the whole promise file missing. A suspect slot
- * has a stored mark of one byte, which gives the cause. Other slots have no mark. */
 enum err store_get_promises_lost(struct store *store, uint32_t slot, bool *ret)
 {
     struct store_value value;
@@ -329,6 +327,8 @@ enum err store_get_promises_lost(struct store *store, uint32_t slot, bool *ret)
 
     store_value_init(&value);
     enum err err = store_get_slot_value(store, /* snapshot */ NULL, slot, STORE_SLOT_SUSPECT, &value, &bytes);
+
+    /* A suspect slot has a stored mark of one byte, which gives the cause. Other slots have no mark. */
     *ret = err == OK && bytes.len == 1 && bytes.data[0] == STORE_SUSPECT_ALL;
 
     store_value_done(&value);
@@ -382,15 +382,15 @@ static enum err raise_promise(struct store *store, uint32_t slot, struct why *wh
     promise_get(store->promise, slot, &promised);
     raftlog_get_state(store->log, slot, &state);
 
-    /* Take over a newer term with its vote, or a vote in the promised term if the promise has none. */
+    /* Copy the log's term and vote if the term is newer, or if it is the same and the promise has no vote yet. */
     bool may_add_vote = state.term == promised.term && promised.vote == 0;
     if (state.term > promised.term || may_add_vote) {
         promised.term = state.term;
         promised.vote = state.vote;
     }
 
-    /* Take over the last stored entry, even after a gap: of the entries 1-5 and 8-9, that is 9. If it cannot be found
-     * or is damaged, the promised entry stays. Only a failure of the disk is an error. */
+    /* Copy the index and term of the log's last entry, if it is newer than the promised one. If the log is empty or its
+     * last entry is damaged, the promised entry stays. Only a failure of the disk is an error. */
     store_value_init(&value);
     enum err err = store_get_entry(store, slot, store_log_end(store, slot), &value, &last);
     store_value_done(&value);
@@ -486,6 +486,7 @@ static enum err check_wal(struct store *store, const struct store_options *optio
     read_only.read_only = true;
     bool has_promise = engine->ops->has_promise(engine);
 
+    /* Without a promise file, a failure of this open is not reported (see below), so it must not set `why`. */
     enum err err = engine->ops->open(engine, &read_only, /* create */ false, has_promise ? why : NULL);
 
     /* The batches after a gap may be dropped only if none of them was synced, and only the promise file can tell. */
@@ -493,13 +494,14 @@ static enum err check_wal(struct store *store, const struct store_options *optio
         return why_set(why, ERR_LOG_TOO_SHORT,
                        STORE_LOST_WAL "it has a gap, and the promise file is missing; " STORE_RESYNC);
 
-    /* The open has failed. If there is no promise file, which is created after the database, the creation may just
-     * have been interrupted. Report nothing then: store_open opens the database again, for writing, and decides. */
+    /* The promise file is created after the database. So if the open fails and that file is missing, a crash may just
+     * have interrupted the creation. Return OK then, and leave the decision to the open for writing that follows. */
     if (err != OK)
         return has_promise ? err : OK;
 
-    /* promise_open normally checks that the file belongs to this identity. But a new database has its identity only
-     * in the write-ahead log, which may be damaged. NULL then skips that check. */
+    /* promise_open uses the identity to check that the file belongs to this database. The identity can be unreadable
+     * here, if it was in a lost part of the write-ahead log. Pass NULL then, so that check_batches can report that
+     * loss. */
     const struct store_identity *identity = read_identity(store, NULL) == OK ? &store->identity : NULL;
     if (has_promise)
         err = promise_open(engine, identity, &store->promise, why);
@@ -577,8 +579,9 @@ static enum err load_applied(struct store *store, struct why *why)
     return err == OK ? OK : explain_read_failure(why, err, "an applied position");
 }
 
-/* Returns whether the family STORE_DEFAULT has a row, or cannot be read. Lethe writes the identity first, so a
- * database with such a row but no identity was not created by Lethe. */
+/* Used to recognize a database of another program. Returns true if there is a row of the kind STORE_DEFAULT, or if
+ * reading fails. The first such row that Lethe writes is the identity, so a database of Lethe without an identity has
+ * none. */
 static bool has_row_in_default_family(struct store *store)
 {
     static const uint8_t above_all_keys[] = {0xff, 0xff, 0xff};
@@ -644,7 +647,8 @@ static enum err create_identity(struct store *store, const struct store_options 
     return err;
 }
 
-/* Reads and checks the identity, or makes one if the database has none. May change options->accept_short_log. */
+/* Reads and checks the identity, or makes one if the database has none. Also settles options->accept_short_log: whether
+ * the store may open although it has lost acknowledged data. */
 static enum err open_identity(struct store *store, struct store_options *options, struct why *why)
 {
     struct engine *engine = store->engine;
@@ -659,7 +663,8 @@ static enum err open_identity(struct store *store, struct store_options *options
     if (err != OK)
         return err;
 
-    /* A Raft log that has lost entries is acceptable only if other nodes have the data too. */
+    /* Lost data is acceptable only if other nodes have it too. The callback looks for such nodes in the stored list of
+     * members. If no list is stored, it returns its second argument. */
     if (options->has_peers != NULL)
         options->accept_short_log = options->has_peers(store, options->accept_short_log);
 
@@ -689,19 +694,21 @@ static enum err open_engine(struct engine *engine, const struct store_options *o
 static enum err record_start(struct store *store, const struct store_options *options, struct why *why)
 {
     enum err err = OK;
+
+    /* Slots are marked only if other nodes have their data too (accept_short_log). */
     if (options->accept_short_log && store->is_suspect)
         err = write_suspect(store, why);
 
-    /* Replace a missing promise file only after the slots are marked. Otherwise a crash could leave an empty file, and
-     * no sign of the loss. */
+    /* Replace a missing promise file only after the slots are marked. In the other order, a crash in between would
+     * leave a new promise file and no marks, and the next start would not notice the loss. */
     if (err == OK && store->promise == NULL) {
         err = promise_create(store->engine, &store->identity, why);
         if (err == OK)
             err = promise_open(store->engine, &store->identity, &store->promise, why);
     }
 
-    /* Delete the spare, unfinished and damaged files of the Raft log. The checks have passed, so no repair needs
-     * them. */
+    /* Delete the files that the Raft log does not use, such as damaged ones. They were kept until now because a repair
+     * might have needed them if a check had failed. */
     if (err == OK)
         err = raftlog_sweep(store->log, why);
     if (err != OK)
@@ -713,10 +720,11 @@ static enum err record_start(struct store *store, const struct store_options *op
     return err == OK ? cover_log(store, options, why) : err;
 }
 
-/* Does the steps of store_open_on, up to the first that fails. The caller closes the store after an error. */
+/* Opens the parts of the store in order: the database, the promise file and the Raft log. Checks that they have lost
+ * nothing, and then records the start. Stops at the first error; the caller then closes the store. */
 static enum err open_all(struct store *store, const struct store_options *given, struct why *why)
 {
-    struct store_options copy = *given, *options = &copy; /* open_identity may change an option */
+    struct store_options copy = *given, *options = &copy; /* open_identity may change accept_short_log */
     enum err err = check_options(options, why);
     if (err == OK)
         err = open_engine(store->engine, options, why);
@@ -725,13 +733,14 @@ static enum err open_all(struct store *store, const struct store_options *given,
 
     if (err == OK && store->engine->ops->has_promise(store->engine)) {
         err = promise_open(store->engine, &store->identity, &store->promise, why);
-        /* A tool that only reads can treat a damaged promise file as missing. */
+        /* ERR_LOG_TOO_SHORT here means that the promise file is damaged. A caller that only reads, and that accepts
+         * lost data (accept_short_log), continues without the file. */
         if (err == ERR_LOG_TOO_SHORT && options->read_only && options->accept_short_log)
             err = OK;
     }
 
-    /* A store that will be written must have all its synced batches. A read-only one is exempt, so that a restore can
-     * read what is left; the restore verifies each slot by a hash of its rows. */
+    /* Check that the database still has every batch that was synced. A read-only open skips this, so that a restore can
+     * read what is left. */
     if (err == OK && !options->read_only)
         err = check_batches(store->engine, store->promise, /* ret_last, unused */ &(uint64_t){0}, why);
 
@@ -740,12 +749,12 @@ static enum err open_all(struct store *store, const struct store_options *given,
     if (err == OK)
         err = store_open_log(store, options, why);
 
-    /* The Raft log may have lost something that this node has acknowledged. A loss that the promise file shows is an
-     * error, unless the options allow it. A possible loss that it cannot show makes the slots suspect. A store that
-     * was created just now has had nothing to lose. */
+    /* Fail if the Raft log lacks something that was promised, unless the caller accepts that or only reads. */
     bool refuses_short_log = !options->read_only && !options->accept_short_log;
     if (err == OK && refuses_short_log)
         err = check_promises(store, why);
+
+    /* Look for losses that the promise file cannot show. A store that was created just now has none. */
     if (err == OK && !store->identity.created)
         err = find_suspect(store, options->boot_id, &store->is_suspect, why);
 
@@ -952,18 +961,18 @@ enum err store_poll(struct store *store, struct why *why)
     struct engine *engine = store->engine;
     engine->ops->stats(engine, /* visits_files */ false, &stats);
 
-    /* background_errors counts since the store was opened. It need not be reset, because the first error stops the
-     * process. */
     if (!atomic_load(&store->flush_failed) && stats.background_errors == 0)
         return OK;
 
-    /* After a background error, any write fails with the text of that error. So an empty write fetches the text. */
+    /* A flush or compaction has failed, but the statistics do not say why. RocksDB then refuses writes with the text of
+     * the original error, so try an empty write to get that text. */
     struct engine_batch *nothing = engine->ops->batch_new(engine);
     enum err err = engine->ops->write(engine, nothing, /* sync */ false, why);
     engine->ops->batch_free(nothing);
     if (err != OK)
         return err;
 
+    /* The write has succeeded, so only the count can be reported. */
     return why_set(why, ERR_DISK_FAILED, "the database reports %" PRIu64 " errors in the background",
                    stats.background_errors);
 }

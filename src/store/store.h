@@ -438,16 +438,19 @@ struct promise_row {
 struct promise;
 /* Returns the store's promise file. The store owns it. */
 struct promise *store_promise(struct store *store);
-/* Compares the log and hard state of the slot with its promise, as store_open does for all slots.
- * Errors: ERR_LOG_TOO_SHORT  the log or the hard state is behind the promise
+/* Checks that the slot still has the term, the vote and the last entry that this node has acknowledged (its promise).
+ * store_open does the same for all slots.
+ * Errors: ERR_LOG_TOO_SHORT  the Raft log has lost one of the three
  *         and the errors of reads */
 MUST_USE enum err store_check_promise(struct store *store, uint32_t slot, struct why *why);
 /* The one-byte value of STORE_SLOT_SUSPECT. STORE_SUSPECT_END: the promise file may have lost its last second of
  * writes. STORE_SUSPECT_ALL: the promise file was missing. */
 enum { STORE_SUSPECT_END = 1, STORE_SUSPECT_ALL = 2 };
-/* Sets *ret to whether the slot's STORE_SLOT_SUSPECT is STORE_SUSPECT_ALL. Errors: as the reads */
+/* Sets *ret to whether the slot is suspect because a start has found the whole promise file missing.
+ * Errors: as store_get_slot_value, except ERR_NOT_FOUND */
 MUST_USE enum err store_get_promises_lost(struct store *store, uint32_t slot, bool *ret);
-/* Whether the slot has STORE_SLOT_SUSPECT, or would get it if the store were not read-only. Errors: as the reads */
+/* Sets *ret to whether the slot is suspect: its Raft log may have lost acknowledged data, and the promise file cannot
+ * tell. Errors: as store_get_slot_value, except ERR_NOT_FOUND */
 MUST_USE enum err store_get_suspect(struct store *store, uint32_t slot, bool *ret);
 void promise_get(const struct promise *promise, uint32_t slot, struct promise_row *ret);
 void promise_set(struct promise *promise, uint32_t slot, const struct promise_row *row); /* in memory only */
@@ -455,9 +458,9 @@ void promise_set(struct promise *promise, uint32_t slot, const struct promise_ro
 bool promise_is_dirty(const struct promise *promise);
 /* Writes changed rows without a sync. Call it before an acknowledgement is sent. */
 MUST_USE enum err promise_write(struct promise *promise, struct why *why);
-/* Syncs the promise file, and records in it up to which log position it is complete (the "cover" in README.md). Call
- * it only when promise_write has been called for all log writes. Set is_last if nothing more will be written before
- * store_close. */
+/* Syncs the promise file. Then updates its cover: the note that tells the next start up to which place in the Raft log
+ * the file is complete. The caller must already have written the promises for all writes to the Raft log
+ * (promise_write). Set is_last if nothing more will be written before store_close. */
 MUST_USE enum err store_sync_promises(struct store *store, bool is_last, struct why *why);
 MUST_USE enum err promise_sync(struct promise *promise, struct why *why); /* fdatasync */
 
@@ -474,7 +477,8 @@ struct store_stats {
     uint64_t immutable_memtables;
     uint64_t writes_stopped, delayed_writes_bytes_per_s; /* writes_stopped 1: all writes wait; rate 0: no delay */
 };
-/* Lists all files of the database, which takes too long for a thread that writes depend on. */
+/* Fills *ret with the store's statistics. This is slow, because it lists all files of the database. So do not call it
+ * on a thread that writes wait for. */
 void store_stats(struct store *store, struct store_stats *ret);
 
 /* The members of struct store_stats that tell how full the disk is. store_get_sizes lists no files. */

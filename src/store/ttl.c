@@ -57,8 +57,9 @@ static enum err decode_ttl(struct bytes key, struct bytes value, struct row_ttl 
     return is_valid ? OK : ERR_CORRUPT;
 }
 
-/* Calls `visit` for the rows with keys in [start, end), until it returns false. A damaged row is skipped, and its
- * error is returned at the end. With is_scan, the rows are not added to the cache. */
+/* Calls `visit` for each row of the index with a key in [start, end), until it returns false. A damaged row does not
+ * stop the walk, but makes it return ERR_CORRUPT at the end. Any other error stops it at once. Set is_scan for a long
+ * walk, to keep its rows out of the cache. */
 static enum err visit_range(struct store *store, const struct store_snapshot *snapshot, const struct store_key *start,
                             const struct store_key *end, bool is_scan, store_ttl_visitor *visit, void *arg)
 {
@@ -102,7 +103,8 @@ enum err store_next_ttl_channel(struct store *store, const struct store_snapshot
     const struct engine_ops *ops = store->engine->ops;
     struct store_key start, end;
 
-    /* Start after all rows of the channel `after`, and end with the slot's index. */
+    /* The answer is in the first key between the end of the channel `after` and the end of the slot's index. key_ttls
+     * gives the prefix of one channel's keys, or with NULL the prefix of the whole index. */
     if (after.id.len > 0) {
         key_ttls(&start, slot, &after);
         key_end_of_prefix(&start);

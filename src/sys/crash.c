@@ -164,7 +164,8 @@ static void write_signal_line(const siginfo_t *info)
         if (signals[i].number == info->si_signo)
             put_text(&fields, " signal=", signals[i].name);
 
-    /* The kernel gives a fault a positive code. Other signals were sent, by abort() or by another process. */
+    /* A positive code means that an instruction has faulted. Otherwise the signal was sent, by abort() or by another
+     * process. */
     if (info->si_code > 0)
         put_number(&fields, " code=", (uint64_t)info->si_code, /* base */ 10);
     else if (info->si_pid != getpid())
@@ -175,6 +176,7 @@ static void write_signal_line(const siginfo_t *info)
     put_text(&fields, " thread=", thread);
     put_text(&fields, " version=", process.version);
 
+    /* An uncaught C++ exception or a failed assertion has filled in `cause` before it aborted. */
     if (cause.exception != NULL)
         put_text(&fields, " exception=", cause.exception);
     if (cause.condition != NULL) {
@@ -308,7 +310,8 @@ static void on_crash(int number, siginfo_t *info, void *context)
             pause();
     is_reporting = true;
 
-    /* Neither a closed nor a blocked stderr may keep the process from ending by the original signal. */
+    /* The report goes to stderr. If that is a closed pipe, SIGPIPE must not kill the process in place of the original
+     * signal. If a write blocks, the alarm ends the process. */
     set_signal_action(SIGPIPE, (struct sigaction){.sa_handler = SIG_IGN});
     set_signal_action(SIGALRM, (struct sigaction){.sa_handler = on_timeout, .sa_flags = SA_ONSTACK});
     alarm(CRASH_REPORT_S);
@@ -316,12 +319,13 @@ static void on_crash(int number, siginfo_t *info, void *context)
     write_signal_line(info);
     write_stack(info, context);
 
-    /* After a fault, the handler returns with the default action set. The instruction then faults again, so that a
-     * core file shows the fault itself; if it does not, the timer ends the process. A trap, or a signal that was sent
-     * by kill() or abort(), would not come again in this way. */
+    /* A signal from kill() or abort(), or a trap, does not come again by itself, so end_process raises it. */
     bool was_sent = info->si_code <= 0;
     if (was_sent || number == SIGTRAP)
         end_process();
+
+    /* After a fault, restore the default action and return. The instruction then faults again and ends the process, so
+     * that a core file shows the fault itself. If it does not fault again, the alarm ends the process. */
     set_signal_action(number, (struct sigaction){.sa_handler = SIG_DFL});
 }
 
@@ -394,14 +398,14 @@ bool crash_install(const char *program, const char *version)
     process.version = version;
     (void)dl_iterate_phdr(add_module, NULL);
     handle_cpp_exceptions();
-    process.main_stack = crash_enter_thread();
+    process.main_stack = crash_enter_thread(); /* a separate stack, so that the handler can report an overflow */
 
-    /* The unwinder sets itself up at its first use, which must not be in the handler. Outside a handler, this walk
-     * writes nothing. */
+    /* The unwinder initializes itself at its first use, which is not safe in a signal handler. So use it once now.
+     * visit_frame writes nothing unless a signal has interrupted the thread. */
     (void)_Unwind_Backtrace(visit_frame, &(struct stack_walk){0});
 
-    /* With SA_NODEFER, a fault in the handler reaches the handler, which then ends the process by the first signal.
-     * set_signal_action also unblocks the signals, and all later threads inherit that. */
+    /* SA_NODEFER lets on_crash be entered again if the report itself crashes. It can then still end the process by the
+     * original signal. */
     const struct sigaction action = {.sa_sigaction = on_crash, .sa_flags = SA_SIGINFO | SA_ONSTACK | SA_NODEFER};
     for (size_t i = 0; i < ARRAY_LEN(signals); i++)
         set_signal_action(signals[i].number, action);

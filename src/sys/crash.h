@@ -10,9 +10,9 @@
 /* The process ends after this time even if its report is not complete, for example because stderr blocks. */
 enum { CRASH_REPORT_S = 5 };
 
-/* Handles SIGSEGV, SIGBUS, SIGILL, SIGFPE, SIGTRAP and SIGABRT from now on. Returns false, and does nothing, if the
- * program has a sanitizer, which writes its own reports. Both strings have static storage, and no spaces. Call it
- * once, before other threads start. */
+/* Installs the handler that reports a crash: SIGSEGV, SIGBUS, SIGILL, SIGFPE, SIGTRAP or SIGABRT. `program` and
+ * `version` appear in the report; they must have static storage, and no spaces. Call it once, before other threads
+ * start. Returns false, and does nothing, if the program has a sanitizer, which writes its own reports. */
 bool crash_install(const char *program, const char *version);
 
 /* Gives the calling thread a second stack, on which it can report an overflow of the first. The thread must pass the

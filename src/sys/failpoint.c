@@ -127,7 +127,8 @@ void failpoint_start(void)
         select_item(text);
     free(copy);
 
-    (void)unsetenv("LETHE_FAIL"); /* the configuration warns of unknown LETHE_ variables */
+    /* Remove the variable, or the parser of the configuration would warn of it as an unknown LETHE_ setting. */
+    (void)unsetenv("LETHE_FAIL");
 }
 
 /* Tells the test, with a line on stderr, that a failpoint is about to act. */

@@ -26,7 +26,8 @@ struct failpoint {
     atomic_uint passed; /* how often execution has reached it */
 };
 
-/* Reads LETHE_FAIL. Exits with status 78 if it is invalid. */
+/* Activates the failpoints that the environment variable LETHE_FAIL selects. Exits with status 78 if it is invalid.
+ * With LETHE_FAIL=list, prints all failpoints and exits. */
 void failpoint_start(void);
 /* Carries out the failpoint's action, if one is due. Returns whether the caller must fail. */
 bool failpoint_pass(struct failpoint *point);

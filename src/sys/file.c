@@ -210,15 +210,16 @@ static enum err copy_permissions(const struct file_output *output, const struct 
     return OK;
 }
 
-/* Opens the temporary file for the new content. Prefers an unnamed file (O_TMPFILE), which disappears if the process
- * is killed. That needs /proc, through which the file gets its name later. */
+/* Opens the temporary file for the new content, and sets output->fd, which is -1 before. It prefers an unnamed file
+ * (O_TMPFILE), which disappears if the process is killed. That needs /proc, through which give_final_name links the
+ * file later. Either kind of file has the name output->temporary just before the final rename. */
 static enum err open_temporary(struct file_output *output, mode_t mode, struct why *why)
 {
     struct buf name = BUF_INIT;
     buf_printf(&name, "%s.%ld.tmp", output->path, (long)getpid());
     output->temporary = alloc_string(buf_string(&name));
     buf_done(&name);
-    (void)unlink(output->temporary); /* left by an earlier process; if this fails, creating the name fails later */
+    (void)unlink(output->temporary); /* an earlier process with the same pid may have left this file */
 
     char *parent = parent_of(output->path);
     if (access("/proc/self/fd", X_OK) == 0)
@@ -228,7 +229,7 @@ static enum err open_temporary(struct file_output *output, mode_t mode, struct w
     /* Without /proc, or if the file system has no O_TMPFILE, the file has its temporary name from the start. */
     if (output->fd < 0) {
         output->fd = open(output->temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
-        output->has_name = output->fd >= 0;
+        output->has_temporary_name = output->fd >= 0;
     }
     return output->fd >= 0 ? OK : fail(why, errno, "write", output->path);
 }
@@ -249,11 +250,12 @@ enum err file_output_open(const char *path, mode_t mode, struct file_output *ret
         return ret->fd >= 0 ? OK : fail(why, errno, "write", path);
     }
 
-    /* Replace the target of a symbolic link, not the link. The new content is private until it has the permissions of
-     * the old file. */
+    /* If path is a symbolic link, replace its target and keep the link. */
     if (exists && realpath(path, resolved) == NULL)
         return fail(why, errno, "write", path);
     ret->path = alloc_string(exists ? resolved : path);
+
+    /* The old file may be secret, so its replacement is private (0600) until the permissions are copied. */
     enum err err = open_temporary(ret, exists ? 0600 : mode, why);
     if (err == OK && exists)
         err = copy_permissions(ret, &old, why);
@@ -262,8 +264,8 @@ enum err file_output_open(const char *path, mode_t mode, struct file_output *ret
     return err;
 }
 
-/* Sends the content to the disk in small steps. Otherwise the kernel would collect gigabytes and write them at once,
- * and each fsync on that disk, such as those of a node, would wait behind them. */
+/* Called after each write. Makes the kernel write the file to the disk whenever it has grown by STEP_BYTES. Otherwise
+ * the kernel would collect gigabytes and write them at once, which would delay every other fsync on that disk. */
 static enum err start_writeback(struct file_output *output, struct why *why)
 {
     enum { STEP_BYTES = 256 * 1024 };
@@ -272,8 +274,9 @@ static enum err start_writeback(struct file_output *output, struct why *why)
     if (is_device_or_pipe || unsent_bytes < STEP_BYTES)
         return OK;
 
-    /* Wait until the writes that the previous step started are done, and then start those of this step. The last
-     * page may still grow, so only whole steps are sent. */
+    /* Round down to a multiple of STEP_BYTES, so that a half-filled page is not written twice. sync_file_range waits
+     * for the writes that its previous call started, and starts the new ones. On a system without it (ENOSYS), the
+     * final fsync writes everything. */
     output->sent_bytes = output->written_bytes - output->written_bytes % STEP_BYTES;
     int result =
         sync_file_range(output->fd, 0, (off_t)output->sent_bytes, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE);
@@ -298,10 +301,10 @@ enum err file_output_write(struct file_output *output, struct bytes bytes, struc
     return start_writeback(output, why);
 }
 
-/* Gives the complete temporary file its final name. */
+/* Syncs the finished temporary file, and renames it to output->path. */
 static enum err give_final_name(struct file_output *output, struct why *why)
 {
-    /* Through this path, linkat can give a name to a file that has none. */
+    /* The temporary file normally has no name (O_TMPFILE). This path is then the way to refer to it. */
     char link[32];
     (void)snprintf(link, sizeof(link), "/proc/self/fd/%d", output->fd);
 
@@ -309,16 +312,17 @@ static enum err give_final_name(struct file_output *output, struct why *why)
     if (fsync(output->fd) != 0)
         return why_set(why, ERR_DISK_FAILED, "cannot sync '%s': %s", output->path, strerror(errno));
 
-    /* linkat cannot replace a file. So an unnamed file first gets the temporary name. */
-    if (!output->has_name && linkat(AT_FDCWD, link, AT_FDCWD, output->temporary, AT_SYMLINK_FOLLOW) != 0)
+    /* linkat gives an unnamed file a name, but cannot replace an existing file. So link it under a temporary name
+     * first, and then rename it. */
+    if (!output->has_temporary_name && linkat(AT_FDCWD, link, AT_FDCWD, output->temporary, AT_SYMLINK_FOLLOW) != 0)
         return fail(why, errno, "write", output->path);
     enum err err = file_rename(output->temporary, output->path, why);
-    output->has_name = err != OK; /* after a failure, file_output_abort removes the temporary name */
+    output->has_temporary_name = err != OK; /* after a failure, file_output_abort removes the temporary name */
     return err;
 }
 
-/* Gives the complete temporary file its final name, durably. The directory is opened before the rename, so that a
- * failure to open it leaves the old content in place. */
+/* Renames the finished temporary file to output->path, and syncs the directory so that the rename survives a power cut.
+ * The directory is opened first: if that fails, the old file is still unchanged. */
 static enum err put_in_place(struct file_output *output, struct why *why)
 {
     int parent_fd = -1;
@@ -344,7 +348,7 @@ enum err file_output_commit(struct file_output *output, struct why *why)
 
 void file_output_abort(struct file_output *output)
 {
-    if (output->has_name)
+    if (output->has_temporary_name)
         unlink(output->temporary);
     if (output->fd >= 0)
         close(output->fd);

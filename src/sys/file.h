@@ -28,11 +28,12 @@ struct file_output {
     int fd;                             /* for the new content; -1: closed */
     char *path;                         /* owned; NULL for a device or a pipe, which is written directly */
     char *temporary;                    /* owned; the name of the new content until it is complete */
-    bool has_name;                      /* the file `temporary` exists; otherwise fd is an unnamed file */
+    bool has_temporary_name;            /* the file `temporary` exists; otherwise fd is an unnamed file */
     uint64_t written_bytes, sent_bytes; /* of the content: all, and those that are on their way to the disk */
 };
-/* Begins to create or replace the file at path. mode, less the umask, applies only to a new file. Fails if this
- * process may not give the new content the owner of the old file. After a failure, *ret is closed. */
+/* Begins to create or replace the file at path. The content goes to a temporary file until it is complete. A new file
+ * gets `mode`, less the umask. A replaced file keeps its owner and permissions; if this process may not set that owner,
+ * the call fails. After a failure, *ret needs no cleanup. */
 MUST_USE enum err file_output_open(const char *path, mode_t mode, struct file_output *ret, struct why *why);
 MUST_USE enum err file_output_write(struct file_output *output, struct bytes bytes, struct why *why); /* appends */
 /* Syncs the content, puts it in place, and closes output. After ERR_DISK_FAILED the path may have the old or the new

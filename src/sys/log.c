@@ -174,8 +174,9 @@ bool log_gate_pass(struct log_gate *gate, uint64_t every_ms, uint64_t *ret_suppr
 {
     uint64_t now_ms = gate_clock_ms();
 
-    /* The interval starts at every_ms. It doubles with each line, up to max_ms, and starts again once the call site
-     * has been quiet for max_ms after the end of an interval. */
+    /* gate->next_ms is the earliest time for the next line; 0: there was no line yet. Compute the pause that will
+     * follow this line. Normally it is every_ms. While lines keep coming, each pause is twice the previous one, up to
+     * max_ms. */
     uint64_t next_ms = atomic_load(&gate->next_ms), max_ms = LOG_BACKOFF_MAX * every_ms;
     uint64_t interval_ms = every_ms;
     bool has_logged_recently = next_ms != 0 && now_ms < next_ms + max_ms;
@@ -252,7 +253,9 @@ static bool line_put_escaped(struct log_line *line, const char *text, size_t len
     const size_t ellipsis_len = 3;
     bool is_utf8 = utf8_is_valid(bytes_of(text, len));
     for (size_t i = 0; i < len;) {
-        /* Take one character, and escape it if necessary. If the text is not valid UTF-8, each byte is a character. */
+        /* Take the next character, which has source_len bytes, and put its JSON form into `piece`. If the text is not
+         * valid UTF-8, each byte counts as a character. For an unsafe character, utf8_next sets `unsafe` to its code
+         * point. */
         char piece[8];
         uint32_t unsafe = UTF8_SAFE;
         size_t source_len = is_utf8 ? utf8_next(bytes_of(text + i, len - i), &unsafe) : 1;
@@ -294,7 +297,8 @@ const char *log_quote(char ret_text[LOG_QUOTE_SIZE], const char *text)
     /* Two bytes are reserved for the closing quote and the NUL. */
     struct log_line line = {ret_text, ret_text + LOG_QUOTE_SIZE - 2};
 
-    /* A text that is nearly as long as the buffer may be cut, so it gets quotes too. */
+    /* line_put_escaped may cut a long text and end it with "...". Such a text is always quoted. The margin of 8 bytes
+     * is enough for the quotes, the dots and the NUL. */
     bool is_quoted = needs_quotes(bytes) || bytes.len > LOG_QUOTE_SIZE - 8;
     if (is_quoted)
         line_put_string(&line, "\"");
@@ -371,6 +375,7 @@ static void line_put_member(struct log_line *line, const char *key, size_t key_l
     bool is_json_value = value[0] == '"' || is_json_integer(value, value_len) ||
                          equals_word(value, value_len, "true") || equals_word(value, value_len, "false");
 
+    /* A key that the line itself uses, such as "time", becomes "field_time", so that no member appears twice. */
     const char *prefix = is_reserved_key(key, key_len) ? ",\"field_" : ",\"";
     bool fits = line_put_string(line, prefix) && line_put(line, key, key_len) && line_put_string(line, "\":");
     if (fits && is_json_value)
@@ -418,7 +423,8 @@ struct event {
     const char *time, *level, *module, *sentence, *fields;
 };
 
-/* Appends the event as a JSON object. The module and the sentence are cut, so that the fixed members always fit. */
+/* Appends the event as a JSON object. The lengths of the module and the sentence are limited, so that the first four
+ * members always fit into the line. */
 static void line_put_json(struct log_line *line, const struct event *event)
 {
     /* One byte is reserved for the closing brace. */
@@ -547,7 +553,8 @@ static void send_line(const char *text, size_t len)
 {
     mutex_lock(&writer.lock);
 
-    /* The writer has room for only one line, so wait for that of another thread first. */
+    /* The writer holds only one line at a time. If it has another thread's line, wait until that is written.
+     * wait_written sets is_stuck if a write takes longer than LOG_PATIENCE_MS. */
     while (writer.len > 0 && !writer.is_stuck)
         wait_written();
 

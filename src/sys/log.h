@@ -56,7 +56,8 @@ void log_set_module(const char *module, enum log_level level);
 /* Makes the general level apply to all modules again. */
 void log_reset_modules(void);
 /* Starts a thread that writes the lines, so that a blocked stderr delays a caller by at most LOG_PATIENCE_MS. Later
- * lines are dropped until the blocked one is written. Call it once, after signal_open.
+ * lines are dropped until the blocked one is written. Call it once, and after signal_open, so that the thread inherits
+ * the blocked signals.
  * Errors: ERR_IO if the thread cannot be started. */
 MUST_USE enum err log_start_writer(void);
 void log_stop_writer(void); /* does not wait for a stderr that blocks */
@@ -99,12 +100,14 @@ bool log_is_on(enum log_level level, const char *module);
 /* Adds a gate that has suppressed a line to the list of log_report_repeats, unless it is there. */
 void log_gate_list(struct log_gate *gate, enum log_level level, const char *module,
                    const char *sentence); /* all with static storage */
-/* Returns whether a line may be written now. If so, *ret_suppressed is the number of lines left out before it. */
+/* Applies the rate limit of log_every. Returns whether the call site may write a line now. If so, *ret_suppressed is
+ * the number of its lines that were left out since the last written one. */
 bool log_gate_pass(struct log_gate *gate, uint64_t every_ms, uint64_t *ret_suppressed);
-/* Implements LOG_QUOTED. Returns ret_text. */
+/* Implements LOG_QUOTED: makes text safe as the value of a field. Copies it to ret_text, with quotes and escapes if it
+ * needs them, and cuts it if it is too long. Returns ret_text. */
 const char *log_quote(char ret_text[LOG_QUOTE_SIZE], const char *text);
-/* Writes a line, whatever the levels are. `format` gives the fields, after a space. `suppressed` is the number of
- * lines that log_every has left out before this one. */
+/* Writes one line for the log_* macros, which have already checked the level. `format` gives the fields, and begins
+ * with a space: " key=%d". `suppressed` is the number of lines that log_every has left out before this one. */
 void log_write(enum log_level level, const char *module, uint64_t suppressed, const char *sentence, const char *format,
                ...) PRINTF_LIKE(5, 6);
 
