@@ -67,16 +67,17 @@ static bool has_lost_entries(struct store *store, const struct replica *replica)
     return store_promise(store) != NULL && store_check_promise(store, replica->slot, NULL) != OK;
 }
 
-/* Fills in the Raft log positions and the time of *replica, and sets *ret to its condition. Leaves *ret unchanged if
- * the replica is absent. `value` provides the memory for reads. */
+/* Finds out how recent a replica is, so that the restore can choose the newest one. Fills in the log positions,
+ * known_ms and has_lost_log of *replica, and sets *ret to its condition. Leaves *ret unchanged if the replica is
+ * absent. `value` provides the memory for reads. */
 static enum err read_positions(struct store *store, struct replica *replica, struct store_value *value,
                                enum replica_condition *ret)
 {
     uint32_t slot = replica->slot;
     struct row_applied applied;
-    struct row_current current;
+    struct row_current current; /* the node's last note that the replica was up to date */
     struct raftlog_state hard = {0};
-    uint64_t base, base_term, end;
+    uint64_t base, base_term, end; /* the log has the entries base + 1 to end */
     struct marker marker = {0};
 
     enum err err = store_get_hard_state(store, slot, &hard);
@@ -91,21 +92,21 @@ static enum err read_positions(struct store *store, struct replica *replica, str
     if (err != OK || marker_is_removed(&marker))
         return err;
 
-    /* Follow the log as far as it can be read. Normally start at the last applied entry. If the disk has lost rows,
-     * the log can begin later than that: then start at its base, the position before its first entry. */
+    /* Choose where to start reading the log: normally after the last applied entry. But if the disk has lost recent
+     * rows, the log may no longer reach back that far. Then start at the beginning of the log. */
     bool lacks_rows = applied.index < base;
     replica->applied = (struct raft_pos){.term = applied.term, .index = applied.index};
     replica->last = lacks_rows ? (struct raft_pos){.term = base_term, .index = base} : replica->applied;
     replica->committed = replica->last;
 
-    /* From time to time, a node notes that it is up to date: every write acknowledged before current.time_ms has an
-     * index up to current.log_index. That index is committed, even if Raft's stored commit index is lower. */
+    /* Advance replica->last and replica->committed through the readable entries. Both hard.commit and current.log_index
+     * are committed indexes, and either can be the higher one. */
     uint64_t commit_index = MAX(hard.commit, current.log_index);
     if (end > replica->last.index)
         err = walk_log(store, replica, end, commit_index);
 
-    /* An unfinished install makes the rows unusable. Its target, the entry that the new rows were to reflect, still
-     * shows how far the slot had got. */
+    /* The node stopped during an install, so the rows are unusable. The install was copying the slot as of the entry
+     * `target`. Count that entry as the last one, so that the restore notices if its other sources are older. */
     if (marker.install.kind != RAFT_INSTALL_NONE) {
         if (pos_is_newer(marker.install.target, replica->last))
             replica->last = marker.install.target;
@@ -113,7 +114,9 @@ static enum err read_positions(struct store *store, struct replica *replica, str
         return err;
     }
 
-    /* The replica is complete up to current.time_ms only if its usable entries reach current.log_index. */
+    /* Every write that was acknowledged before current.time_ms has an index up to current.log_index. So the replica has
+     * all these writes if it is usable up to that index. If it lacks rows, its log cannot be applied and does not
+     * count. */
     raft_index usable_to = lacks_rows ? applied.index : replica->last.index;
     if (usable_to >= current.log_index)
         replica->known_ms = current.time_ms;
@@ -150,7 +153,8 @@ enum err replica_survey(const struct restore_source *source, uint32_t slot, stru
     if (is_quarantined)
         return why_set(why, ERR_CORRUPT, "its node has found wrong rows, and has quarantined it");
 
-    /* The log cannot be applied to rows that end before it begins. Such a replica is as old as its rows. */
+    /* Entries are missing between the last applied one and the beginning of the log, so the log cannot be applied. Use
+     * the rows alone, and tell the caller where the log ended. */
     if (condition == REPLICA_LACKS_ROWS) {
         ret->unusable_end = ret->last;
         ret->last = ret->committed = ret->applied;
@@ -221,33 +225,34 @@ static enum err copy_chunks(struct msg_source *source, struct msg_sink *sink, st
     return err == OK ? msg_source_end(source, info.cursor, ret_end, why) : err;
 }
 
-/* Copies the replica's rows into the scratch store `store`, as a full install would. `from` is the state machine of
- * the data directory, and `to` that of `store`. */
-static enum err copy_rows(const struct replica *replica, struct msg *from, struct msg *to, struct store *store,
+/* Copies the replica's rows into the scratch store, where the log can then be applied to them. It uses the code of a
+ * full install. `from` is the state machine of the data directory, and `to` that of the scratch store. */
+static enum err copy_rows(const struct replica *replica, struct msg *from, struct msg *to, struct store *scratch,
                           struct why *why)
 {
     const struct msg_sink_options options = {replica->slot, MSG_INSTALL_FULL, .target = replica->applied,
                                              .marker = bytes_of_string("restore")};
-    struct store_batch *batch = store_batch_new(store);
+    struct store_batch *batch = store_batch_new(scratch);
     struct msg_source *source = NULL;
     struct msg_sink *sink = NULL;
     struct chunk_end end = {0};
 
-    /* The sink only adds the beginning and the end of the install to `batch`, so each is followed by a write. */
+    /* msg_sink_begin and msg_sink_finish only put their changes into `batch`, so a store_write follows each of them.
+     * copy_chunks writes the rows itself. */
     enum err err = msg_source_open(from, replica->slot, &source, why);
     if (err == OK)
         err = msg_source_start(source, MSG_INSTALL_FULL, /* base */ 0, why);
     if (err == OK)
         err = msg_sink_begin(to, &options, batch, &sink, why);
     if (err == OK)
-        err = store_write(store, batch, /* sync */ false, why);
+        err = store_write(scratch, batch, /* sync */ false, why);
 
     if (err == OK)
         err = copy_chunks(source, sink, &end, why);
     if (err == OK)
         err = msg_sink_finish(sink, &end, batch, why);
     if (err == OK)
-        err = store_write(store, batch, /* sync */ false, why);
+        err = store_write(scratch, batch, /* sync */ false, why);
 
     msg_sink_free(sink);
     msg_source_close(source);

@@ -27,10 +27,10 @@ static inline bool pos_is_newer(struct raft_pos a, struct raft_pos b)
 /* A callback that receives the rows of a slot, in the pieces that msg_backup_next returns. */
 typedef enum err rows_taker(void *arg, struct bytes rows, struct why *why);
 
-/* Fills *ret from a data directory. ret->source is NULL if the directory has no usable replica of the slot.
+/* Examines the replica of `slot` in the data directory `source`, and describes in *ret how recent it is. The restore
+ * uses this to choose the newest replica. If the directory has no data of the slot, returns OK with ret->source NULL.
  * Errors: as the reads of store.h; ERR_CORRUPT also if the replica is quarantined, or an install is unfinished.
- * ret->last is then the last entry that the replica knows of. If that is unknown, it is the highest possible one,
- * because the replica may be the newest source. */
+ * ret->last is set even after an error, so that the caller can tell whether the unusable replica was the newest one. */
 MUST_USE enum err replica_survey(const struct restore_source *source, uint32_t slot, struct replica *ret,
                                  struct why *why);
 /* Calls `take` with the rows that the replica has once its log is applied up to `through`, and checks them against

@@ -83,14 +83,15 @@ static enum err begin_file(struct restore *restore, const struct restore_source 
     file->reader = backup_reader_new();
     file->state = backup_reader_state(file->reader);
 
-    /* If the beginning of the file is damaged, a later slot can still tell the cluster. */
+    /* If the first frame is damaged, skip to the next intact BEGIN frame, which names the cluster too. */
     enum err err = backup_read(file->reader, source->fd, &frame, why);
     if (is_damage(err)) {
         file->damage = *why;
         err = backup_skip_damage(file->reader, source->fd, why);
     }
 
-    /* A file without any valid BEGIN frame cannot be used. The reader's head is then still zero. */
+    /* backup_skip_damage also returns OK if it finds no BEGIN frame at all. `head` is then still zeroed. The file is
+     * useless, so fail with the error of the first read. */
     if (err == OK && file->state->head.slot_count == 0)
         return why_set(why, file->damage.err, "%s", file->damage.text);
 
@@ -254,6 +255,9 @@ static enum err choose_replica(struct restore *restore, struct why *why)
             skip_replica(restore, source, replica->last, &fault);
             continue;
         }
+
+        /* There is a gap between this replica's rows and its log. The rows remain a candidate, but the writes in the
+         * log cannot be used. */
         if (replica->unusable_end.index > 0) {
             warn_of_slot(restore, source, "lacks its last writes",
                          "its disk has lost rows that its Raft log no longer has");
@@ -263,7 +267,7 @@ static enum err choose_replica(struct restore *restore, struct why *why)
             count++;
     }
 
-    /* Take the newest one whose rows can be read and match their digest. */
+    /* Take the newest intact one. replica_read is called only because it checks the rows against their digest. */
     qsort(found, count, sizeof(*found), compare_newest_first);
     for (const struct replica *replica = found; replica < found + count; replica++) {
         struct backup_counts counts;
@@ -293,8 +297,8 @@ static uint64_t known_ms_of_replicas(const struct restore *restore)
     for (uint32_t slot = 0; slot < restore->plan.slot_count; slot++) {
         const struct replica *replica = &restore->replicas[slot];
 
-        /* A slot without a replica must come from a backup file, of whose age the directories say nothing. If there
-         * are no files, the plan lists the slot as missing, and the time is that of the other slots. */
+        /* If a slot has no replica but there are backup files, the slot can be as old as the files, so the directories
+         * guarantee no time. Without files, the slot is reported as missing, and is ignored here. */
         if (replica->source != NULL)
             earliest_ms = MIN(earliest_ms, replica->known_ms);
         else if (restore->files_count > 0)
@@ -313,8 +317,10 @@ static void complete_plan(struct restore *restore)
             ranges_add(&plan->missing, slot, slot);
     }
 
-    /* The newest source sets the time. A backup covers the writes that were acknowledged before it began. And no write
-     * can be missing from before the cluster began. */
+    /* The restore has a write if any source has it, so known_ms is the latest of these times:
+     * - the beginning of the cluster, before which there were no writes;
+     * - the time up to which the data directories are complete;
+     * - the beginning of each backup, which has all writes acknowledged before then. */
     uint64_t replicas_ms = known_ms_of_replicas(restore);
     plan->known_ms = MAX(plan->cluster.began_ms, replicas_ms);
     for (const struct file *file = restore->files; file < restore->files + restore->files_count; file++)
@@ -438,14 +444,14 @@ static enum err write_new_cluster(const struct restore *restore, struct store *s
                                   const struct restore_target *target, struct why *why)
 {
     const struct raft_config alone = {.voters_count = 1, .voters = {target->node_id}};
-    const struct members no_members = {0};
+    const struct members no_members = {0}; /* only a cluster that began without data lists its founders */
     struct buf config = BUF_INIT, new_identity = BUF_INIT, old_identity = BUF_INIT;
     struct store_batch *batch = store_batch_new(store);
 
     /* Slot 0 has the rows about the whole cluster:
-     * - CLUSTER is the new identity.
-     * - PREDECESSOR is the old one. It tells the node to add the other nodes as they appear (node/members/grow.c).
-     * - UNUSED makes the node exit if it finds the old cluster running (node/members/restored.c). */
+     * - CLUSTER is the identity of the new cluster.
+     * - PREDECESSOR is the identity of the old one. A node with this row adds the other nodes as they appear.
+     * - UNUSED says that the new cluster is not in use yet. The node then exits if it finds the old one running. */
     const struct cluster_identity identity = cluster_identity_after(&restore->plan.cluster, &target->cluster);
     cluster_identity_encode_row(&new_identity, &identity, &no_members);
     cluster_identity_encode_row(&old_identity, &restore->plan.cluster, &no_members);
@@ -459,7 +465,7 @@ static enum err write_new_cluster(const struct restore *restore, struct store *s
     for (uint32_t slot = 0; slot < restore->plan.slot_count; slot++) {
         struct row_applied applied;
         store_last_applied(store, slot, &applied);
-        assert(applied.index >= RESTORE_INDEX_GAP); /* fill_slot has written every slot */
+        assert(applied.index >= RESTORE_INDEX_GAP); /* fill_slot has advanced each slot's index by this gap */
         store_reset_log(batch, slot, applied.index, applied.term);
         store_put_hard_state(batch, slot, &(struct raftlog_state){.term = applied.term, .commit = applied.index});
         store_put_config(batch, slot, applied.index, applied.term, buf_bytes(&config));
@@ -547,7 +553,7 @@ static uint64_t time_of_outdated(const struct restore *restore, const struct res
 enum err restore_fill(struct restore *restore, const struct restore_stores *stores, const struct restore_target *target,
                       struct restore_report *ret, struct why *why)
 {
-    assert(restore->phase == RESTORE_SURVEYING); /* the files can be read only once */
+    assert(restore->phase == RESTORE_SURVEYING); /* this is the first call: files are read only once */
     assert(target->seq_margin > 0);
 
     const struct restore_options *options = &restore->options;
@@ -555,7 +561,8 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
     uint64_t *slots_known_ms = alloc_array(restore->plan.slot_count, sizeof(*slots_known_ms));
     enum err err = check_undo_slots(restore, why);
 
-    /* Write the slots. Each one that is neither empty nor outdated lowers ret->known_ms to its own time. */
+    /* Write the slots. fill_slot lowers ret->known_ms to the earliest known_ms of any slot, not counting empty and
+     * outdated slots. */
     ret->known_ms = UINT64_MAX;
     restore->phase = RESTORE_WRITING;
     for (restore->slot = 0; err == OK && restore->slot < restore->plan.slot_count; restore->slot++) {
@@ -566,15 +573,16 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
         if (err == OK && restore->slot == 0)
             err = msg_spread_check_hold(stores->result, options->hold, why);
     }
-    if (ret->known_ms == UINT64_MAX)
+    if (ret->known_ms == UINT64_MAX) /* every slot is empty or outdated */
         ret->known_ms = time_of_outdated(restore, ret);
 
-    /* Delete jobs, blocks of users and retention rules concern all slots. But the sources show the slots at different
-     * times, so some slots may lack the latest ones. Give all slots the same. */
+    /* Each slot has its own copy of what concerns the whole cluster: delete jobs, blocked users and retention rules. A
+     * slot from an older source may lack the latest of these. msg_spread brings all slots up to date. */
     if (err == OK)
         err = msg_spread(stores->result, slots_known_ms, target->cluster.began_ms, options->hold, &ret->spread, why);
 
-    /* Complete the report, and let the caller accept or refuse its losses. */
+    /* If an undo has brought messages back ("returned" them), report the channels in which they would expire at once.
+     * Then show the report to the caller, who can stop the restore by returning an error. */
     if (err == OK && ret->returned_to_count > 0)
         err = find_expiring(&fill, why);
     if (err == OK && options->on_report != NULL)

@@ -156,8 +156,8 @@ struct restore_stores {
     enum err (*close)(void *arg, struct store *store, struct why *why);
     void *arg;
 };
-/* Writes all slots to stores->result, durably, and verifies them. This is restore_into without the handling of
- * directories.
+/* Writes all slots to stores->result, durably, and verifies them. *ret reports what was restored and what was lost.
+ * restore_into calls this once it has created the store in the new data directory.
  * Errors: those of on_report, backup_read and msg_merge_*, but not for damage in a slot of a file
  *         ERR_CORRUPT    the rows of a source are inconsistent
  *         ERR_CONFLICT   the sources have a hold with the name options.hold, or no room for another

@@ -56,9 +56,10 @@ enum err blame(const struct restore_source *source, enum err err, struct why *wh
 void warn_of_slot(struct restore *restore, const struct restore_source *source, const char *effect, const char *cause);
 
 /* ---- slot.c ---------------------------------------------------------------------------------------- */
-/* Writes the current slot from its sources, and adds it to the report. *ret_known_ms is the slot's time for msg_spread,
- * which decides from it whether the slot has missed a delete job. Normally it is the time up to which the slot is
- * complete; 0: it has no source. Errors: as restore_fill */
+/* Builds the slot fill->restore->slot in the new store from its sources, and adds the result to the report. Sets
+ * *ret_known_ms to the time from which on the slot may have missed delete jobs, or to 0 if it has no source. The caller
+ * needs that time to begin the missed jobs in the slot (msg_spread).
+ * Errors: as restore_fill */
 MUST_USE enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why);
 
 #endif

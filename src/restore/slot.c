@@ -29,11 +29,11 @@ struct slot_fill {
     struct msg_merge *merge;       /* owned */
     const struct replica *replica; /* NULL: there is none, or it was read */
     struct raft_pos replica_end;   /* the entry up to which its log is applied */
-    bool is_decided;
-    struct version decided;  /* of the deciding source; note_source can raise its known_ms */
-    bool needs_comparison;   /* a directory has decided, and no file has been compared with it yet */
-    struct version unusable; /* the newest of the damaged sources of the slot, as far as that is known */
-    struct raft_pos highest; /* the highest term and the highest index of all sources */
+    bool is_decided;               /* the deciding source has been found */
+    struct version decided;        /* of the deciding source; note_source can raise its known_ms */
+    bool needs_comparison;         /* a directory has decided, and no file has been compared with it yet */
+    struct version unusable;       /* the newest of the damaged sources of the slot, as far as that is known */
+    struct raft_pos highest;       /* the highest term and the highest index of all sources */
     /* The position and the `since` of the last file whose rows went into the merge without damage; index 0: none. */
     struct raft_pos intact;
     uint64_t intact_since;
@@ -96,7 +96,8 @@ static void on_returned(struct channel channel, struct range seqs, void *arg)
     report->returned_to[report->returned_to_count++] = (struct restore_returned){channel, seqs, .expires = false};
 }
 
-/* The merge calls this for messages that the undo has not brought back. Adds them to the report. */
+/* The merge calls this for messages that are kept deleted, although the operator has asked to undo their delete. Adds
+ * them to the report. */
 static void on_kept(const struct msg_kept *kept, void *arg)
 {
     const struct slot_fill *slot = arg;
@@ -110,9 +111,9 @@ static void on_kept(const struct msg_kept *kept, void *arg)
     copy->channel.id = arena_copy(&report->arena, kept->channel.id);
     copy->job = arena_copy(&report->arena, kept->job);
 
-    /* The undo may have failed because no source has the messages, the complete log of their deletes, or their latest
-     * text. If the slot has had a warning of a damaged source, that source may have had what is missing. Then report
-     * the slot as only partly undone. */
+    /* These three reasons mean that the sources lack something: the messages, part of the delete log, or the text of
+     * the last edit. If a source of this slot was damaged (warned_slots), an intact copy might have supplied it. So
+     * report the slot as only partly undone. */
     bool lacks_source =
         kept->reason == MSG_KEPT_NO_SOURCE || kept->reason == MSG_KEPT_SHORT_LOG || kept->reason == MSG_KEPT_EDITED;
     if (lacks_source && ranges_has(&slot->restore->warned_slots, slot->slot))
@@ -135,7 +136,7 @@ static void begin_merge(struct slot_fill *slot)
  * decide has turned out to be unusable, after some of its rows may have been written. */
 static enum err restart_merge(struct slot_fill *slot, struct why *why)
 {
-    assert(!slot->is_decided); /* the source that has decided cannot be read again */
+    assert(!slot->is_decided); /* otherwise good rows would be lost: a file is read only once */
     struct store *store = slot->fill->stores->result;
     struct store_batch *batch = store_batch_new(store);
     store_remove_slot_state(batch, slot->slot);
@@ -317,14 +318,13 @@ static enum err read_attempt(struct slot_fill *slot, struct file *file, struct s
     return read_frames(slot, file, attempt, why);
 }
 
-/* Decides whether an attempt that has been read counts as a source of the slot. It does if it is intact. It also does
- * if the file breaks off after the catalog (can_decide): the catalog says which messages exist, and older sources may
- * supply them.
- *
- * Damage gets a warning. An interrupted download does not, because another attempt follows it. */
+/* Accepts or rejects an attempt as a source of the slot, after it has been read. An intact attempt is accepted. So is
+ * one that is cut off after its catalog (can_decide): the catalog says which messages exist, and older sources may
+ * supply them. */
 static enum err accept_or_reject_attempt(struct slot_fill *slot, const struct file *file,
                                          const struct slot_attempt *attempt, struct why *why)
 {
+    /* Warn of damage. An interrupted download is not damage, because the file has another attempt after it. */
     bool is_intact = attempt->is_whole && !attempt->has_wrong_rows;
     if (!is_intact && !attempt->is_interrupted)
         warn_of_slot(slot->restore, file->source, "is damaged", file->damage.text);
@@ -336,9 +336,9 @@ static enum err accept_or_reject_attempt(struct slot_fill *slot, const struct fi
     }
 
     bool is_usable = is_intact || (attempt->can_decide && !attempt->has_wrong_rows);
-    assert(attempt->is_wanted || slot->is_decided); /* a source decides only with rows that the merge has seen */
+    assert(attempt->is_wanted || slot->is_decided); /* no rows are skipped until a source has decided */
     if (is_usable) {
-        slot->needs_comparison = false; /* if a replica has decided, the merge has now checked it against a file */
+        slot->needs_comparison = false; /* read_replica may have asked for one usable file to be read; this is it */
         note_source(slot, attempt->version);
         return OK;
     }
@@ -347,7 +347,8 @@ static enum err accept_or_reject_attempt(struct slot_fill *slot, const struct fi
     if (!attempt->is_interrupted && pos_is_newer(attempt->version.pos, slot->unusable.pos))
         slot->unusable.pos = attempt->version.pos;
 
-    /* If this attempt was to decide, remove what it has written, so that the next source decides. */
+    /* If no source has decided yet, the merge has taken the rejected attempt for the deciding one. Start over, so that
+     * the next source decides. */
     return slot->is_decided ? OK : restart_merge(slot, why);
 }
 
@@ -358,12 +359,13 @@ static bool has_unread_attempt(const struct slot_fill *slot, const struct file *
     return file->state->slots_done == slot->slot;
 }
 
-/* Reads one attempt at the slot from a file, and leaves the file just after its next BEGIN frame. */
+/* Reads one attempt at the slot from a backup file, and passes its rows to the merge if the merge wants them. The file
+ * has been read through the attempt's BEGIN frame. Afterwards it has been read through the next one. */
 static enum err read_file(struct slot_fill *slot, struct file *file, struct why *why)
 {
     assert(file->state->head.slot == slot->slot);
 
-    /* Reading replaces `head` by the content of the next BEGIN frame, so take what is needed of it first. */
+    /* file->state->head holds the attempt's BEGIN frame. Copy from it now, because read_attempt overwrites it. */
     struct slot_attempt attempt = {
         .version = version_of(file), .since = file->state->head.since, .is_wanted = wants_rows(slot, file)};
     note_highest(slot, attempt.version.pos);
@@ -372,14 +374,16 @@ static enum err read_file(struct slot_fill *slot, struct file *file, struct why 
     if (err != OK)
         return err;
 
-    /* If the slot begins again, this attempt was interrupted. Otherwise a whole catalog is enough to decide, even if
-     * the messages after it break off. */
+    /* If the next BEGIN frame is for the same slot, the download was interrupted here and started the slot again. */
     attempt.is_interrupted = has_unread_attempt(slot, file);
+
+    /* To decide which messages exist, an attempt must be the file's last, and the merge must have got its whole
+     * catalog. The messages after the catalog may be cut off. */
     bool has_catalog = attempt.is_wanted && (attempt.is_whole || msg_merge_has_catalog(slot->merge));
     attempt.can_decide = has_catalog && !attempt.is_interrupted;
 
-    /* The first source must say which messages exist. If it cannot, accept_or_reject_attempt discards the merge, so
-     * there is no need to tell the merge that the source has ended. */
+    /* Tell the merge that this source has ended. Skip that if no source has decided yet and this one cannot either:
+     * accept_or_reject_attempt will then discard the merge and begin a new one. */
     bool keeps_merge = slot->is_decided || attempt.can_decide;
     if (attempt.is_wanted && keeps_merge)
         err = end_attempt(slot, file, &attempt, why);
@@ -454,7 +458,8 @@ static enum err read_sources(struct slot_fill *slot, struct why *why)
     slot->unusable.pos = slot->restore->damaged[slot->slot];
     note_skipped_files(slot);
 
-    /* The replica takes its place among the files by its log position. */
+    /* next_file returns the newest unread file. Read the replica first if it is newer than that file. read_replica sets
+     * slot->replica to NULL, so the replica is read only once. */
     while (err == OK) {
         struct file *file = next_file(slot);
         if (file == NULL)
@@ -466,6 +471,8 @@ static enum err read_sources(struct slot_fill *slot, struct why *why)
         else
             err = blame_if_source_fault(file->source, read_file(slot, file, why), why);
     }
+
+    /* The replica is still unread if it is the oldest source, or the only one. */
     if (err == OK && slot->replica != NULL)
         err = read_replica(slot, why);
     return err;
@@ -474,8 +481,8 @@ static enum err read_sources(struct slot_fill *slot, struct why *why)
 /* Adds the result of a slot to the report: its counts, its losses, and the time up to which it is complete. */
 static void report_slot(const struct slot_fill *slot, const struct msg_merge_result *result)
 {
-    assert(slot->replica == NULL);
-    assert(next_file(slot) == NULL); /* no source of the slot is left unread */
+    assert(slot->replica == NULL);   /* the replica, if any, has been read */
+    assert(next_file(slot) == NULL); /* and so have all files */
     assert(slot->is_decided || result->messages == 0);
 
     struct restore_report *report = slot->fill->report;
@@ -487,8 +494,9 @@ static void report_slot(const struct slot_fill *slot, const struct msg_merge_res
     if (result->lacks_old_records)
         ranges_add(&report->without_old_records, slot->slot, slot->slot);
 
-    /* If a damaged source was newer than the one that has decided, the slot is listed with a time of its own. Only
-     * the other slots count for the time of the report. */
+    /* Normally the slot counts for report->known_ms, the time up to which the whole restore is complete. Two kinds of
+     * slots are listed separately instead. An empty slot had no usable source. An outdated slot was restored from an
+     * older source, because the newest one was damaged. */
     bool was_newest_damaged = pos_is_newer(slot->unusable.pos, slot->decided.pos) || slot->unusable.known_ms > known_ms;
     if (!slot->is_decided) {
         ranges_add(&report->empty_slots, slot->slot, slot->slot);

@@ -174,9 +174,9 @@ static enum err write_rows(struct store *store, struct store_batch *batch, bool 
     atomic_fetch_add(&store->unflushed_bytes, batch->bytes);
     count_tombstones_and_flush(store, batch);
 
-    /* The caller will rely on synced rows, so the next start must notice if the disk has lost them. The engine numbers
-     * its synced batches. Store the latest number outside the engine, in the promise file (promise.c), so that the
-     * start can compare the two. That file is absent only while store_open replaces a lost one. */
+    /* The next start must notice if the disk has lost synced rows. So record the number of the engine's last synced
+     * batch in a separate file, the promise file (promise.c). The next start checks that the engine has that batch.
+     * store->promise is NULL only while store_open replaces a lost promise file. */
     if (!sync || store->promise == NULL)
         return OK;
     return promise_write_synced_batch(store->promise, atomic_load(&store->engine->synced_batch), why);
@@ -194,7 +194,7 @@ enum err store_write(struct store *store, struct store_batch *batch, bool sync, 
     if (has_rows || sync)
         err = write_rows(store, batch, syncs_rows, why);
 
-    /* `sync` also covers earlier writes, so it reaches both parts even if this batch has nothing for them. */
+    /* Sync the Raft log even if this batch does not change it, because `sync` also covers earlier writes. */
     if (err == OK && (has_log || sync))
         err = raftlog_write(store->log, &batch->log, sync, why);
 

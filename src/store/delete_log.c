@@ -58,17 +58,19 @@ static int largest_level(uint64_t start, uint64_t count)
     return MIN(aligned_level, fitting_level);
 }
 
-/* Returns how many rows the record has in the index by seq: one for each block of its ranges, or one if it is a
- * note. Unless `visit` is NULL, calls it with the key of each row, to add the row to the batch or to remove it. */
+/* Goes through the rows that a delete record has in the index by seq, and returns their number. There is one for each
+ * block of the record's ranges. `visit` gets the key of each row, and writes or removes the row in `batch`. If `visit`
+ * is NULL, the rows are only counted. */
 static uint64_t visit_blocks(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row,
                              void (*visit)(struct store_batch *, enum store_family, const struct store_key *))
 {
-    /* The keys need the channel's name. When a channel is removed with its name (forgotten), its records lose that
-     * name, and so have no rows here. */
+    /* A channel can be forgotten, which erases its name even from its delete records. The keys of the index contain the
+     * name, so the records of a forgotten channel are not indexed. */
     bool is_forgotten = row->channel.id.len == 0;
     if (is_forgotten)
         return 0;
 
+    /* A note has a single row. Its key has LEVEL_REQUEST and the hash in place of a block's level and start. */
     if (record_is_note(row)) {
         if (visit != NULL) {
             struct store_key key;
@@ -78,7 +80,8 @@ static uint64_t visit_blocks(struct store_batch *batch, uint32_t slot, const str
         return 1;
     }
 
-    /* The index answers which record has deleted a seq, so it leaves out records that have deleted none. */
+    /* Some records that are not notes have deleted nothing either, such as an erasure of messages that were already
+     * deleted. The index serves to find the record that has deleted a seq, so it leaves them out. */
     if (row->deleted_count == 0)
         return 0;
 
@@ -135,8 +138,8 @@ void store_remove_delete_record(struct store_batch *batch, uint32_t slot, const 
     visit_blocks(batch, slot, row, store_batch_remove);
 }
 
-/* Sets *log_index to the log index with which the first index key in [lower, upper) ends. Leaves it unchanged if
- * there is no such key. */
+/* Finds the first index row with a key in [lower, upper), and sets *log_index to the log index of the delete record
+ * that it points to. Leaves *log_index unchanged if the range has no row. */
 static enum err read_first_log_index(struct store *store, const struct store_snapshot *snapshot,
                                      const struct store_key *lower, const struct store_key *upper, uint64_t *log_index)
 {
@@ -214,7 +217,7 @@ enum err store_find_delete_of(struct store *store, const struct store_snapshot *
         if (block.start < deleted_range.start || block.end > deleted_range.end)
             break; /* this block and all larger ones contain a seq that is not deleted, so no record has them */
 
-        /* `earliest_index` is the upper bound, so only an earlier record can replace it. */
+        /* Look for a record that has this block, and a lower log index than the earliest one found so far. */
         struct store_key lower, upper;
         key_delete_block(&lower, slot, channel, level, block.start, 0);
         key_delete_block(&upper, slot, channel, level, block.start, earliest_index);

@@ -13,15 +13,15 @@
 
 struct channel pseudonym_of(struct channel channel, uint64_t key, struct pseudonym *space)
 {
-    /* The hash must cover the channel and the key. row_dedup_id can do that, although its own purpose is to identify a
-     * retried send: it hashes a channel and two strings with SHA-256. Pass the little-endian key as the first string,
-     * and leave the second empty. For a send it is never empty, so the two uses share no hash. */
+    /* Hash the channel together with the key. This borrows row_dedup_id, which is a SHA-256 hash of a channel and two
+     * strings. The first string is the key in little-endian order, and the second is empty. */
     uint8_t encoded[sizeof(key)];
     for (size_t i = 0; i < sizeof(key); i++)
         encoded[i] = (uint8_t)(key >> 8 * i);
     struct hash128 hash = row_dedup_id(channel, bytes_of(encoded, sizeof(encoded)), BYTES_NONE);
 
-    /* The pseudonym is a channel of type 0. Its id is the mark and the hex digits, without their terminating zero. */
+    /* A pseudonym has the form of a channel, so that it fits into the keys of rows. Its type is 0. Its id is the byte
+     * PSEUDONYM_MARK and then the hash in hex, without the terminating zero. */
     space->id[0] = PSEUDONYM_MARK;
     hash128_hex(hash, space->id + 1);
     return (struct channel){0, bytes_of(space->id, sizeof(space->id) - 1)};

@@ -108,11 +108,13 @@ struct promise_cover {
 /* The value of promise_cover.place after a clean stop: the promises for the whole Raft log are synced. */
 #define COVER_WHOLE_LOG UINT64_MAX
 struct promise_cover promise_get_cover(const struct promise *promise);
-/* Writes the cover to the file, without a sync. Thread: one at a time */
+/* Records in the promise file up to which point of the Raft log the promises are synced. This write itself is not
+ * synced. Thread: one at a time */
 MUST_USE enum err promise_write_cover(struct promise *promise, struct promise_cover cover, struct why *why);
 /* Returns the number of a batch of rows that is known to have been synced (engine.h); 0: none is known. */
 uint64_t promise_get_synced_batch(struct promise *promise);
-/* Raises that number in the file. The next promise_sync makes it durable. */
+/* Records in the promise file that RocksDB has synced its write batches up to `number`, so that the next start notices
+ * if the disk has lost one. The recorded number never decreases. The next promise_sync makes it durable. */
 MUST_USE enum err promise_write_synced_batch(struct promise *promise, uint64_t number, struct why *why);
 bool promise_is_empty(const struct promise *promise); /* whether no slot has promised anything */
 void promise_close(struct promise *promise);          /* NULL is allowed */
@@ -125,7 +127,8 @@ void store_purge_add_engine_keys(struct store_purge *purge, struct bytes start, 
 
 /* Replaces the bounds of a range by copies of these keys, which also begin with their family. */
 void store_purge_set_range(struct store_purge_range *range, struct bytes start, struct bytes end);
-/* Exchanges the ranges of two purges. Their other members stay. */
+/* Exchanges the key ranges of two purges, and nothing else. It serves to replace a purge's ranges by a list that was
+ * built in a temporary purge. */
 void store_purge_swap_ranges(struct store_purge *purge, struct store_purge *other);
 void store_purge_free_snapshot(struct store_purge *purge); /* if it has one */
 

@@ -64,7 +64,8 @@ struct store_iter {
 
     /* The current row. */
     uint32_t slot;
-    uint64_t seq, term, generation;
+    uint64_t seq; /* a seq, or the log index if that is what identifies the row */
+    uint64_t term, generation;
     struct channel channel;
     struct bytes opaque, from_uid;
     struct hash128 dedup_id;
@@ -124,7 +125,7 @@ struct store_iter *store_iter_entries(struct store *store, uint32_t slot, uint64
 
     /* The base is the position before the first entry of the log. */
     struct raftlog_bounds bounds = {0};
-    if (store->log != NULL)
+    if (store->log != NULL) /* a read-only store may have no log; the iteration is then empty */
         raftlog_get_bounds(store->log, slot, &bounds);
     iter->at = from > bounds.base ? from : bounds.base + 1;
     iter->to = MIN(to, bounds.last);
@@ -248,7 +249,8 @@ struct store_iter *store_iter_delete_log(struct store *store, const struct store
     } else {
         key_delete_index(&iter->lower, slot, *channel, from);
         key_delete_index(&iter->upper, slot, *channel, to);
-        /* Index and records must be read from the same snapshot. */
+        /* One channel's records are found through an index. Read the index and the records from the same snapshot, or a
+         * record could be removed between the two reads. */
         if (snapshot == NULL) {
             iter->own_snapshot = store_snapshot_new(store);
             snapshot = iter->own_snapshot;
@@ -266,7 +268,8 @@ struct store_iter *store_iter_delete_index(struct store *store, const struct sto
     iter->slot = slot;
     iter->snapshot = snapshot;
 
-    /* In the order of keys, the index by channel lies between the last record and the index by seq (the blocks). */
+    /* A slot's keys in this family sort in three groups: the records, the index by channel, and the index by seq
+     * (key_delete_blocks). The bounds select the middle group. */
     key_delete_record(&iter->lower, slot, UINT64_MAX);
     key_just_after(&iter->lower);
     key_delete_blocks(&iter->upper, slot);
@@ -470,21 +473,23 @@ static void make_pending_seek(struct store_iter *iter)
         seek_to(iter, iter->at);
 }
 
-/* Moves from the current row to the next one in the iterator's direction. Where a step would pass over the removed rows
- * inside a long deleted range, it seeks instead. */
+/* Moves the engine's iterator from the current row to the next one in the direction of the iteration. Normally that is
+ * a single step. The two seeks are shortcuts for an iteration over deleted ranges: a long range may have been merged
+ * from many small ones, and a step would have to pass all their removed rows. */
 static void step_to_next_row(struct store_iter *iter)
 {
     const struct engine_ops *ops = iter->store->engine->ops;
     if (iter->descending) {
-        /* Suppose that the known range is 10-500, and the current row is the next range, at 600. A step back would pass
-         * all removed rows from 500 down to 11, so seek to 10 instead. start_after_known is 600 here; it is 0 if no
-         * earlier seek has looked it up. */
+        /* If the row before the current one is the known range, seek straight to its start. For example, at the range
+         * 600-610, seek to the known range 10-500, past the removed rows at 11 to 500. start_after_known is the start
+         * of the range that follows the known one (600), or 0 if it has not been looked up. */
         bool is_known_next = iter->start_after_known != 0 && iter->seq == iter->start_after_known;
         if (is_known_next)
             seek_to(iter, iter->known_range.start);
         else
             ops->iter_prev(iter->engine_iter);
     } else if (is_long_deleted_range(iter)) {
+        /* The current row is a long range. No other range starts inside it, so a seek to its end finds the next one. */
         seek_to(iter, iter->row.deleted.end);
     } else {
         ops->iter_next(iter->engine_iter);
@@ -508,15 +513,20 @@ static void move_to_next_row(struct store_iter *iter)
     iter->has_pending_seek = false;
 }
 
-/* Decodes a row of the index by channel, and reads the delete record that it points to into the iterator. */
+/* The delete log has an index that lists the delete records of each channel. Given a row of that index, this reads the
+ * record that the row points to into the iterator. */
 static enum err read_record_of_index_row(struct store_iter *iter, struct bytes key, struct bytes value)
 {
     struct bytes empty_value;
     struct store_key record_key;
     struct engine *engine = iter->store->engine;
+
+    /* The value of an index row is empty, and is decoded only to verify the checksum. */
     enum err err = record_opaque_decode(STORE_DELETE_LOG, key, value, &empty_value);
     if (err != OK)
         return err;
+
+    /* The key ends with the log index of the record. For delete records, iter->seq holds the log index. */
     if (!key_delete_index_parse(key, &iter->seq))
         return ERR_CORRUPT;
 
@@ -534,7 +544,8 @@ static enum err read_record_of_index_row(struct store_iter *iter, struct bytes k
     return err;
 }
 
-/* Decodes the engine's current row into the members of the iterator. */
+/* Decodes the engine's current row into the members of the iterator. For rows that are identified by a log index
+ * (configurations, delete records and jobs), iter->seq gets that index. */
 static enum err decode_current_row(struct store_iter *iter)
 {
     struct bytes key = iter->engine_iter->key, value = iter->engine_iter->value;
@@ -791,6 +802,8 @@ enum err store_iter_done(struct store_iter *iter)
         if (err == OK)
             err = close_err;
     }
+
+    /* Damaged rows are an error even if the caller has chosen to iterate past them (store_iter_skip_damaged). */
     if (err == OK && iter->has_skipped)
         err = ERR_CORRUPT;
 

@@ -8,7 +8,9 @@
  * - An *entry* is here a row of one of the indexes (enum job_index).
  * - A job *blocks* a user if that user's new messages are refused.
  * - A *purge* removes the bytes of deleted rows from the files. It is given ranges of keys, and a *purge marker* is
- *   a row that asks for one. */
+ *   a row that asks for one.
+ *
+ * Jobs and their indexes share the key space STORE_USERS with the rows about users. */
 #include "store/jobs.h"
 
 #include "store/internal.h"
@@ -65,7 +67,8 @@ static void put_entry(struct store_batch *batch, const struct store_key *key, co
     buf_done(&fields);
 }
 
-/* Replaces the index entries of `old` by those of `row`. Either may be NULL. */
+/* Updates all indexes when a job's row changes from `old` to `row`. `old` is NULL for a new job, and `row` is NULL for
+ * a job that is being removed. */
 static void replace_entries(struct store_batch *batch, uint32_t slot, const struct row_delete_job *old,
                             const struct row_delete_job *row)
 {
@@ -179,8 +182,8 @@ enum err store_visit_jobs(struct store *store, const struct store_snapshot *snap
 enum { SINGLE_JOBS_MAX = 16 };
 struct changed_jobs {
     uint64_t count;
-    uint64_t first[SINGLE_JOBS_MAX]; /* the log indexes of the first ones */
-    struct range all;                /* the lowest and the highest log index */
+    uint64_t log_indexes[SINGLE_JOBS_MAX]; /* of as many jobs as fit */
+    struct range all;                      /* the lowest and the highest log index */
 };
 
 /* The visitor of store_purge_add_jobs: adds each job to the struct changed_jobs in `arg`. */
@@ -188,7 +191,7 @@ static bool collect_changed_job(void *arg, const struct job_entry *entry)
 {
     struct changed_jobs *jobs = arg;
     if (jobs->count < SINGLE_JOBS_MAX)
-        jobs->first[jobs->count] = entry->log_index;
+        jobs->log_indexes[jobs->count] = entry->log_index;
     jobs->count++;
     jobs->all = (struct range){MIN(jobs->all.start, entry->log_index), MAX(jobs->all.end, entry->log_index)};
     return true;
@@ -225,12 +228,14 @@ enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, ui
     /* A few jobs get a range each. Many jobs share one range, from the first to the last of them. */
     if (jobs.count <= SINGLE_JOBS_MAX) {
         for (uint64_t i = 0; i < jobs.count; i++)
-            add_rows_to_purge(purge, slot, (struct range){jobs.first[i], jobs.first[i]});
+            add_rows_to_purge(purge, slot, (struct range){jobs.log_indexes[i], jobs.log_indexes[i]});
         return OK;
     }
 
     add_rows_to_purge(purge, slot, jobs.all);
-    /* So many jobs have also left many removed entries in the indexes, which slow down scans until they are purged. */
+
+    /* Each job that ends leaves removed entries in the indexes, and many of those slow down scans. So purge all indexes
+     * too, from the first (JOB_INDEX_BLOCKING) to the last. */
     struct store_key indexes_start;
     key_job_index(&indexes_start, slot, JOB_INDEX_BLOCKING);
     add_to_purge_through_index(purge, slot, &indexes_start, JOB_INDEX_LAST);

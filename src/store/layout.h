@@ -81,6 +81,8 @@ void key_dedup(struct store_key *ret, uint32_t slot, uint64_t generation, struct
 /* The next two build prefixes: of a channel's keys in one generation, and of all keys of the generation. */
 void key_dedup_channel(struct store_key *ret, uint32_t slot, uint64_t generation, struct channel channel);
 void key_dedup_generation(struct store_key *ret, uint32_t slot, uint64_t generation);
+
+/* Parses the key of a dedup row. ret_channel->id points into `key`. */
 bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel *ret_channel, struct hash128 *ret_id);
 
 /* Keys of STORE_USERS. In a proof, `purged` is the log index up to which all nodes have purged the slot. */
@@ -89,8 +91,11 @@ bool key_proof_parse(struct bytes key, uint8_t *ret_scope, uint64_t *ret_purged)
 void key_delete_job(struct store_key *ret, uint32_t slot, uint64_t log_index);
 bool key_delete_job_parse(struct bytes key, uint64_t *ret_log_index);
 void key_user_channel(struct store_key *ret, uint32_t slot, struct bytes from_uid, struct channel channel);
-/* Prefix of the keys that list the user's channels. If from_uid is empty, the prefix for all users. */
+/* Builds the prefix of the keys that list the channels in which the user `from_uid` has written. If from_uid is empty,
+ * builds the prefix that all users share. */
 void key_user(struct store_key *ret, uint32_t slot, struct bytes from_uid);
+
+/* Parses the key of a row that says that a user (from_uid) has written in a channel. Both names point into `key`. */
 bool key_user_channel_parse(struct bytes key, struct bytes *ret_from_uid, struct channel *ret_channel);
 /* The prefix of one index of jobs (enum job_index), and an entry in it. An index that is not ordered by a name or by
  * a number has an empty name or the number 0. The indexes follow the slot's other rows. */

@@ -52,7 +52,7 @@ static enum err open_and_remove_unused_tables(const char *dir, struct why *why)
     struct store *store = NULL;
     store_options_init(&options);
     options.dir = dir;
-    options.read_only = options.accept_short_log = true;
+    options.read_only = options.accept_short_log = true; /* damage in the Raft log does not matter here */
 
     enum err err = store_open(&options, &store, why);
     if (err != OK)

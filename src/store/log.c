@@ -172,8 +172,9 @@ bool store_has_damaged_log(const struct store *store)
  * that position, or has a different entry there, so all its entries must be removed. */
 enum fit { FIT_OK, FIT_NEEDS_TRIM, FIT_NEEDS_RESET };
 
-/* Sets *ret to what the slot's log needs in order to agree with the applied position. That position is known to be
- * committed, so where they differ, the log is wrong. The position must not be before the base. */
+/* Compares the slot's log with its applied position, and sets *ret to the repair that the log needs, if any. The
+ * applied entry is known to be committed, so if the two disagree, the log is wrong. The applied position must not be
+ * before the base. */
 static enum err compare_with_applied(struct store *store, uint32_t slot, const struct raftlog_bounds *bounds,
                                      enum fit *ret)
 {
@@ -182,7 +183,7 @@ static enum err compare_with_applied(struct store *store, uint32_t slot, const s
         *ret = FIT_NEEDS_RESET;
         return OK;
     }
-    if (applied->index == bounds->base) {
+    if (applied->index == bounds->base) { /* the log begins just after the applied entry */
         *ret = bounds->base_term == applied->term ? FIT_OK : FIT_NEEDS_RESET;
         return OK;
     }
@@ -207,7 +208,8 @@ static enum err compare_with_applied(struct store *store, uint32_t slot, const s
     return err == ERR_CORRUPT ? OK : err;
 }
 
-/* Adds to the batch what makes the slot's log agree with its applied position. Fails if an entry that is still to be
+/* Checks at startup that the slot's log agrees with its applied position. If it does not, adds a repair to the batch: a
+ * reset, which empties the log, or a trim, which removes the applied entries. Fails if an entry that is still to be
  * applied is lost, unless accepts_loss is set. */
 static enum err fit_slot(struct store *store, uint32_t slot, bool accepts_loss, struct store_batch *batch,
                          struct why *why)
@@ -223,11 +225,11 @@ static enum err fit_slot(struct store *store, uint32_t slot, bool accepts_loss, 
                        slot, lost_index);
 
     if (applied->index < bounds.base || applied->index == 0) {
-        /* The applied position is not within the log, so the two cannot be compared. Either the slot has applied
-         * nothing yet, or an unfinished install has removed its rows and set the position back.
+        /* The log has no applied entry to compare. Either the slot has applied nothing yet, or an unfinished install
+         * has removed its rows and set the applied position back.
          *
-         * Keep the log, unless it no longer knows the term of its base. A base above 0 was once an entry, and no entry
-         * has term 0. So that term means that the stored base was lost. */
+         * Keep the log, unless it is so damaged that its base is unknown. raftlog_get_bounds reports an unknown base
+         * with base_term 0. (A log that begins at index 1 has base 0 and base_term 0, and is fine.) */
         bool has_lost_base = bounds.base > 0 && bounds.base_term == 0;
         fit = has_lost_base ? FIT_NEEDS_RESET : FIT_OK;
     } else {
@@ -287,8 +289,8 @@ enum err store_open_log(struct store *store, const struct store_options *options
     if (err == ERR_NOT_FOUND)
         return why_set(why, ERR_LOG_TOO_SHORT, "the Raft log of '%s' is missing; " STORE_RESYNC, engine->name);
 
-    /* A database that was just created should find no Raft log, or an unused one. Any other log was written together
-     * with an earlier database, which is now lost. */
+    /* If the database had to be created, this should be a new node, with a Raft log that was never used. A used log, or
+     * one with another database's identity (ERR_WRONG_IDENTITY), shows that the node had a database and lost it. */
     if (store->identity.created) {
         bool was_used = err == ERR_WRONG_IDENTITY || (err == OK && was_log_used(store));
         if (was_used)

@@ -42,6 +42,8 @@ enum { RECORD_USED_BYTES = RECORD_HEAD_BYTES + PAGE_SLOTS * ROW_BYTES + CRC_BYTE
 #define HEAD_MAGIC "LETHEPRM"
 enum { HEAD_MAGIC_BYTES = sizeof(HEAD_MAGIC) - 1 };
 #define RECORD_MAGIC 0x4d4f5250u
+
+/* Normal use never reaches this limit. It keeps a wrong number in the file from wrapping around to 0. */
 #define RECORD_NUMBER_MAX (UINT64_MAX / 2)
 
 struct page {
@@ -238,7 +240,7 @@ static struct promise_cover decode_cover(struct bytes file, uint64_t incarnation
     struct promise_cover cover;
     struct reader reader = reader_of(bytes_of(file.data + COVER_AT, COVER_BYTES + CRC_BYTES));
     cover.boot_id = reader_le64(&reader);
-    cover.place = reader_le64(&reader);
+    cover.place = reader_le64(&reader); /* a position in the Raft log, not a place of a page */
     cover.was_behind = reader_u8(&reader) != 0;
 
     uint32_t crc = record_crc(incarnation, bytes_of(file.data + COVER_AT, COVER_BYTES));
@@ -254,7 +256,7 @@ enum err promise_write_cover(struct promise *promise, struct promise_cover cover
 {
     struct buf buf = BUF_INIT;
     buf_put_le64(&buf, cover.boot_id);
-    buf_put_le64(&buf, cover.place);
+    buf_put_le64(&buf, cover.place); /* a position in the Raft log, not a place of a page */
     buf_put_u8(&buf, cover.was_behind);
     buf_put_le32(&buf, record_crc(promise->incarnation, buf_bytes(&buf)));
 
@@ -308,8 +310,8 @@ static void allocate_pages(struct promise *promise, const struct promise_head *h
     promise->pages = alloc_array(promise->pages_count, sizeof(*promise->pages));
 }
 
-/* Reads the promise file, and then syncs it. After a kill of the process, the newest records may be only in the page
- * cache, and they must be durable before an older place is overwritten. */
+/* Loads the promise file into *promise. Unless identity is NULL, checks that the file belongs to that data
+ * directory. */
 static enum err load_file(struct promise *promise, const struct store_identity *identity, struct why *why)
 {
     enum { FILE_MAX_BYTES = HEAD_BYTES + SLOTS_MAX / PAGE_SLOTS * PLACES * PLACE_BYTES };
@@ -331,6 +333,8 @@ static enum err load_file(struct promise *promise, const struct store_identity *
     for (uint32_t i = 0; err == OK && i < promise->pages_count; i++)
         err = load_page(promise, buf_bytes(&file), i, why);
 
+    /* If the previous process was killed, its newest records may not have reached the disk yet. Sync them before
+     * write_page overwrites an older record, which may be the only durable one. */
     if (err == OK)
         err = engine->ops->sync_promise(engine, why);
     buf_done(&file);
@@ -457,9 +461,6 @@ enum err promise_write(struct promise *promise, struct why *why)
     return err;
 }
 
-/* Syncs the file, and notes for each page which of its three places is now durable. Other threads can write during the
- * sync. A place counts as synced only if it was not overwritten meanwhile; otherwise the page keeps its previous synced
- * place. */
 enum err promise_sync(struct promise *promise, struct why *why)
 {
     /* Copy the state of the pages, to know afterwards which records the sync has covered. */
@@ -473,6 +474,8 @@ enum err promise_sync(struct promise *promise, struct why *why)
 
     enum err err = promise->engine->ops->sync_promise(promise->engine, why);
 
+    /* The record that was the newest of its page before the sync is now durable. Mark its place as synced, so that
+     * write_page spares it. If another thread has overwritten that place during the sync, keep the previous mark. */
     mutex_lock(&promise->lock);
     for (uint32_t i = 0; err == OK && i < promise->pages_count; i++) {
         uint8_t place = before[i].newest;

@@ -136,9 +136,8 @@ void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store
     assert(family < STORE_FAMILIES);
     bool keys_begin_with_slot = family != STORE_DEFAULT && family != STORE_SLOTS;
     if (!keys_begin_with_slot) {
-        /* No single range has just this slot's rows, so take the whole family, which is small. The rows of other slots
-         * matter here too: every slot stores a copy of the rules for how long messages are kept, and those rules can
-         * name this slot's channels. */
+        /* The slot's rows are not adjacent in this family, so take the whole family, which is small. That is also
+         * necessary: the other slots keep retention rules in STORE_SLOTS, which can name this slot's channels. */
         append_range(purge, make_engine_key((uint8_t)family, BYTES_NONE),
                      make_engine_key((uint8_t)(family + 1), BYTES_NONE));
         return;

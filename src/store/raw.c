@@ -49,12 +49,13 @@ bool store_is_replicated_key(uint64_t key)
 /* Decodes a slot value. Only those that are equal on all replicas are valid, because an install copies no others. */
 static enum err decode_slot_value(struct bytes key, struct bytes value, struct store_row *ret)
 {
+    /* The key is: u8 kind of row, be16 slot, u8 enum store_slot_key. */
     if (key.len != SLOT_VALUE_KEY_BYTES)
         return ERR_CORRUPT;
     ret->slot = (uint32_t)key.data[1] << 8 | key.data[2];
     ret->number = key.data[3];
 
-    /* Building the key again checks its first byte too. */
+    /* The family has other kinds of rows too. To reject them, build the key of this slot value, and compare. */
     struct store_key built_key;
     key_slot_value(&built_key, ret->slot, key.data[3]);
     if (!key_is(key, &built_key) || !store_is_replicated_key(ret->number))
@@ -71,7 +72,8 @@ static enum err decode_delete_record(struct bytes key, struct bytes value, struc
         return ERR_CORRUPT;
     ret->slot = slot_of_key(key);
 
-    /* Building the key again checks the kind of the row too. */
+    /* The indexes of the delete log are in the same family. To reject their keys, build the key of the record with this
+     * slot and log index (ret->number), and compare. */
     struct store_key built_key;
     key_delete_record(&built_key, ret->slot, ret->number);
     if (!key_is(key, &built_key))
@@ -79,6 +81,8 @@ static enum err decode_delete_record(struct bytes key, struct bytes value, struc
 
     enum err err = record_delete_record_decode(key, value, extra, &ret->record);
     ret->channel = ret->record.channel;
+
+    /* A valid record says which seqs it is about. */
     return err == OK && !record_has_seqs(&ret->record) ? ERR_CORRUPT : err;
 }
 
@@ -150,7 +154,7 @@ enum err store_row_decode(enum store_family family, struct bytes key, struct byt
     case STORE_DEFAULT:
     case STORE_INDEXES:
     case STORE_FAMILIES:
-    default: /* not valid here; store_edit_decode decodes the index of edits */
+    default: /* the rows of these families are not decoded here */
         return ERR_CORRUPT;
     }
 
@@ -216,33 +220,33 @@ void store_row_encode(const struct store_row *row, struct buf *key, struct buf *
     buf_clear(key);
     buf_append_bytes(key, key_bytes(&built_key));
 
-    struct bytes bytes = key_bytes(&built_key);
+    struct bytes encoded_key = key_bytes(&built_key);
     switch (row->family) {
     case STORE_SLOTS:
-        record_opaque_encode(value, STORE_SLOTS, bytes, row->small);
+        record_opaque_encode(value, STORE_SLOTS, encoded_key, row->small);
         break;
     case STORE_MESSAGES:
-        record_message_encode(value, bytes, row->slot, &row->message);
+        record_message_encode(value, encoded_key, row->slot, &row->message);
         break;
     case STORE_CHANNELS:
-        record_channel_encode(value, bytes, &row->channel_row);
+        record_channel_encode(value, encoded_key, &row->channel_row);
         break;
     case STORE_DELETED:
-        record_deleted_encode(value, bytes, &row->deleted);
+        record_deleted_encode(value, encoded_key, &row->deleted);
         break;
     case STORE_DELETE_LOG:
-        record_delete_record_encode(value, bytes, &row->record);
+        record_delete_record_encode(value, encoded_key, &row->record);
         break;
     case STORE_DEDUP:
-        record_dedup_encode(value, bytes, &row->dedup);
+        record_dedup_encode(value, encoded_key, &row->dedup);
         break;
     case STORE_USERS:
         if (row->kind == STORE_USERS_PROOF)
-            record_proof_encode(value, bytes, &row->proof);
+            record_proof_encode(value, encoded_key, &row->proof);
         else if (row->kind == STORE_USERS_JOB)
-            record_delete_job_encode(value, bytes, &row->delete_job);
+            record_delete_job_encode(value, encoded_key, &row->delete_job);
         else
-            record_user_channel_encode(value, bytes, &row->user_channel);
+            record_user_channel_encode(value, encoded_key, &row->user_channel);
         break;
     case STORE_DEFAULT:
     case STORE_INDEXES:
@@ -338,6 +342,8 @@ struct store_raw *store_raw_open(struct store *store, const struct store_snapsho
     set_bounds(raw, range);
 
     atomic_fetch_add(&store->open_iters, 1);
+
+    /* For an empty range, raw->rows stays NULL, and store_raw_next returns false at once. */
     if (bytes_compare(key_bytes(&raw->lower), key_bytes(&raw->upper)) < 0) {
         struct engine *engine = store->engine;
         raw->rows = engine->ops->iter_new(engine, store_engine_snapshot(snapshot), raw->family, key_bytes(&raw->lower),
@@ -361,8 +367,8 @@ bool store_raw_next(struct store_raw *raw)
     if (!raw->rows->valid)
         return false;
 
-    /* Verify the checksum, so that a damaged row is not copied to another node. The key must also be shorter than
-     * the maximum: a caller may continue after it (store_raw_range.after), and set_bounds then appends a byte. */
+    /* A damaged row must not be copied to another node, so record_open verifies its checksum. A valid key is shorter
+     * than KEY_MAX_BYTES, which leaves room for the byte that key_just_after appends. */
     struct reader fields;
     if (raw->rows->key.len >= KEY_MAX_BYTES)
         raw->err = ERR_CORRUPT;

@@ -94,7 +94,7 @@ struct bytes store_raw_key(const struct store_raw *raw);
 struct bytes store_raw_value(const struct store_raw *raw);
 /* Frees the iterator. NULL is allowed.
  * Errors: ERR_CORRUPT, ERR_DISK_FAILED  the iterator has not returned all rows
- *         ERR_BAD_FORMAT                after is longer than any key */
+ *         ERR_BAD_FORMAT                the range given to store_raw_open has an `after` that is longer than any key */
 MUST_USE enum err store_raw_done(struct store_raw *raw);
 
 #endif

@@ -117,7 +117,8 @@ enum err record_identity_decode(struct bytes key, struct bytes value, struct sto
     return ret->format == STORE_FORMAT ? err : ERR_WRONG_FORMAT;
 }
 
-/* The row that changes at each start of the node: the start counter (`boot`), then the nonces of the last starts. */
+/* Encodes or decodes the row that records the node's starts. It has their count (`boot`), and then a nonce, a random
+ * id, for each of the latest starts. */
 static void boot_fields(struct codec *codec, void *row)
 {
     struct store_identity *identity = row;
@@ -314,8 +315,8 @@ enum err record_channel_decode(struct bytes key, struct bytes value, struct row_
 }
 
 /* ---- deleted ---------------------------------------------------------------------------------- */
-/* The value stores only the length of the range. Its start is in the key, so a decoder must set deleted->start
- * first. */
+/* Encodes or decodes a deleted range: its length, and the channel's running totals before it and at its end. The start
+ * of the range is in the key, so the caller must set deleted->start before decoding. */
 static void deleted_fields(struct codec *codec, void *row)
 {
     struct row_deleted *deleted = row;
@@ -343,15 +344,14 @@ enum err record_deleted_decode(struct bytes key, struct bytes value, struct row_
     struct channel channel;
     uint32_t slot;
 
-    /* deleted_fields needs the start, which is in the key. A malformed key is reported after the errors of the
-     * value. */
-    bool has_start = key_channel_seq_parse(key, &slot, &channel, &row.start);
+    /* Parse the key first: it has the start of the range, from which deleted_fields computes the end. */
+    bool is_key_valid = key_channel_seq_parse(key, &slot, &channel, &row.start);
     enum err err = decode_row(STORE_DELETED, key, value, deleted_fields, &row);
     if (err != OK)
         return err;
 
     *ret = row;
-    return has_start ? OK : ERR_CORRUPT;
+    return is_key_valid ? OK : ERR_CORRUPT;
 }
 
 /* ---- delete_log ------------------------------------------------------------------------------- */
@@ -372,7 +372,8 @@ static void range_fields(struct codec *codec, struct range *range, uint64_t prev
         *range = (struct range){previous_end + gap, previous_end + gap + length_minus_one};
 }
 
-/* A delete record. `arg` is a struct delete_record. The log index is in the key. */
+/* Encodes or decodes a delete record, except for its log index, which is in the key. `arg` is a struct
+ * delete_record. */
 static void delete_record_fields(struct codec *codec, void *arg)
 {
     struct delete_record *record = arg;
@@ -389,7 +390,8 @@ static void delete_record_fields(struct codec *codec, void *arg)
     CODEC_NUMBERS(codec, &row->deleted_count, &row->already_deleted);
     fields_codec(codec, delete_origin_fields(&row->origin));
 
-    /* A decoder learns only here how much memory the ranges need. */
+    /* The ranges of seqs come last: their count, and then each range relative to the previous one. When decoding, the
+     * buffer record->ranges provides the memory for the array. */
     codec_count(codec, &row->ranges_count, UINT32_MAX);
     struct range *ranges = (struct range *)row->ranges;
     if (codec_is_reading(codec)) {
@@ -501,7 +503,8 @@ static bool are_users_valid(struct bytes users)
     return true;
 }
 
-/* The row of a delete job: what it selects, who has asked for it, and how far it has come. */
+/* Encodes or decodes the row of a delete job: what it selects, who has asked for it, and how far it has come. The last
+ * argument of codec_u8 is the highest valid value, and that of codec_block the greatest valid length. */
 static void delete_job_fields(struct codec *codec, void *row)
 {
     struct row_delete_job *job = row;
@@ -525,16 +528,16 @@ static void delete_job_fields(struct codec *codec, void *row)
     codec_bool(codec, &job->lists_user_channels);
     codec_block(codec, &job->user_channels, JOB_USER_CHANNELS_MAX * sizeof(uint64_t));
 
-    /* When reading, check that the three lists consist of whole 8-byte numbers, and that the job is valid. */
+    /* The checks below apply when decoding. These three fields are lists of 8-byte numbers. */
     codec_check(codec, job->user_channels.len % sizeof(uint64_t) == 0);
     codec_check(codec, job->channel_numbers.len % sizeof(uint64_t) == 0 && job->left_rows.len % sizeof(uint64_t) == 0);
 
-    /* The origin (who has asked, and why) is copied to the job's delete records. An origin can also mark a record as
-     * that of an edit, but a job never edits. */
+    /* The type of `origin` is shared with the records of edits. A job only deletes, so its origin must not say
+     * "edit". */
     codec_check(codec, !delete_is_edit(&job->origin));
 
-    /* from_uid is a list of users. Each name becomes a part of a key, so its length is limited. A job that blocks
-     * (refuses a user's new messages) has only one user, so there the limit applies to the whole list. */
+    /* from_uid lists the users whose messages the job deletes. If the job also blocks (refuses) new messages, it has a
+     * single user, so the whole list must be no longer than one name. */
     codec_check(codec, are_users_valid(job->selection.from_uid));
     codec_check(codec, !job->blocks || job->selection.from_uid.len <= MESSAGE_FROM_UID_MAX_BYTES);
 }

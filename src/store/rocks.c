@@ -77,9 +77,11 @@ struct sample {
     bool is_sampled, is_timed;
 };
 
-/* Call it before a read, and sample_end after it. Enables RocksDB's performance counters for that read if the read
- * is sampled for the hit rate of the cache, or if rocks_wait.c wants to time it. One lookup in SAMPLE_EVERY is
- * sampled. is_lookup: the read is a get or a seek, not a step to an adjacent row. */
+/* Starts counting the blocks that the next read takes from the cache and from files. Call sample_end after the read.
+ * Counting is slow, so it is done only in two cases:
+ * - is_sampled: one lookup in SAMPLE_EVERY serves to estimate the hit rate of the cache.
+ * - is_timed: reads have been slow, and rocks_wait.c wants to know whether files are the cause.
+ * is_lookup is true for a get or a seek, and false for a step to an adjacent row. */
 static struct sample sample_begin(bool is_lookup)
 {
     static _Thread_local unsigned lookups;
@@ -313,6 +315,7 @@ static void write_next_batch(struct rocks *rocks, rocksdb_writebatch_t *rows, bo
     }
 }
 
+/* Writes a batch atomically. Once a write has failed, its result is unknown, so all later writes are refused. */
 static enum err rocks_write(struct engine *engine, struct engine_batch *batch, bool sync, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
@@ -376,13 +379,14 @@ static rocksdb_readoptions_t *restrict_to_cache(rocksdb_readoptions_t *options)
     return options;
 }
 
+/* Reads the value of one key into *ret. While the disk is slow, a thread that must not wait reads only the block cache,
+ * and gets ERR_WOULD_WAIT if that is not enough. */
 static enum err rocks_get(struct engine *engine, const struct engine_snapshot *snapshot, enum store_family family,
                           struct bytes key, struct buf *ret)
 {
     struct rocks *rocks = rocks_of(engine);
 
-    /* Most reads share the options in rocks->newest. A snapshot, or a restriction to the cache, needs options of its
-     * own. */
+    /* Most reads use the default options. A read from a snapshot, or only from the cache, needs options of its own. */
     rocksdb_readoptions_t *special_options = NULL;
     if (rocks_avoids_files(rocks))
         special_options = restrict_to_cache(read_options_new(snapshot));
@@ -394,12 +398,12 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
     disable_perf_counters();
     rocks_key(&full_key, family, key);
 
-    /* Three observers surround the read: the sample of the cache statistics, the count by which other threads see a
-     * read that hangs (store_count_reads), and the timer that detects a slow disk. */
+    /* Make the read. sample_begin and sample_end measure its use of the cache. engine_begin_read and engine_note_read
+     * mark its beginning and end, so that other threads can see if it hangs. rocks_time_reads detects a slow disk. */
     struct sample sample = sample_begin(/* is_lookup */ true);
     engine_begin_read();
     rocksdb_pinnableslice_t *found =
-        rocksdb_get_pinned_cf(rocks->db, special_options != NULL ? special_options : rocks->newest,
+        rocksdb_get_pinned_cf(rocks->db, special_options != NULL ? special_options : rocks->default_read_options,
                               handle_of(engine, family), chars_of_key(&full_key), full_key.len, &error);
     sample_end(rocks, sample);
     engine_note_read();
@@ -454,8 +458,8 @@ static struct engine_iter *rocks_iter_new(struct engine *engine, const struct en
     it->options = iter_options_new(it, snapshot, is_scan);
     it->rows = rocksdb_create_iterator_cf(rocks->db, it->options, handle_of(engine, family));
 
-    /* If this thread must avoid files, a second iterator that reads only the cache tries each move first
-     * (iter_move). */
+    /* The disk may be slow while this thread must not wait. Then open a second iterator, which reads only the block
+     * cache. iter_move tries each move on it first, to learn whether the move would need the disk. */
     it->cache_probe = NULL;
     if (rocks_avoids_files(rocks)) {
         it->cache_probe_options = restrict_to_cache(iter_options_new(it, snapshot, is_scan));
@@ -508,7 +512,7 @@ static void move_rows(rocksdb_iterator_t *rows, enum move move, const struct roc
     else if (move == MOVE_LAST)
         rocksdb_iter_seek_to_last(rows);
     else if (!rocksdb_iter_valid(rows))
-        return; /* the cache-only iterator can end earlier than the real one */
+        return; /* RocksDB allows no step from an iterator that has ended */
     else if (move == MOVE_NEXT)
         rocksdb_iter_next(rows);
     else
@@ -538,9 +542,9 @@ static void iter_move(struct engine_iter *iter, enum move move, const struct roc
 {
     struct rocks_iter *it = iter_of(iter);
 
-    /* cache_probe is a second iterator that reads only the block cache. It exists if this thread had to avoid files
-     * when the iterator was opened. If the move succeeds there, the real move needs no file either. If the disk has
-     * become slow only since then, there is no probe to ask, so assume that the move would wait. */
+    /* Find out whether the move would wait for a slow disk. If the disk was already slow when the iterator was opened,
+     * there is a cache_probe: a second iterator that reads only the block cache. A move that succeeds on it needs no
+     * file. If the disk has become slow since then, there is no probe, so assume that the move would wait. */
     if (it->err == OK && it->cache_probe != NULL) {
         move_rows(it->cache_probe, move, full_key);
         it->err = iter_error(it, it->cache_probe);
@@ -600,6 +604,7 @@ static void rocks_iter_prev(struct engine_iter *iter)
     iter_move(iter, MOVE_PREV, NULL);
 }
 
+/* Frees the iterator, and returns the error that has ended the iteration, if any. */
 static enum err rocks_iter_close(struct engine_iter *iter)
 {
     struct rocks_iter *it = iter_of(iter);
@@ -607,7 +612,8 @@ static enum err rocks_iter_close(struct engine_iter *iter)
     copy_position(it); /* sets it->err if the last move has failed */
     enum err err = it->err;
 
-    /* Steps are checked for a slow disk only in groups (time_move). Check the last, incomplete group. */
+    /* To detect a slow disk, time_move checks the elapsed time after every few rows. Check it once more if rows have
+     * been read since then. */
     if (it->untimed_bytes > 0)
         rocks_time_reads();
 
@@ -651,16 +657,18 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
     if (!rocks_may_flush(rocks))
         return rocks_no_space(why);
 
-    /* A flush adds a table, and can trigger a compaction. So first update the settings that depend on the free space,
-     * on the amount written, and on the memory of open tables. */
+    /* A flush adds a table, and can trigger a compaction. So first update three settings: whether compactions may run
+     * (depends on free space), the size of tables (on the amount written), and the size of the block cache (on the
+     * memory that open tables use). */
     rocks_switch_compactions(rocks);
     rocks_levels_follow_writes(rocks);
     set_cache_capacity(rocks);
 
-    /* Flush both column families, or RocksDB could not delete the old files of the write-ahead log. The delete log
-     * goes first because it is quick, so few batches come between the two flushes.
+    /* The column families share the write-ahead log, so RocksDB can delete a log file only after both are flushed. The
+     * delete log is quick to flush and goes first, which keeps the two flushes close together.
      *
-     * A FAILPOINT lets a test stop the process here. It must not fire in the scratch database of the self-test. */
+     * A FAILPOINT lets a test crash the process here. That is meant for the real database, not for the temporary one
+     * (is_scratch) in which a starting node checks that purges work. */
     if (!rocks->is_scratch)
         FAILPOINT("store.flush");
     err = flush_column_family(rocks, ROCKS_DELETE_LOG, wait, why);
@@ -804,7 +812,8 @@ static void rocks_stats(struct engine *engine, bool visits_files, struct store_s
     ret->writes_stopped = rocks_property(rocks, "rocksdb.is-write-stopped");
     ret->delayed_writes_bytes_per_s = rocks_property(rocks, "rocksdb.actual-delayed-write-rate");
 
-    /* A failed write counts too, and so does a failure to write the file `damage`, so that store_poll reports them. */
+    /* store_poll watches this count to detect a failed disk. So add two failures to RocksDB's own count: that the file
+     * `damage` could not be written (has_background_failure), and that a batch could not be written. */
     ret->background_errors = rocks_background_errors(rocks) + atomic_load(&rocks->has_background_failure) +
                              atomic_load(&rocks->has_failed_write);
 
@@ -837,12 +846,12 @@ static struct raftlog_files *rocks_log_files(struct engine *engine)
 /* ---- the promise file --------------------------------------------------------------------------- */
 static bool rocks_has_promise(struct engine *engine)
 {
-    return file_is_there(rocks_of(engine)->promise);
+    return file_is_there(rocks_of(engine)->promise_path);
 }
 
 static enum err rocks_replace_promise(struct engine *engine, struct bytes bytes, struct why *why)
 {
-    return file_write_atomic(rocks_of(engine)->promise, bytes, 0600, why);
+    return file_write_atomic(rocks_of(engine)->promise_path, bytes, 0600, why);
 }
 
 static void close_promise(struct rocks *rocks)
@@ -857,10 +866,10 @@ static enum err rocks_open_promise(struct engine *engine, size_t max_bytes, stru
 {
     struct rocks *rocks = rocks_of(engine);
     close_promise(rocks);
-    enum err err = file_read(rocks->promise, max_bytes, ret, why);
+    enum err err = file_read(rocks->promise_path, max_bytes, ret, why);
     if (err != OK || rocks->is_read_only)
         return err;
-    return file_open(rocks->promise, O_RDWR, 0, &rocks->promise_fd, why);
+    return file_open(rocks->promise_path, O_RDWR, 0, &rocks->promise_fd, why);
 }
 
 static enum err rocks_write_promise(struct engine *engine, struct bytes bytes, uint64_t offset, struct why *why)
@@ -961,15 +970,16 @@ static void load_damage_flag(struct rocks *rocks)
     free(damage_path);
 }
 
-/* Opens or creates the database. If it is writable, this also tests the purge if asked to, and starts the thread
- * that watches the free space. After an error, rocks_close frees what was set up. */
+/* Opens or creates the database. For a writable one, it also starts the thread that watches the free space. After an
+ * error, the caller must still call rocks_close. */
 static enum err rocks_open(struct engine *engine, const struct store_options *options, bool create, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
     rocks->cache_bytes = options->block_cache_bytes;
     rocks->is_read_only = options->read_only;
 
-    /* The self-test of the purge opens its scratch database with the same sizes. */
+    /* A self-test (options->test_purge) checks that a purge really removes bytes from the files. It uses a temporary
+     * database, which gets the same sizes as this one. */
     rocks->scratch_options = (struct store_options){.block_cache_bytes = options->block_cache_bytes,
                                                     .memtable_bytes = options->memtable_bytes,
                                                     .max_background_jobs = options->max_background_jobs};
@@ -984,11 +994,14 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
     if (err != OK)
         return err;
 
-    /* A missing column family normally means lost data. But a crash can also interrupt the creation of a database.
-     * The promise file is created afterwards, so RocksDB may add a column family only while that file is absent. */
+    /* The promise file is created after the database. If it is absent, a crash may have interrupted the creation, so
+     * let RocksDB add a missing column family. If it exists, a missing column family means lost data: the open
+     * fails. */
     rocksdb_options_set_create_if_missing(rocks->options.db, create);
     rocksdb_options_set_create_missing_column_families(rocks->options.db, !rocks_has_promise(engine));
     err = open_db(rocks, options->read_only, why);
+
+    /* If the write-ahead log has lost batches in its middle, use only the batches before them. */
     if (err == OK && options->read_only)
         err = reopen_before_gap(rocks, why);
     if (err != OK)
@@ -996,7 +1009,7 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
 
     set_cache_capacity(rocks);
     rocks_levels_init(rocks);
-    rocks->newest = read_options_new(/* snapshot */ NULL);
+    rocks->default_read_options = read_options_new(/* snapshot */ NULL);
     if (options->read_only)
         return OK;
 
@@ -1016,15 +1029,15 @@ static void rocks_close(struct engine *engine)
 
     if (rocks->write_options != NULL)
         rocksdb_writeoptions_destroy(rocks->write_options);
-    if (rocks->newest != NULL)
-        rocksdb_readoptions_destroy(rocks->newest);
+    if (rocks->default_read_options != NULL)
+        rocksdb_readoptions_destroy(rocks->default_read_options);
     rocks_options_done(&rocks->options);
 
     close_promise(rocks);
     mutex_done(&rocks->damage_lock);
     mutex_done(&rocks->write_lock);
 
-    free(rocks->promise);
+    free(rocks->promise_path);
     free(rocks->path);
     free(rocks->dir);
     free(rocks);
@@ -1075,7 +1088,7 @@ struct engine *rocks_new(const char *dir)
     struct rocks *rocks = alloc_zero(sizeof(*rocks));
     rocks->dir = alloc_string(dir);
     rocks->path = store_path_in(dir, "db");
-    rocks->promise = store_path_in(dir, "promise");
+    rocks->promise_path = store_path_in(dir, "promise");
     rocks->promise_fd = -1;
 
     mutex_init(&rocks->damage_lock);

@@ -52,12 +52,12 @@ struct rocks {
      * and never changes afterwards. */
     atomic_bool has_failed_write;
     struct why write_failure;
-    rocksdb_readoptions_t *newest; /* for reads without a snapshot */
+    rocksdb_readoptions_t *default_read_options; /* for reads without a snapshot */
     uint64_t cache_bytes;
     atomic_uint_fast64_t block_hits, block_misses;
-    char *dir, *path; /* owned; path of the database */
-    char *promise;    /* owned; path of the promise file */
-    int promise_fd;   /* owned; -1 until open_promise, or if read-only */
+    char *dir, *path;   /* owned; path of the database */
+    char *promise_path; /* owned; path of the promise file */
+    int promise_fd;     /* owned; -1 until open_promise, or if read-only */
     bool is_read_only;
     /* Only if read-only: the write-ahead log has a gap, and the database was opened as if `gap_cut` had been made. */
     bool has_gap;

@@ -236,6 +236,8 @@ void store_put_node_id(struct store_batch *batch, struct store *store, uint64_t 
 void store_put_peer(struct store_batch *batch, uint64_t node_id, const struct row_peer *row);
 
 /* ---- the applied state -------------------------------------------------------------------- */
+
+/* Stores the slot's applied position: the last Raft entry whose changes are in the rows. */
 void store_put_applied(struct store_batch *batch, uint32_t slot, const struct row_applied *row);
 void store_put_message(struct store_batch *batch, uint32_t slot, struct channel channel, uint64_t seq,
                        const struct row_message *row);
@@ -254,8 +256,9 @@ void store_put_deleted(struct store_batch *batch, uint32_t slot, struct channel 
  * range between its first and last element. */
 void store_remove_deleted(struct store_batch *batch, uint32_t slot, struct channel channel, const uint64_t *starts,
                           size_t count);
-void store_put_delete_record(struct store_batch *batch, uint32_t slot,
-                             const struct row_delete_record *row); /* also writes its indexes */
+
+/* Writes a delete record, and its rows in the index by channel and the index by seq. */
+void store_put_delete_record(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row);
 void store_remove_delete_record(struct store_batch *batch, uint32_t slot, const struct row_delete_record *row);
 void store_put_dedup(struct store_batch *batch, uint32_t slot, uint64_t generation, struct channel channel,
                      struct hash128 id, const struct row_dedup *row);
@@ -301,6 +304,8 @@ void store_value_init(struct store_value *value);
 void store_value_done(struct store_value *value);
 
 /* Errors of all reads: ERR_NOT_FOUND, ERR_CORRUPT (wrong checksum), ERR_DISK_FAILED, ERR_WOULD_WAIT */
+
+/* Reads what store_put_peer has stored: the last known start of another node. */
 MUST_USE enum err store_get_peer(struct store *store, uint64_t node_id, struct row_peer *ret);
 MUST_USE enum err store_get_hard_state(struct store *store, uint32_t slot, struct raftlog_state *ret);
 MUST_USE enum err store_get_entry(struct store *store, uint32_t slot, uint64_t index, struct store_value *value,
@@ -312,10 +317,14 @@ MUST_USE enum err store_log_bounds(struct store *store, uint32_t slot, uint64_t 
                                    uint64_t *ret_base_term, uint64_t *ret_last);
 MUST_USE enum err store_get_slot_value(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                        enum store_slot_key key, struct store_value *value, struct bytes *ret);
+
+/* Reads the purge marker that the slot stores under the key `kind`. */
 MUST_USE enum err store_get_purge_marker(struct store *store, uint32_t slot, enum store_slot_key kind,
                                          struct row_purge_marker *ret); /* zeros if none */
 /* Reads when this replica was last known to be up to date (store_put_current). */
 MUST_USE enum err store_get_current(struct store *store, uint32_t slot, struct row_current *ret); /* zeros if none */
+
+/* Reads the slot's applied position. */
 MUST_USE enum err store_get_applied(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                     struct row_applied *ret); /* zeros if none */
 /* Returns the applied position as of the last write, without reading the database. */
@@ -327,9 +336,14 @@ MUST_USE enum err store_get_channel(struct store *store, const struct store_snap
                                     struct channel channel, struct store_value *value, struct row_channel *ret);
 MUST_USE enum err store_get_delete_record(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                           uint64_t log_index, struct store_value *value, struct row_delete_record *ret);
+
+/* Looks in one generation for the dedup row of a send, to find out whether the send is a retry. `id` is the hash that
+ * identifies the send (row_dedup_id). */
 MUST_USE enum err store_get_dedup(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                   uint64_t generation, struct channel channel, struct hash128 id,
                                   struct row_dedup *ret);
+
+/* Reads the row that says that the user `from_uid` has written in `channel`. */
 MUST_USE enum err store_get_user_channel(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                          struct bytes from_uid, struct channel channel, struct row_user_channel *ret);
 MUST_USE enum err store_get_delete_job(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -339,13 +353,14 @@ MUST_USE enum err store_get_delete_job(struct store *store, const struct store_s
 MUST_USE enum err store_find_delete_of(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                        struct channel channel, uint64_t seq, struct range deleted_range,
                                        uint64_t *ret_log_index);
-/* Sets *ret to whether the delete log has a note (record_is_note) from the log index from_index on, with the channel,
- * the ranges, the demand, the operator and the reason of `request`. */
+/* Finds out whether a delete request is a repetition, so that the caller need not record it twice. Sets *ret to whether
+ * a note (record_is_note) at log index from_index or later has the same channel, ranges, demand, operator and reason as
+ * `request`. */
 MUST_USE enum err store_has_same_request(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                          const struct row_delete_record *request, uint64_t from_index, bool *ret);
-/* The next two functions can be slow, because RocksDB steps over every removed row on the way. If the channel's row
- * is valid, prefer the functions of msg/inner.h.
- * Finds the message with the highest seq <= `seq`. */
+/* Finds the channel's message with the highest seq <= `seq`, and sets *ret_seq to its seq. This function and the next
+ * can be slow after many deletes, because RocksDB steps over every removed row on the way. Prefer the searches of
+ * msg/inner.h where they can be used: they need a valid row of the channel. */
 MUST_USE enum err store_find_message_before(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                             struct channel channel, uint64_t seq, struct store_value *value,
                                             uint64_t *ret_seq, struct row_message *ret);
@@ -378,7 +393,9 @@ struct store_iter *store_iter_slot_deleted(struct store *store, const struct sto
 /* Delete records with a log index in [from, to]. If channel is NULL, those of all channels. */
 struct store_iter *store_iter_delete_log(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                          const struct channel *channel, uint64_t from, uint64_t to);
-/* All delete records of the slot, found through the index by channel. snapshot must not be NULL. */
+/* Iterates over the index that lists the slot's delete records by channel, and returns the record of each index row.
+ * The consistency check uses this to verify the index. snapshot must not be NULL: the index and the records must be
+ * read in the same state. */
 struct store_iter *store_iter_delete_index(struct store *store, const struct store_snapshot *snapshot, uint32_t slot);
 /* The index from seqs to delete records (delete_log.c). The iterator has no accessors: it only counts and verifies
  * rows. */
@@ -395,8 +412,8 @@ struct store_iter *store_iter_dedup(struct store *store, const struct store_snap
  * its id is empty. An empty from_uid selects all users; `after` must then be empty too. */
 struct store_iter *store_iter_user_channels(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                             struct bytes from_uid, struct channel after);
-/* The rows of all users that follow the row of this user and channel, which need not exist. An empty from_uid selects
- * all rows. */
+/* Resumes a scan of all user rows of the slot. The iteration starts after the row of the user `from_uid` in `channel`,
+ * which need not exist, and continues through the later users. If from_uid is empty, it starts at the first row. */
 struct store_iter *store_iter_users_after(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                           struct bytes from_uid, struct channel channel);
 
@@ -453,7 +470,9 @@ MUST_USE enum err store_get_promises_lost(struct store *store, uint32_t slot, bo
  * tell. Errors: as store_get_slot_value, except ERR_NOT_FOUND */
 MUST_USE enum err store_get_suspect(struct store *store, uint32_t slot, bool *ret);
 void promise_get(const struct promise *promise, uint32_t slot, struct promise_row *ret);
-void promise_set(struct promise *promise, uint32_t slot, const struct promise_row *row); /* in memory only */
+
+/* Sets the slot's promise in memory. The next promise_write writes it to the file. */
+void promise_set(struct promise *promise, uint32_t slot, const struct promise_row *row);
 /* Returns whether promise_set has changed a promise that promise_write has not written yet. */
 bool promise_is_dirty(const struct promise *promise);
 /* Writes changed rows without a sync. Call it before an acknowledgement is sent. */
@@ -462,7 +481,9 @@ MUST_USE enum err promise_write(struct promise *promise, struct why *why);
  * the file is complete. The caller must already have written the promises for all writes to the Raft log
  * (promise_write). Set is_last if nothing more will be written before store_close. */
 MUST_USE enum err store_sync_promises(struct store *store, bool is_last, struct why *why);
-MUST_USE enum err promise_sync(struct promise *promise, struct why *why); /* fdatasync */
+
+/* Makes the promises that were written before this call durable. Other threads can write during the sync. */
+MUST_USE enum err promise_sync(struct promise *promise, struct why *why);
 
 /* ---- metrics and maintenance ---------------------------------------------------------------- */
 struct store_stats {
@@ -537,7 +558,8 @@ struct store_purge {
 };
 /* Adds the keys of the channel's messages with these seqs. */
 void store_purge_add_messages(struct store_purge *purge, uint32_t slot, struct channel channel, struct range seqs);
-/* Adds the rows that the slot has in one family. For STORE_SLOTS, it adds those of all slots. */
+/* Extends a purge to all keys that the slot has in one family. For STORE_DEFAULT and STORE_SLOTS, it extends the purge
+ * to the whole family. */
 void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store_family family);
 void store_purge_add_slot(struct store_purge *purge, uint32_t slot); /* adds every family that can have a name */
 void store_purge_done(struct store_purge *purge);                    /* frees the ranges and zeroes the struct */
