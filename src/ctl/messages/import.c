@@ -147,6 +147,7 @@ static int run_import(struct import *import)
     return code;
 }
 
+/* Runs `import [FILE]`. With --channel, all lines go to that channel. Otherwise each line names its own. */
 int ctl_run_import(struct ctl *ctl)
 {
     struct buf path = BUF_INIT;

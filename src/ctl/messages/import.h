@@ -227,8 +227,11 @@ void import_predict(struct import_worker *worker, struct import_item *item);
 
 /* ---- import_worker.c ----------------------------------------------------------------------- */
 
-/* Applies the settings, with retries, and counts their outcomes, unless the import has stopped. With
- * has_failed_lines, a setting that the cluster lacks fails instead of being applied (see struct ctl_setting). */
+/* Sends the settings in `list` (retention limits, retention rules or blocked users) to the server, with retries, and
+ * counts the outcome of each. Call it after the messages are stored. It returns early if the import stops.
+ *
+ * has_failed_lines says that some lines of the input have failed. The user will import them again, and a setting could
+ * then delete or refuse their messages. So new settings are not applied, and are reported as failed. */
 void import_apply_settings(struct import *import, struct client *client, const struct deferred_settings *list,
                            bool has_failed_lines);
 void import_run_worker(void *arg); /* the function of a worker's thread; arg is its struct import_worker */

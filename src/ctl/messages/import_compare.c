@@ -53,8 +53,9 @@ static void fail_unreadable(struct import_worker *worker, struct import_item *it
     item->target->failed_line = item->line;
 }
 
-/* Sends a GET request, with retries, and frees path. Returns the parsed reply, or NULL if the import has stopped.
- * If the server refuses the request, item fails and stops its channel, and the result is NULL too. */
+/* Fetches `path`, which the caller needs in order to decide the outcome of `item`. Frees `path`, and returns the parsed
+ * reply. A transient error is retried, and too many retries stop the import. After any other error, `item` counts as
+ * failed, and no more lines of its channel are sent. Returns NULL if the import has stopped or the item has failed. */
 static struct jvalue *get_with_retries(struct import_worker *worker, struct import_item *item, struct buf *path)
 {
     const struct client_request request = {.method = CLIENT_GET, .path = buf_string(path), .may_repeat = true};
@@ -68,6 +69,8 @@ static struct jvalue *get_with_retries(struct import_worker *worker, struct impo
         if (status == 200 && client_json_read(buf_bytes(&reply.body), &ret, &why) == OK)
             break;
 
+        /* The attempt has failed. If no reply came (status 0) or its JSON was invalid (status 200), the reason is in
+         * `why`. Otherwise the reply has the server's error. */
         buf_clear(&worker->problem);
         if (status == 0 || status == 200)
             buf_append_string(&worker->problem, why.text);
@@ -113,9 +116,9 @@ void import_free_stored(struct import_target *target)
     target->stored_fingerprints = NULL;
 }
 
-/* Fills target->stored_fingerprints with the server's messages that this line, or a later one, could duplicate. An
- * import never stores a line with a time before that of its import position, so older messages are not fetched. Returns
- * false if the import has stopped, or the line has failed. */
+/* Fetches the messages of item's channel page by page, and fills target->stored_fingerprints. This item and the later
+ * lines of the channel can then be compared with what the server has. Returns false if the import has stopped, or the
+ * server has refused a request. */
 static bool read_stored(struct import_worker *worker, struct import_item *item)
 {
     item->target->stored_fingerprints = map_new();
@@ -125,6 +128,8 @@ static bool read_stored(struct import_worker *worker, struct import_item *item)
         ctl_channel_path(&item->target->channel, "/messages", &path);
         client_url_append_query_u64(&path, "start_seq", from_seq);
         client_url_append_query_u64(&path, "limit", PAGE_MESSAGES);
+
+        /* If an earlier import has stored these lines, it gave them this time or a later one. Skip older messages. */
         if (item->import_position.time_ms != 0)
             client_url_append_query_u64(&path, "since", item->import_position.time_ms);
 
@@ -164,9 +169,12 @@ void import_settle(struct import_worker *worker, struct import_item *item, enum 
     import_count(worker->import, item->line, outcome);
 }
 
-/* Looks for a line that is not new among the server's messages. Returns KNOWN if it is there, DIFFERENT if the
- * message with its client_msg_no has another payload, and otherwise DELETED. `stored` is a target's
- * stored_fingerprints; its values are numbers, cast to pointers. */
+/* The server skips a line by its import position alone. To tell the user whether the server really has the message,
+ * this function looks for the line in `stored`, the fingerprints of the server's messages. Returns:
+ * - KNOWN if the message is there;
+ * - DIFFERENT if the message with the line's client_msg_no has another payload;
+ * - DELETED if nothing matches. The message is then assumed to have been imported, and deleted since.
+ * The values of the map are numbers, cast to pointers. */
 static enum outcome match_stored(struct map *stored, struct fingerprint line)
 {
     /* For a message with a client_msg_no, the map leads from its id_hash to its content_hash. */
@@ -253,12 +261,14 @@ static const char *predict_refusal(const struct import_item *item)
     return NULL;
 }
 
-/* In a dry run, predicts the outcome of a new line. The end of the channel advances even if the line would be
- * refused, so that the later lines are judged as if it had been corrected. */
+/* In a dry run, counts the outcome that a real import would have for a line that the server does not have yet. */
 static void predict_new(struct import_worker *worker, struct import_item *item)
 {
     struct import_target *target = item->target;
     const char *refusal = predict_refusal(item);
+
+    /* Pretend that the line is stored, because the seq of the next line is checked against last_seq. Do so even for a
+     * refused line, or all lines after it would be reported as having the wrong seq. */
     target->end.last_seq = import_has_seq(item) ? item->seqs.end : target->end.last_seq + 1;
 
     if (refusal != NULL) {

@@ -134,7 +134,8 @@ static void write_members(struct import *import, const struct jvalue *line, cons
         jwrite_string(out, member->key);
         buf_append_string(out, ":");
 
-        /* A retimed message may have become later than its edit. The time of the edit then moves with it. */
+        /* A message cannot be edited before it was sent. So if the import has moved its timestamp past edited_at,
+         * edited_at moves too. */
         bool is_edit_time = words_has("edited_at", member->key) && member->is_integer;
         if (is_edit_time && item->is_retimed)
             jwrite_u64(out, MAX(client_json_u64(line, "edited_at", 0), item->time_ms));
@@ -142,6 +143,7 @@ static void write_members(struct import *import, const struct jvalue *line, cons
             buf_append_bytes(out, member->raw);
     }
 
+    /* Only a message without a seq needs an import position. The server recognizes other lines by their seqs. */
     if (!import_has_seq(item) && !item->is_hole)
         buf_printf(out, "%s\"import_position\":{\"timestamp\":%" PRIu64 ",\"count\":%" PRIu64 "}",
                    out->len > strlen("{") ? "," : "", item->import_position.time_ms, item->import_position.count);
@@ -189,29 +191,31 @@ static bool add_to_batch(struct import *import, struct import_item item, struct 
     struct import_batch *batch = worker->filling;
     item.text.start = batch->text.len;
     buf_append_bytes(&batch->text, text);
+
+    /* The text of a retimed item has no timestamp yet. time_ms is 0 if the channel has had no time to give it. */
     if (item.is_retimed && item.time_ms != 0)
         jwrite_member_u64(&batch->text, "timestamp", item.time_ms);
     buf_append_string(&batch->text, "}\n");
     item.text.end = batch->text.len;
     batch->items[batch->count++] = item;
 
-    /* Remember the last line that the server will know only by its import position. The final report warns the user
-     * not to correct a stray line above it, because that could change this position. */
+    /* For the final report, which tells the user how to correct each stray line. If a line without a seq was sent from
+     * below a stray line, the stray line can no longer be corrected in its place. */
     if (!import_has_seq(&item))
         import->last_sent_line = MAX(import->last_sent_line, item.line);
     return true;
 }
 
-/* Moves the waiting lines of a channel to its worker's batch, or fails those that are still unsafe to send. Returns
- * false if the import has stopped. */
+/* Empties the list of a channel's waiting lines. Normally the timestamp that they waited for has come, and they all go
+ * into the worker's batch. The list is also emptied when the input ends, or when waiting lines take too much memory.
+ * Returns false if the import has stopped. */
 static bool flush_waiting(struct import *import, struct import_target *target)
 {
     bool may_continue = true;
     target->has_flushed = true;
 
-    /* Normally a later timestamp has ended the wait, and has cleared stray_line. If that is still set, the input has
-     * ended or the waiting lines take too much memory. The lines after the stray line can then neither wait nor be
-     * sent safely, so they fail, and the channel stops. */
+    /* If the channel is still waiting because of a stray line, the lines below the stray line are not safe to send.
+     * They are reported as failed, and so are all further lines of the channel. */
     target->is_stopped_by_stray = target->stray_line != 0;
 
     while (target->waiting != NULL) {
@@ -258,27 +262,31 @@ static uint64_t read_time(const struct jvalue *time)
     return time_ms;
 }
 
-/* Sets the item's time and import position, and advances the import position of its channel. An invalid timestamp
- * stays in the line, so that the server reports it. */
+/* Gives an item the timestamp and the import position with which it will be sent. Call it in the order of the input,
+ * because each position follows from the previous one of the channel. */
 static void set_import_position(const struct import *import, const struct jvalue *line, struct import_item *item)
 {
     struct import_position *channel_position = &item->target->import_position;
 
+    /* time_ms stays 0 if the timestamp is missing or invalid. An invalid one is sent as it is, and the server reports
+     * it. */
     const struct jvalue *time = jvalue_find(line, "timestamp");
     bool has_time = time != NULL && time->kind != JVALUE_NULL;
     if (has_time)
         item->time_ms = read_time(time);
 
-    /* The server refuses a line with a time in the future, which stops its channel. A dry run goes on instead. If that
-     * time became the channel's latest, the following lines would be retimed to it, and be reported as wrong too. */
-    bool ignores_time = import_is_dry_run(import) && item->time_ms > clock_wall_ms();
+    /* A time in the future is an error. A dry run goes on to check the channel's following lines, so it must keep the
+     * wrong time out of channel_position. Otherwise these lines would inherit it, and be reported too. */
+    bool is_future_in_dry_run = import_is_dry_run(import) && item->time_ms > clock_wall_ms();
 
     /* A later time starts a new count. Holes are not counted. */
-    if (item->time_ms > channel_position->time_ms && !ignores_time)
+    if (item->time_ms > channel_position->time_ms && !is_future_in_dry_run)
         *channel_position = (struct import_position){item->time_ms, 0};
     if (!item->is_hole)
         channel_position->count++;
     item->import_position = *channel_position;
+
+    /* Remember the channel's first time, for the messages without a timestamp that came before it. */
     if (item->target->first_ms == 0)
         item->target->first_ms = channel_position->time_ms;
 
@@ -315,35 +323,37 @@ static bool is_sender_blocked(const struct import *import, const struct jvalue *
     return map_find(import->blocked_users, client_json_text_of(jvalue_find(line, "from_uid"))) != NULL;
 }
 
-/* Sets target->stray_line while it is unsafe to send the lines of item's channel because of a stray line, and clears it
- * when that is safe again.
+/* Decides whether `item` must wait because of a stray line above it. If so, target->stray_line is the number of the
+ * stray line afterwards, and otherwise 0. Call it for each line without a seq, before updating target->last_line.
  *
- * For example, lines 1 to 3 have the same time, and line 2 is a stray line. Lines 1 and 3 get the counts 1 and 2 in
- * their import positions. If the user corrects line 2 and it is of this channel, the next import gives line 3 the count
- * 3, and the server would store it a second time. The danger ends at a line with a later time than the stray line,
- * because that starts a new count. */
+ * For example, lines 1 to 3 have the time 5, and line 2 is a stray line. Line 3 gets the import position (5, 2). If the
+ * user corrects line 2 and imports again, line 3 gets (5, 3), which looks new to the server: it would be stored twice.
+ * So line 3 waits. A line 4 with the time 7 ends the wait. Its position is (7, 1) in both imports, and once the server
+ * has stored it, the server skips all lines with the time 5. */
 static void track_stray_line(const struct import *import, const struct import_item *item)
 {
     struct import_target *target = item->target;
     uint64_t newest_stray_line = import->strays.count == 0 ? 0 : import->strays.lines[import->strays.count - 1];
 
-    /* A stray line that has come since the previous line of this channel may belong to the channel. Nothing is known
-     * of its time yet. If the channel already waits because of an older one, stray_line keeps naming that. */
+    /* Start to wait if there is a stray line between the channel's previous line and this one, because it may belong to
+     * this channel. A channel that is already waiting keeps the number of its first stray line. */
     if (newest_stray_line > target->last_line) {
-        target->stray_max_ms = 0;
+        target->stray_max_ms = 0; /* not known yet; set below */
         if (target->stray_line == 0)
             target->stray_line = newest_stray_line;
     }
 
-    /* The rest decides whether the danger has ended. With --channel it never does: the stray line is known to be of
-     * this channel, and stops it like any failed line. */
+    /* With --channel, the stray line certainly belongs to this channel. No line may be sent after a failed line of its
+     * own channel, so the wait never ends. */
     if (import->fixed_channel != NULL)
         return;
-    if (item->is_retimed) /* the import has chosen its time, which says nothing about the stray line */
+
+    /* Only a time that comes from the input can end the wait. */
+    if (item->is_retimed)
         return;
 
-    /* Times rise within a channel, so the first line after the stray line gives the latest time that it can have. A
-     * line with a time above that limit starts a new count, and ends the danger. */
+    /* The time of the stray line is unknown, but at most that of the channel's next line (line 3 in the example).
+     * Remember this bound. The first line with a time above the bound (line 4) ends the wait. */
     if (target->stray_max_ms == 0)
         target->stray_max_ms = item->time_ms;
     else if (item->time_ms > target->stray_max_ms)
@@ -364,12 +374,14 @@ static bool must_wait(const struct import *import, const struct import_target *t
     return target->import_position.time_ms == 0 && !target->has_flushed;
 }
 
-/* Adds a line with a message or a hole to its worker's batch, or to the waiting lines. If its channel has stopped,
- * the line fails. Returns false if the import has stopped. */
+/* Prepares a line with a message or a hole for sending. Normally the line then goes into its worker's batch, but it may
+ * have to wait first (must_wait). Returns false if the import has stopped. */
 static bool queue_message(struct import *import, const struct jvalue *line, struct import_target *target)
 {
     struct import_item item = begin_item(import, line, target);
     target->last_seq = item.seqs.end != 0 ? item.seqs.end : target->last_seq + 1;
+
+    /* Earlier lines of the channel were given up because of a stray line. This line must not overtake them. */
     if (target->is_stopped_by_stray) {
         leave_unsent(import, &item);
         return true;
@@ -377,12 +389,13 @@ static bool queue_message(struct import *import, const struct jvalue *line, stru
 
     set_import_position(import, line, &item);
 
-    /* A stray line can make the server store a later line twice, but not one that it recognizes by its seq, and not
-     * in a dry run. */
+    /* Find out whether the line must wait because of a stray line, so that it is never stored twice. There is no such
+     * risk for a line with a seq, which the server recognizes by that seq, or in a dry run, which stores nothing. */
     if (!import_has_seq(&item) && !import_is_dry_run(import))
         track_stray_line(import, &item);
     target->last_line = item.line;
 
+    /* The worker does not get the parsed line. Extract what it needs to decide the outcome, and the JSON to send. */
     item.fingerprint = import_fingerprint(line, &import->arena);
     item.is_blocked = is_sender_blocked(import, line);
     buf_clear(&import->text);
@@ -393,7 +406,8 @@ static bool queue_message(struct import *import, const struct jvalue *line, stru
         return true;
     }
 
-    /* The lines that have waited go first, so that the channel keeps its order. Flushing them may stop the channel. */
+    /* The lines that have waited go first, so that the channel keeps its order. If their wait was cut short by the
+     * memory limit, flush_waiting may give them up, and then this line fails with them. */
     if (!flush_waiting(import, target))
         return false;
     if (target->is_stopped_by_stray) {
@@ -431,9 +445,9 @@ static void defer_setting(struct import *import, struct bytes text, struct impor
     list->items[list->count++] = setting;
 }
 
-/* Sets the legal hold of a line, which protects some channels from deletes and expiry. Unlike other settings it is
- * applied at once, because the messages that follow may be past their time to live, and would expire without it.
- * Returns false, and stops the import, if the hold is not set. */
+/* Sends a line that describes a legal hold to the server. A hold protects channels from deletes and expiry. Other
+ * settings are applied at the end of the import, but a hold cannot wait: old messages further down in the input could
+ * expire as soon as they are stored. Returns false, and stops the import, if the hold cannot be set. */
 static bool apply_hold(struct import *import, struct bytes text)
 {
     json_t *hold = NULL;
@@ -446,6 +460,7 @@ static bool apply_hold(struct import *import, struct bytes text)
         code = ctl_import_setting(&setting);
     }
 
+    /* KNOWN counts a hold that the server already had, and OTHER_STORED a new one. */
     if (code == CTL_OK) {
         import_count(import, import->line, setting.is_known ? KNOWN : OTHER_STORED);
     } else {

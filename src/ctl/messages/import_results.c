@@ -120,7 +120,8 @@ static int write_totals_text(const struct import *import, uint64_t elapsed_ms)
     return ctl_write_take(&out);
 }
 
-/* Prints how many messages have each of the outcomes in `notes`. */
+/* Tells the user how many messages were not stored exactly as the input has them, and why. These are the outcomes from
+ * RETIMED on, and `notes` has a text for each. */
 static void print_notes(const struct import *import)
 {
     for (enum outcome outcome = RETIMED; outcome < OUTCOMES; outcome++) {
@@ -162,9 +163,9 @@ static void print_advice(const struct import *import)
         uint64_t line = import->strays.lines[i];
         const char *advice = "can still be added: correct or remove it";
 
-        /* The server recognizes a line that was imported before by its place among the messages of its channel. A
-         * corrected stray line could move the lines below it by one place. If they were sent already, the next import
-         * would store one of them again. */
+        /* The server recognizes the lines of a repeated import by counting the messages of each channel that have the
+         * same timestamp. A corrected stray line would add one to the count of such lines below it. If they were sent
+         * already, the last of them would then look new, and be stored twice. */
         if (line < import->last_sent_line)
             advice = "can no longer be added in its place: remove it, or correct it and move it to the end of the file";
         fprintf(stderr, "line %" PRIu64 " %s, and import again\n", line, advice);
@@ -186,7 +187,8 @@ int import_report(struct import *import, uint64_t started_ms)
     if (import->code != CTL_OK)
         return import->code;
 
-    /* These lines have not failed, but their messages are not stored either. */
+    /* Exit with an error also if the server has left out messages, because they were deleted there earlier, or because
+     * their sender is blocked. Such lines do not count as failed, and so have not set import->code. */
     if (import->counts[DELETED] > 0 || import->counts[BLOCKED] > 0)
         return CTL_REFUSED;
     return write_code;

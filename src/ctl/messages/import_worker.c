@@ -30,8 +30,9 @@ static void fail_item(struct import_worker *worker, struct import_item *item, in
         return;
     }
 
-    /* A dry run keeps its own idea of the channel's last seq, in target->end. Advance it past this line, so that the
-     * next line is not reported for skipping a seq. */
+    /* A dry run checks that the seq of each line follows target->end.last_seq. That value is read from the server on
+     * first use, and then advances as if the lines were stored. Advance it past this line too, or the next line would
+     * be reported for skipping a seq. */
     if (!import_has_seq(item))
         return;
     if (!target->end.is_read && !import_read_channel_end(worker, item))
@@ -97,33 +98,34 @@ static void settle_accepted(struct import_worker *worker, struct import_item *it
         return;
     }
 
-    /* The line is new. The server marks a new message as deleted if its sender is blocked. */
+    /* Normally the line is new to the server. For a new line, is_deleted can only mean that its sender is blocked. */
     bool is_deleted = client_json_bool(result, "is_deleted", false);
     if (!client_json_bool(result, "duplicate", false)) {
         import_settle_new(worker, item, /* is_blocked */ is_deleted, client_json_u64(result, "timestamp", 0));
         return;
     }
 
-    /* The line is a duplicate. If the result has no seq, the server knows only that an earlier import has passed this
-     * place in the channel, and the message must be looked for. */
+    /* The server has skipped the line as a duplicate. If it has found the original message, the result has its seq, and
+     * says whether it was deleted since. Without a seq, the server has only seen that an earlier import got further in
+     * this channel. import_settle_old then fetches the channel's messages to look for the original. */
     if (client_json_u64(result, "message_seq", 0) == 0)
         import_settle_old(worker, item);
     else
         import_settle(worker, item, is_deleted ? DELETED : KNOWN);
 }
 
-/* Handles `line`, the line of the server's reply that has the result of item: settles the item, or leaves it to be
- * sent again. */
+/* The server's reply to a batch has one line of JSON for each item, with an HTTP status of its own. This function
+ * handles the `line` for one item. It settles the item, or leaves it unsettled, to be sent again. */
 static void handle_result_line(struct import_worker *worker, struct import_item *item, struct bytes line)
 {
     const struct jvalue *result = NULL;
-    int status = 0;
+    int status = 0; /* stays 0 if the line is not valid JSON, which counts as a temporary error */
     arena_clear(&worker->arena);
     if (jvalue_parse(line, /* node_depth */ 1, &worker->arena, &result, NULL) == OK)
         status = (int)client_json_u64(result, "status", 0);
 
-    /* If an earlier line of the channel has failed, this one stays unsettled, and is reported as failed before the
-     * next request. But if the server has stored it nevertheless (201), it must be counted as stored. */
+    /* An earlier item of the same channel has failed in this request. Leave this item to
+     * fail_lines_of_stopped_channels, unless the server says that it has stored it (201). */
     if (follows_failed_line(item) && status != 201)
         return;
 
@@ -153,8 +155,9 @@ static void handle_results(struct import_worker *worker)
         handle_result_line(worker, worker->sent[i], next_line(&rest));
 }
 
-/* Handles a request that the server has refused as a whole. worker->problem has the reason. One invalid line (400)
- * or too large a body (413) can be the cause, and the line is then searched for. Any other refusal stops the import. */
+/* Handles a request that the server has refused as a whole; worker->problem has the reason. Status 400 or 413 can be
+ * caused by a single line that is invalid or too large. The worker finds that line by sending ever smaller requests.
+ * Any other status stops the import. */
 static void handle_refused_request(struct import_worker *worker)
 {
     const struct client_reply *reply = &worker->reply;
@@ -270,6 +273,7 @@ void import_apply_settings(struct import *import, struct client *client, const s
             continue; /* with the same setting */
         }
 
+        /* KNOWN counts a setting that the server already had, and OTHER_STORED a new one. */
         if (code == CTL_OK)
             import_count(import, deferred->line, setting.is_known ? KNOWN : OTHER_STORED);
         else
@@ -278,7 +282,7 @@ void import_apply_settings(struct import *import, struct client *client, const s
         i++;
     }
 
-    map_free(setting.blocked_users, NULL);
+    map_free(setting.blocked_users, NULL); /* a cache that ctl_import_setting may have filled */
     buf_done(&setting.problem);
 }
 

@@ -31,9 +31,8 @@ static int read_stdin(struct buf *out)
 
 /* ---- send ------------------------------------------------------------------------------------ */
 
-/* Opens the JSON object of a request, and appends the payload and its encoding, as --encoding gives it. A JSON
- * payload is checked and copied unchanged, and any other becomes a string. Text that is not valid UTF-8 is sent as
- * base64. */
+/* Begins the body of a send or an edit: appends the opening brace, "payload" and "payload_encoding". The flag
+ * --encoding says in which form the user has given the payload: utf8 (the default), json or base64. */
 static int append_payload(struct ctl *ctl, struct bytes payload, struct buf *body)
 {
     const char *encoding = ctl->flags.encoding != NULL ? ctl->flags.encoding : "utf8";
@@ -47,13 +46,14 @@ static int append_payload(struct ctl *ctl, struct bytes payload, struct buf *bod
         client_json_free(json);
         buf_append_bytes(body, payload);
     } else if (strcmp(encoding, "base64") == 0) {
-        jwrite_string(body, payload);
+        jwrite_string(body, payload); /* the user has already encoded it */
     } else if (strcmp(encoding, "utf8") != 0) {
         return ctl_fail(CTL_USAGE, "--encoding must be utf8, json or base64, not '%s'", encoding);
     } else if (utf8_is_valid(payload)) {
         jwrite_string(body, payload);
     } else {
-        encoding = "base64"; /* the payload is not valid UTF-8 */
+        /* The payload was given as text, but is not valid UTF-8, so a JSON string cannot hold it. */
+        encoding = "base64";
         buf_append_string(body, "\"");
         base64_append(body, payload);
         buf_append_string(body, "\"");
@@ -102,6 +102,7 @@ static int show_sent(struct ctl *ctl, struct client_reply *reply)
     return code;
 }
 
+/* Runs `send CHANNEL PAYLOAD`, which appends one message to a channel. */
 int ctl_run_send(struct ctl *ctl)
 {
     struct ctl_channel channel;
@@ -156,8 +157,8 @@ static int get_version(struct ctl *ctl, const char *path, uint64_t *ret)
     return code;
 }
 
-/* Prints the server's reply to an edit. An edit deletes the old payload, and so has a delete id. With --erase, the
- * line also says if some node has not yet purged that payload: removed it from its files. */
+/* Prints the server's reply to an edit, as JSON or as one line. The line has the message's new version, and the id
+ * under which the server has recorded the deletion of the old payload. */
 static int show_edited(struct ctl *ctl, struct client_reply *reply)
 {
     json_t *json = NULL;
@@ -166,6 +167,8 @@ static int show_edited(struct ctl *ctl, struct client_reply *reply)
     if (jtree_parse(buf_bytes(&reply->body), &json, &why) != OK)
         return ctl_fail(CTL_REFUSED, "%s: the reply is not valid: %s", reply->server, why.text);
 
+    /* With --erase, the user wants the old payload purged: removed from the files of every node. Say so if that has not
+     * finished yet. */
     bool is_purging = ctl->flags.is_erasing && !jtree_get_bool(json, "purged_everywhere", true);
     if (ctl->is_json)
         ctl_append_tree(ctl, json, /* list */ NULL, &out);
@@ -178,6 +181,7 @@ static int show_edited(struct ctl *ctl, struct client_reply *reply)
     return ctl_write_take(&out);
 }
 
+/* Runs `edit CHANNEL SEQ PAYLOAD`, which replaces the payload of a stored message. */
 int ctl_run_edit(struct ctl *ctl)
 {
     const struct ctl_flags *flags = &ctl->flags;
@@ -198,7 +202,8 @@ int ctl_run_edit(struct ctl *ctl)
 
     int code = begin_body(ctl, ctl->words[2], &body);
 
-    /* The edit always names the version that it replaces, so that repeating the request cannot apply it twice. */
+    /* Each edit raises the version of the message, and the server applies an edit only to the version that it expects.
+     * So a retry cannot apply the edit twice. If the user has given no version, fetch the current one. */
     if (code == CTL_OK && version == 0)
         code = get_version(ctl, buf_string(&path), &version);
     if (code == CTL_OK) {
@@ -236,7 +241,8 @@ struct channel_output {
     struct buf json; /* the list as JSON text: a tree of all channels would be much larger */
 };
 
-/* The callback of show_channels: adds a channel of the server's list both to the table and to the JSON. */
+/* The callback of show_channels: adds a channel of the server's list both to the table and to the JSON. show_channels
+ * prints only one of the two. */
 static int add_channel(const json_t *channel, void *arg)
 {
     struct channel_output *output = arg;
@@ -264,6 +270,7 @@ static int add_channel(const json_t *channel, void *arg)
 /* Gets the list of channels at path, up to --limit, and writes it as a table or as one JSON document. */
 static int show_channels(struct ctl *ctl, const char *path)
 {
+    /* A leading '>' aligns the column to the right. */
     static const char *const headings[] = {"CHANNEL",   ">SLOT",    ">FIRST", ">LAST",
                                            ">MESSAGES", ">DELETED", ">BYTES", "NEWEST"};
     struct channel_output output = {.table = client_table_new(headings, ARRAY_LEN(headings))};
@@ -288,6 +295,7 @@ static int show_channels(struct ctl *ctl, const char *path)
     return code;
 }
 
+/* Runs `channel list`. The server filters and sorts the channels, so the flags become query parameters. */
 int ctl_run_channel_list(struct ctl *ctl)
 {
     struct buf path = BUF_INIT;

@@ -206,12 +206,14 @@ static bool is_same_value(const char *name, const json_t *a, const json_t *b)
            times_parse_duration(bytes_of_string(json_string_value(b)), UINT64_MAX, &b_ms) && a_ms == b_ms;
 }
 
-/* Compares the wanted setting with `present`, the cluster's setting, which is empty or NULL if there is none. Sets
- * setting->is_known to whether there is one, and frees `present`. Refuses the line if the cluster has another value.
- * Also refuses a new setting if other lines of the import have failed, because it could delete their messages. */
+/* Decides whether the limits or the rule of an input line (`wanted`) may be set. `present` is what the cluster has now,
+ * and is empty or NULL if it has nothing. Frees `present`.
+ *
+ * If the result is CTL_OK, setting->is_known says whether the cluster already has the same values. If not, the caller
+ * goes on to set them. */
 static int compare_with_cluster(struct ctl_setting *setting, json_t *present, const json_t *wanted)
 {
-    /* A member that is null counts as absent, so the copy leaves it out. */
+    /* Compare the two member by member. In the input, null means "not set", so use a copy without such members. */
     json_t *given = copy_members(wanted, /* prefix */ ""), *value;
     const char *name;
     bool is_same = json_object_size(present) == json_object_size(given);
@@ -226,12 +228,15 @@ static int compare_with_cluster(struct ctl_setting *setting, json_t *present, co
 
     if (setting->is_known)
         return is_same ? CTL_OK : refuse(setting, "the cluster has a different setting, which stays");
+
+    /* The setting is new. It must wait until the failed lines are imported, because it could delete their messages. */
     if (setting->has_failed_lines && !setting->is_dry_run)
         return refuse(setting, OTHER_LINES_FAILED);
     return CTL_OK;
 }
 
-/* Refuses limits for a channel that has messages after those of the import, because the limits could delete them. */
+/* Checks that the channel ends no later on the server than in the imported file (setting->last_seq). Otherwise it has
+ * messages that did not come from the file. The imported limits could delete those, so they are refused. */
 static int check_no_later_messages(struct ctl_setting *setting)
 {
     struct buf path = BUF_INIT;
@@ -286,6 +291,8 @@ static int check_rule_deletes_nothing(struct ctl_setting *setting, const char *p
  * a rule that would delete messages at once. */
 static int import_rule(struct ctl_setting *setting, const json_t *rule)
 {
+    /* The rule becomes the body of a request. With a member "dry_run", the server could accept it without setting
+     * it. */
     const char *name = jtree_get_text(rule, "name", "");
     if (*name == '\0' || json_object_get(rule, "dry_run") != NULL)
         return refuse(setting, "'rule' must be an object with a 'name', and without 'dry_run'");
@@ -315,10 +322,12 @@ static int import_rule(struct ctl_setting *setting, const json_t *rule)
     return code;
 }
 
-/* Sets a legal hold. Unlike the other settings, it is not compared here: the server accepts a repetition, and
- * refuses a different hold with the same name. */
+/* Creates the legal hold that an input line describes. The hold is sent even if the cluster has one with that name: the
+ * server accepts an equal hold, and refuses a different one. */
 static int import_hold(struct ctl_setting *setting, const json_t *hold)
 {
+    /* The name goes into the path of the request, and the other members become its body. In that body, "dry_run" is an
+     * option that only the import may set. */
     const char *name = jtree_get_text(hold, "name", "");
     if (*name == '\0' || json_object_get(hold, "dry_run") != NULL)
         return refuse(setting, "'hold' must be an object with a 'name', and without 'dry_run'");
@@ -329,9 +338,8 @@ static int import_hold(struct ctl_setting *setting, const json_t *hold)
     buf_printf(&path, "%s/", holds_path);
     client_url_append_encoded(&path, bytes_of_string(name));
 
+    /* The import counts new and existing settings separately, so look whether the cluster has this hold. */
     int code = send_request(setting, CLIENT_GET, holds_path, /* body */ NULL, &reply);
-
-    /* is_known only decides how the line is counted. The hold is sent in any case. */
     setting->is_known = false;
     JTREE_EACH (item, json_object_get(reply, "holds"))
         setting->is_known |= strcmp(jtree_get_text(item, "name", ""), name) == 0;
@@ -386,10 +394,13 @@ static int import_block(struct ctl_setting *setting, const json_t *block)
     if (*user == '\0' || json_object_size(block) != 1)
         return refuse(setting, "'block' must be an object with only 'from_uid'");
 
+    /* There is nothing to do if the user is blocked already. */
     int code = setting->blocked_users == NULL ? read_blocks(setting) : CTL_OK;
     setting->is_known = code == CTL_OK && map_find(setting->blocked_users, bytes_of_string(user)) != NULL;
     if (code != CTL_OK || setting->is_known)
         return code;
+
+    /* Failed lines of the import will be imported again, and the block could make the server refuse them. */
     if (setting->has_failed_lines && !setting->is_dry_run)
         return refuse(setting, OTHER_LINES_FAILED);
 
@@ -406,7 +417,8 @@ int ctl_import_setting(struct ctl_setting *setting)
 
     buf_clear(&setting->problem);
 
-    /* One member is the setting itself. Besides that, the line may only name its channel. */
+    /* A line has one member, such as {"rule":{...}}. A line with the limits of a channel may also name the channel. The
+     * caller sets setting->channel only for such a line. */
     size_t allowed_members = 1;
     if (setting->channel != NULL && json_object_get(line, "channel_type") != NULL)
         allowed_members++;

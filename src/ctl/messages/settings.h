@@ -8,10 +8,13 @@
 #include "base/map.h"
 #include "ctl/common/command.h"
 
-/* The next two append whole lines to out, and print errors. Only the main thread may call them. listed: the channel's
- * item from /v1/channels; if it is NULL, the limits are fetched. */
+/* Appends a line with the retention limits of a channel to `out`, if the channel has any. A caller that has the
+ * channel's object from the list /v1/channels passes it as `listed`, which saves a request. If `listed` is NULL, the
+ * limits are fetched. Prints errors. Thread: main. */
 int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, const json_t *listed, struct buf *out);
-int ctl_export_settings(struct ctl *ctl, struct buf *out); /* the blocked users and the retention rules */
+
+/* Appends a line to `out` for each blocked user and each retention rule. Prints errors. Thread: main. */
+int ctl_export_settings(struct ctl *ctl, struct buf *out);
 /* Appends the legal holds, and prints errors. Reading them needs the role admin. Without that role, the function sets
  * *ret_is_denied and succeeds. */
 int ctl_export_holds(struct ctl *ctl, struct buf *out, bool *ret_is_denied);

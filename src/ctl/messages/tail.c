@@ -56,8 +56,9 @@ static void show_unless_seen(struct tail_printer *tail, const struct jvalue *mes
     write_message(tail, message);
 }
 
-/* Shows a range of seqs without messages. With JSON output, a skipped range is left out, because the server has sent
- * nothing for it. */
+/* Shows a range of seqs without messages. Text output has the seqs, and the word in gap->gap that says why they are
+ * empty. JSON output repeats the server's object for the range. The server sends no object for seqs that were never
+ * used, so JSON output has nothing for those. */
 static void show_gap(struct tail_printer *tail, const struct ctl_item *gap)
 {
     struct buf out = BUF_INIT, seqs = BUF_INIT;
@@ -153,8 +154,8 @@ static void show_delete(struct tail_printer *tail, const struct jvalue *data)
     }
 }
 
-/* Handles the complete line in tail->line: {"event":"message|edit|delete|head","id":"...","data":{...}}. An edited
- * message is shown again. Saves the id, after which a broken stream resumes. */
+/* Shows one event of the stream. tail->line has its JSON: {"event":"KIND","id":"...","data":{...}}. The event can be a
+ * new message, an edit (the message is shown again), or a delete. Other kinds are not shown. */
 static void handle_event(struct tail_printer *tail)
 {
     struct jvalue *event = NULL;
@@ -173,6 +174,7 @@ static void handle_event(struct tail_printer *tail)
     else if (strcmp(kind, "delete") == 0)
         show_delete(tail, data);
 
+    /* If the stream breaks off, read_stream resumes it after this event. */
     snprintf(tail->event_id, sizeof(tail->event_id), "%s", client_json_text(event, "id", ""));
     client_json_free(event);
 }
@@ -193,8 +195,9 @@ static bool on_data(struct bytes data, void *arg)
     return tail->code == CTL_OK;
 }
 
-/* Reads the stream until it breaks off. Sets tail->code if the server refuses the request, unless it is only busy.
- * The caller connects again as long as tail->code is CTL_OK. */
+/* For --follow: opens the server's stream of the channel's events, and shows them (on_data) until the stream breaks
+ * off. A lost connection or a busy server leaves tail->code at CTL_OK, so the caller connects again. Any other error
+ * reply is printed, and sets tail->code. */
 static void read_stream(struct tail_printer *tail)
 {
     struct client_reply reply;
@@ -204,7 +207,8 @@ static void read_stream(struct tail_printer *tail)
 
     ctl_channel_path(&tail->channel, "/messages:tail", &path);
 
-    /* The stream resumes after the last event's id, which goes into a header. Without an id, a seq gives the start. */
+    /* Tell the server where to start. Until the first event has come, that is after the last message shown. From then
+     * on, it is after the last event, whose id goes into the header Last-Event-ID. */
     if (tail->event_id[0] == '\0')
         client_url_append_query_u64(&path, "after_seq", tail->shown_seq);
     add_consistency(tail, &path);
@@ -233,6 +237,8 @@ static void read_stream(struct tail_printer *tail)
     buf_done(&path);
 }
 
+/* Runs `tail CHANNEL`. With --follow, it connects again whenever the stream breaks off, and returns only on an
+ * error. */
 int ctl_run_tail(struct ctl *ctl)
 {
     struct tail_printer tail = {.ctl = ctl, .line = BUF_INIT};

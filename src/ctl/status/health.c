@@ -112,7 +112,9 @@ static bool check_health(struct ctl *ctl, struct buf *why)
     if (!are_servers_ready(ctl, why))
         return false;
 
-    /* If this request fails, `cluster` stays NULL, which reads as empty. The status is reported below. */
+    /* The servers may be only some of the cluster's nodes, so ask one of them about all nodes. If the request fails,
+     * `cluster` stays NULL. are_nodes_ready then finds no problem, all counts are 0, and `status` decides the
+     * result. */
     json_t *cluster = NULL;
     int status = ctl_get_quietly(ctl, CTL_CLUSTER_REPORTS, &cluster);
     if (!are_nodes_ready(cluster, why)) {
@@ -123,14 +125,17 @@ static bool check_health(struct ctl *ctl, struct buf *why)
     uint64_t slot_count = jtree_get_u64(cluster, "slot_count", 0);
     uint64_t slots_with_leader = jtree_get_u64(cluster, "led_slot_count", 0);
     uint64_t degraded_slots = jtree_get_u64(cluster, "degraded_slot_count", 0);
+
+    /* Only for the summary: how many replicas ("copies") are up in the worst slot, and how many it should have. */
     const json_t *copies = json_object_get(cluster, "copies");
-    uint64_t copies_up = jtree_get_u64(copies, "up_count", 0); /* in the slot that has the fewest replicas up */
+    uint64_t copies_up = jtree_get_u64(copies, "up_count", 0);
     uint64_t copies_wanted = jtree_get_u64(copies, "wanted_count", 0);
-    uint64_t unknown_replicas = 0; /* replicas whose state a new leader does not know yet */
+
+    uint64_t unknown_replicas = 0; /* replicas whose state a new leader does not know yet; counted below */
     json_decref(cluster);
 
-    /* So far the counts are the view of one node. Only the leaders know the state of all replicas, so ask them
-     * before the cluster is called healthy. */
+    /* The node that has answered can miss a degraded slot, because only a slot's leader knows the state of all its
+     * replicas. So if it reports none, check with /v1/slots, which collects the answers of the leaders. */
     if (status == 200 && degraded_slots == 0) {
         json_t *slots = NULL;
         status = ctl_get_quietly(ctl, "/v1/slots", &slots);

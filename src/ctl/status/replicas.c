@@ -55,8 +55,8 @@ void ctl_each_replica(const json_t *slots, void (*on_replica)(const struct ctl_r
         uint64_t leader = jtree_get_u64(slot, "leader", 0);
         const json_t *replicas = json_object_get(slot, "replicas");
 
-        /* Only the leader knows the state of the replicas, and "view" says whether the data comes from it. If not, one
-         * row stands for the whole slot. */
+        /* Only the leader knows the state of the replicas. The server sets "view" to "leader" if it has the leader's
+         * answer. Without that answer, or without a leader (0), one placeholder row stands for the whole slot. */
         if (leader == 0 || strcmp(jtree_get_text(slot, "view", ""), "leader") != 0) {
             struct ctl_replica row = replica_of(slot, NULL);
             row.node = leader;
@@ -118,7 +118,7 @@ static void add_replica_row(const struct ctl_replica *replica, void *arg)
     struct replica_output *output = arg;
     const struct ctl_flags *flags = output->flags;
 
-    /* --min-lag is the smallest lag that counts, so one entry less is still current. */
+    /* --lagging hides the replicas that are current: those that replicate normally, with a lag below --min-lag. */
     bool is_current = ctl_replica_is_current(replica, flags->min_lag - 1);
     if (flags->is_lagging && is_current)
         return;
@@ -144,6 +144,7 @@ static void add_replica_row(const struct ctl_replica *replica, void *arg)
     output->count++;
 }
 
+/* Runs `replica list`: prints a row for each replica, as a table or as JSON. */
 int ctl_run_replica_list(struct ctl *ctl)
 {
     static const char *const headings[] = {">SLOT",    ">NODE", "ROLE",    "STATE",   ">STORED",
@@ -164,7 +165,7 @@ int ctl_run_replica_list(struct ctl *ctl)
                                     .table = client_table_new(headings, ARRAY_LEN(headings)),
                                     .json = ctl->is_json ? json_array() : NULL};
 
-    /* root owns output.json. Without -o json, that is NULL, and root is empty. */
+    /* add_replica_row fills output.json with -o json, and otherwise output.table. Freeing root frees output.json. */
     json_t *root = JTREE_OBJECT({"replicas", output.json});
     ctl_each_replica(slots, add_replica_row, &output);
 

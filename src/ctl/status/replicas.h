@@ -22,7 +22,7 @@ void ctl_each_replica(const json_t *slots, void (*on_replica)(const struct ctl_r
 /* True if the replica is in the state "replicate" and lags by at most max_lag entries. */
 bool ctl_replica_is_current(const struct ctl_replica *replica, uint64_t max_lag);
 json_t *ctl_replica_json(const struct ctl_replica *replica); /* the caller frees the result */
-/* Appends the progress of an install to the replica: "45 % of 1.2 GiB (540.0 MiB), 12 s left", or "-" if none runs. */
+/* Appends the progress of a transfer to the replica: "45 % of 1.2 GiB (540.0 MiB), 12 s left", or "-" if none runs. */
 void ctl_append_transfer(const struct ctl_replica *replica, struct buf *out);
 
 #endif

@@ -51,8 +51,9 @@ struct overview {
     bool is_healthy;
 };
 
-/* The callback of ctl_each_replica: adds a replica to the struct replica_totals at arg. A leaderless or unseen slot
- * arrives as a single replica with that state. */
+/* The callback of ctl_each_replica: adds a replica to the struct replica_totals at arg. The replicas of a leaderless or
+ * unseen slot are unknown. For such a slot there is one call, with a placeholder in the state "leaderless" or
+ * "unseen". */
 static void add_to_totals(const struct ctl_replica *replica, void *arg)
 {
     struct replica_totals *totals = arg;
@@ -72,12 +73,13 @@ static void add_to_totals(const struct ctl_replica *replica, void *arg)
         return;
     }
 
-    /* The replicas arrive slot by slot, so a slot is counted once by comparing it with the previous lagging
-     * replica's. */
+    /* This replica is not up to date. Count its slot as lagging, but only once: replicas arrive slot by slot, so a slot
+     * that was counted is that of the last element of totals->lagging. A placeholder is no evidence of lag. */
     bool is_new_slot = totals->lagging_count == 0 || totals->lagging[totals->lagging_count - 1].slot != replica->slot;
     if (is_new_slot && !is_leaderless && !is_unseen)
         totals->lagging_slots++;
 
+    /* Keep it for the table of lagging replicas, which also shows the placeholders. */
     totals->lagging = alloc_resize(totals->lagging, totals->lagging_count + 1, sizeof(*replica));
     totals->lagging[totals->lagging_count++] = *replica;
 }
@@ -98,10 +100,11 @@ static void assess_health(struct overview *overview)
     overview->slots_total = jtree_get_u64(overview->cluster, "slot_count", 0);
     overview->slots_with_leader = jtree_get_u64(overview->cluster, "led_slot_count", 0);
 
-    /* The node that has answered and the slots' leaders each count the degraded slots. The worse count is shown. */
-    uint64_t by_answering_node = jtree_get_u64(overview->cluster, "degraded_slot_count", 0);
-    uint64_t by_leaders = ctl_count_degraded(overview->slots);
-    overview->degraded_slots = MAX(by_answering_node, by_leaders);
+    /* The two replies can disagree on the number of degraded slots: overview->cluster is the view of one node, and
+     * overview->slots comes from the leaders. Take the worse number. */
+    uint64_t degraded_by_one_node = jtree_get_u64(overview->cluster, "degraded_slot_count", 0);
+    uint64_t degraded_by_leaders = ctl_count_degraded(overview->slots);
+    overview->degraded_slots = MAX(degraded_by_one_node, degraded_by_leaders);
 
     JTREE_EACH (node, overview->nodes)
         overview->ready_nodes += ctl_node_problem(overview->cluster, node) == NULL;
@@ -109,6 +112,8 @@ static void assess_health(struct overview *overview)
 
     bool are_nodes_ready = overview->ready_nodes == json_array_size(overview->nodes);
     bool are_slots_whole = overview->slots_with_leader == overview->slots_total && overview->degraded_slots == 0;
+
+    /* An empty list of alarms proves nothing unless every node has answered the request for its alarms. */
     bool have_all_answered =
         overview->alarms != NULL && json_array_size(json_object_get(overview->alarms, "unreachable")) == 0;
     overview->is_healthy = are_nodes_ready && are_slots_whole && overview->alarms_count == 0 && have_all_answered;
@@ -130,6 +135,8 @@ static int overview_fetch(struct ctl *ctl, struct overview *overview)
               compare_lagging);
 
     overview->nodes = json_object_get(overview->cluster, "nodes");
+
+    /* The status is useful even without the alarms and jobs. If these requests fail, the output says "unknown". */
     overview->alarms_status = ctl_get_quietly_within(ctl, "/v1/alarms", LIST_TIMEOUT_MS, &overview->alarms);
     overview->jobs_status = ctl_get_quietly_within(ctl, "/v1/jobs?state=running", LIST_TIMEOUT_MS, &overview->jobs);
     assess_health(overview);
@@ -223,7 +230,7 @@ static void append_backup(const json_t *cluster, struct buf *out)
 
 /* Counts the nodes whose version has features that the cluster does not use yet. A feature level is a number that grows
  * with such features: each node reports the one that it supports, and the cluster the one that is enabled. */
-static size_t count_upgraded(const struct overview *overview)
+static size_t count_nodes_awaiting_finalize(const struct overview *overview)
 {
     uint64_t enabled_level = jtree_get_u64(overview->cluster, "feature_level", 0);
     if (enabled_level == 0) /* the cluster has not stored a level yet */
@@ -238,7 +245,7 @@ static size_t count_upgraded(const struct overview *overview)
 /* Appends the line "upgrade" if nodes run a new version whose features `upgrade finalize` has not enabled yet. */
 static void append_upgrade(const struct overview *overview, struct buf *out)
 {
-    size_t upgraded = count_upgraded(overview), nodes = json_array_size(overview->nodes);
+    size_t upgraded = count_nodes_awaiting_finalize(overview), nodes = json_array_size(overview->nodes);
     if (upgraded == 0)
         return;
 
@@ -249,9 +256,9 @@ static void append_upgrade(const struct overview *overview, struct buf *out)
                           "upgrade   not finalized: to enable the new features, run 'lethectl upgrade finalize'\n");
 }
 
-/* Appends a line for each alarm or job, or "none". `root` is the server's reply, `status` its HTTP status, and
- * `name` both its JSON array and the label of the first line. If state is not NULL, only items in this state are
- * shown. */
+/* Appends the section "alarms" or "jobs", as `name` says: a line for each item, or "none". `root` is the server's
+ * reply, which has the items in an array called `name`, and `status` is its HTTP status. If `state` is not NULL, only
+ * items in this state are shown. */
 static void append_alarms_or_jobs(const char *name, int status, const json_t *root, const char *state, struct buf *out)
 {
     const json_t *list = json_object_get(root, name);
@@ -270,11 +277,13 @@ static void append_alarms_or_jobs(const char *name, int status, const json_t *ro
         buf_append_string(out, is_first ? "" : "\n          ");
         ctl_append_spaced(jtree_get_text(item, "kind", ""), out);
         buf_printf(out, " %s", jtree_get_text(item, "id", ""));
-        /* A job that adds, drains or removes a node names that node in "member". */
+
+        /* Show the node that the item concerns. It is in "node", or in "member" for a job that adds, drains or removes
+         * a node. */
         uint64_t node = jtree_get_u64(item, "node", jtree_get_u64(item, "member", 0));
         if (node != 0) /* a job of the whole cluster has no node */
             buf_printf(out, ", node %" PRIu64, node);
-        if (ctl_job_percent(item) > 0)
+        if (ctl_job_percent(item) > 0) /* the progress; an alarm has none */
             buf_printf(out, ", %d %%", ctl_job_percent(item));
 
         const char *detail = jtree_get_text(item, "detail", "");
@@ -285,14 +294,16 @@ static void append_alarms_or_jobs(const char *name, int status, const json_t *ro
 
     if (is_first)
         buf_append_string(out, "none");
+
+    /* The server collects the items from all nodes, so warn if the list may be incomplete. */
     if (unreachable_nodes > 0)
         buf_printf(out, "%s%s did not answer", is_first ? "; " : "\n          ",
                    client_plural(unreachable_nodes, "node").text);
     buf_append_string(out, "\n");
 }
 
-/* Appends a line for each kind of background work that is late on a node. The line also has the code of the reason,
- * because the advice in docs/reference/alerts.md refers to that. */
+/* Appends the lines "overdue": one for each piece of background work that is late on a node. The server lists these in
+ * its reply to /v1/alarms. */
 static void append_overdue(const struct overview *overview, struct buf *out)
 {
     const json_t *list = json_object_get(overview->alarms, "overdue");
@@ -310,11 +321,13 @@ static void append_overdue(const struct overview *overview, struct buf *out)
         buf_append_string(out, ": ");
         ctl_append_duration(jtree_get_u64(item, "overdue_ms", 0), out);
 
+        /* "blocked_by" has codes for what delays the work. Show the first one in plain words, and also as the code,
+         * which the user can look up in docs/reference/alerts.md. */
         const char *reason = json_string_value(json_array_get(json_object_get(item, "blocked_by"), 0));
         if (reason == NULL)
             reason = "";
         buf_printf(out, " late; %s (blocked by %s)\n", ctl_plain_reason(reason), reason);
-        label = "          ";
+        label = "          "; /* further lines are only indented */
     }
 }
 
@@ -447,10 +460,12 @@ static json_t *overview_json(const struct overview *overview)
 {
     const struct replica_totals *totals = &overview->totals;
 
-    /* Each leaderless or unseen slot was counted as one replica, of which nothing is known. */
-    size_t unknown_slots = totals->leaderless_slots + totals->unseen_slots;
+    /* The replicas of a leaderless or unseen slot are unknown. totals->replicas includes one placeholder for each such
+     * slot. The output does not count these, and gives no maximum lag if there are any. */
+    size_t placeholders = totals->leaderless_slots + totals->unseen_slots;
     json_t *nodes = json_array(), *lagging = json_array();
 
+    /* "known_as" passes on the server's whole description of the node. */
     JTREE_EACH (node, overview->nodes) {
         uint64_t id = jtree_get_u64(node, "id", 0);
         const char *problem = ctl_node_problem(overview->cluster, node);
@@ -465,9 +480,9 @@ static json_t *overview_json(const struct overview *overview)
     json_t *slots = JTREE_OBJECT({"total", jtree_u64(overview->slots_total)},
                                  {"with_leader", jtree_u64(overview->slots_with_leader)},
                                  {"degraded", jtree_u64(overview->degraded_slots)});
-    json_t *replicas = JTREE_OBJECT({"total", jtree_u64(totals->replicas - unknown_slots)},
+    json_t *replicas = JTREE_OBJECT({"total", jtree_u64(totals->replicas - placeholders)},
                                     {"up_to_date", jtree_u64(totals->up_to_date)},
-                                    {"max_lag", jtree_known(unknown_slots == 0, totals->max_lag)});
+                                    {"max_lag", jtree_known(placeholders == 0, totals->max_lag)});
 
     return JTREE_OBJECT({"healthy", json_boolean(overview->is_healthy)},
                         {"cluster_name", jtree_text(jtree_get_text(overview->cluster, "cluster_name", ""))},
@@ -476,7 +491,7 @@ static json_t *overview_json(const struct overview *overview)
                         {"last_backup", member_or_null(overview->cluster, "last_backup")},
                         {"last_full_backup", member_or_null(overview->cluster, "last_full_backup")},
                         {"alarms", member_or_null(overview->alarms, "alarms")},
-                        {"upgrade_finalized", json_boolean(count_upgraded(overview) == 0)},
+                        {"upgrade_finalized", json_boolean(count_nodes_awaiting_finalize(overview) == 0)},
                         {"overdue", member_or_null(overview->alarms, "overdue")},
                         {"jobs", member_or_null(overview->jobs, "jobs")});
 }

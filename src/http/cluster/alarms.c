@@ -146,7 +146,8 @@ void alarm_clear_run(struct request *req)
         return;
     }
 
-    /* Only the node that raised an alarm can clear it. */
+    /* Only the node that raised an alarm can clear it. If that is another node, forward the request to it. No job is
+     * started: the call for questions about jobs also carries this request. */
     if (owner != node_self(node)) {
         jobs_prepare_ask(req, &req->call, owner, NODE_JOB_ASK_CLEAR_ALARM, bytes_of_string(node_alarm_slug(kind)));
         request_wait_calls(req, &req->call, 1, on_owner_cleared);

@@ -96,11 +96,15 @@ static enum stream_next stream_more(struct request *req)
 
     if (stream->head.slot == stream->end_slot)
         return STREAM_ENDS;
-    if (!access_has_role_everywhere(req, ROLE_READ)) /* a reload of the tokens has withdrawn the role */
+
+    /* A backup can take long. Cut it off if the client has meanwhile lost its right to read, or the node shuts down. */
+    if (!access_has_role_everywhere(req, ROLE_READ))
         return STREAM_BREAKS;
     if (http_is_stopping(req->http))
         return STREAM_BREAKS;
 
+    /* Each slot passes through the first four stages in this order. After STREAM_WAITS, the server calls this function
+     * again when the linearizable read has ended. */
     switch (stream->stage) {
     case STAGE_START_READ:
         start_slot_read(req, stream, /* next */ NULL);
@@ -177,7 +181,8 @@ void backup_run(struct request *req)
     bool has_slot = query_has(&req->query, "slot");
     uint64_t slot = 0;
     stream->head.is_differential = query_has(&req->query, "since_index");
-    /* A backup contains messages and names, so the token needs the role read in addition to admin. */
+
+    /* The route requires the role admin. A backup reveals messages, so the client's token also needs the role read. */
     enum err err = access_check_role(req, ROLE_READ, &why);
     if (err == OK)
         err = query_number(&req->query, "since_index", 0, INT64_MAX, &stream->head.since, &why);

@@ -174,8 +174,9 @@ static uint64_t shown_applied_index(const struct node_slot *slot, bool is_local)
     return is_local && slot->has_counts ? slot->digest_index : slot->applied_index;
 }
 
-/* Returns a slot as JSON. `view_name` says which node supplied the data: "leader" or "local". With is_local (for
- * /v1/slots/{slot}/local), "applied_index" is the log index at which the digest was computed. */
+/* Returns a view of a slot as JSON. `view_name` tells the client whose view it is: "leader", or "local" for this
+ * node's. is_local is set only for the route /v1/slots/{slot}/local, and affects only shown_applied_index. The counts
+ * are null if the view lacks them. */
 static json_t *slot_json(const struct node_slot *slot, bool is_local, const char *view_name)
 {
     char digest[HASH128_HEX_SIZE];
@@ -213,7 +214,7 @@ static bool get_slot(struct request *req, uint32_t number, struct node_slot *ret
 /* If the view lacks its counts because they were not in memory, schedules the handler `again` on a thread that may
  * wait for the disk, and returns true. Returns false if the request is on such a thread already, or the disk is
  * slow. */
-static bool retry_on_read_thread(struct request *req, const struct node_slot *slot, request_handler *again)
+static bool retry_if_counts_need_disk(struct request *req, const struct node_slot *slot, request_handler *again)
 {
     if (slot->has_counts || req->is_long || metrics_is_disk_slow(req))
         return false;
@@ -275,8 +276,9 @@ static bool take_view(const struct node_call *call, struct node_slot *slot)
     return has_view;
 }
 
-/* Calls on_slot for each slot of the current group, with the leader's view if there is one. `calls` has the finished
- * calls for those views: one per slot with a leader, in ascending order. */
+/* Calls walk->on_slot for each slot of the current group. It passes the leader's view if the leader has answered, and
+ * otherwise this node's view. `calls` has the finished requests to the leaders, in the order of the slots. A slot
+ * without a leader has no call. */
 static void visit_group(struct request *req, struct slot_walk *walk, const struct node_call *calls, uint32_t count)
 {
     uint32_t next_call = 0;
@@ -328,8 +330,10 @@ static void continue_walk(struct request *req)
         for (; walk->group_end < walk->slots_count && calls_count < SLOTS_AT_ONCE; walk->group_end++) {
             if (!get_slot(req, walk->group_end, walk->slot))
                 continue;
-            /* If the counts need the disk, start this group again on another thread. No call has been sent yet. */
-            if (walk->shows_counts && retry_on_read_thread(req, walk->slot, continue_walk))
+
+            /* If the reply needs counts that are not in memory, run this function again on a thread that may read the
+             * disk. It can gather the group anew, because the calls are only prepared here, and not yet sent. */
+            if (walk->shows_counts && retry_if_counts_need_disk(req, walk->slot, continue_walk))
                 return;
             if (has_leader(walk->slot))
                 prepare_view_call(req, &calls[calls_count++], walk->group_end);
@@ -376,8 +380,9 @@ void slots_run(struct request *req)
     continue_walk(req);
 }
 
-/* Checks, for one slot of a walk, whether this node can be stopped. It cannot if the slot needs it for its majority, or
- * may need it. walk->refusal gets the reason of the first such slot. */
+/* Called for each slot by the walk that checks whether this node can be stopped safely. A slot allows that only if its
+ * leader says that it keeps a majority of up-to-date replicas without this node. Otherwise this function puts the
+ * reason into walk->refusal. is_leader_view says whether `slot` comes from the leader. */
 static void check_slot_needs_node(struct request *req, const struct node_slot *slot, bool is_leader_view)
 {
     struct slot_walk *walk = req->state;
@@ -390,11 +395,12 @@ static void check_slot_needs_node(struct request *req, const struct node_slot *s
 
     if (walk->refusal.err != OK) /* an earlier slot has already given a reason */
         return;
-    if (is_leader_view && !is_needed) /* only the leader's view can show that the slot does not need this node */
+    if (is_leader_view && !is_needed)
         return;
 
-    /* The refusal is not final without the leader's view. Nor is it while a replica has not answered its leader yet
-     * ("unheard"): that replica may turn out to be up to date, and make this node unnecessary. */
+    /* The stop is refused. In two cases the cause may be only a lack of information: the leader has not answered, or it
+     * is newly elected and has not heard from a replica that may well be up to date (has_unheard). is_unknown then
+     * makes the check repeat for a moment before the client gets the refusal. */
     walk->is_unknown = !is_leader_view || has_unheard;
     why_set(&walk->refusal, ERR_NEEDS_MAINTENANCE,
             walk->is_unknown ? "it is not known whether slot %u needs this node"
@@ -453,7 +459,8 @@ static void on_view_answered(struct request *req)
     reply_with_slot(req, slot, /* is_local */ false, is_leader_view ? "leader" : "local");
 }
 
-/* Replies with the slot req->slot: as this node sees it if is_local, and otherwise as its leader does, if possible. */
+/* Replies to GET /v1/slots/{slot} with the leader's view of the slot, or with this node's view if there is no leader to
+ * ask. is_local is set for GET /v1/slots/{slot}/local, which always shows this node's view. */
 static void show_slot(struct request *req, bool is_local)
 {
     struct node_slot *slot = req->state = arena_alloc(&req->arena, sizeof(*slot));
@@ -463,7 +470,9 @@ static void show_slot(struct request *req, bool is_local)
         reply_problem(req, ERR_NOT_FOUND, &why);
         return;
     }
-    if (retry_on_read_thread(req, slot, is_local ? slot_local_run : slot_run))
+
+    /* If the slot's counts were not in memory, run the route's handler again on a thread that may read the disk. */
+    if (retry_if_counts_need_disk(req, slot, is_local ? slot_local_run : slot_run))
         return;
 
     if (is_local) {
@@ -471,6 +480,7 @@ static void show_slot(struct request *req, bool is_local)
     } else if (is_led_here(req, slot)) {
         reply_with_slot(req, slot, /* is_local */ false, "leader");
     } else if (has_leader(slot)) {
+        /* Another node is the leader. Ask it for its view. */
         prepare_view_call(req, &req->call, req->slot);
         request_wait_calls(req, &req->call, 1, on_view_answered);
     } else {

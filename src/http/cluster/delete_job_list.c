@@ -1,19 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Lists delete jobs, newest first, in pages. The cluster can keep hundreds of thousands, so the list works in rounds:
+/* Lists delete jobs, newest first, in pages.
  *
- *   1. The slots offer candidates from an index. Unfinished and held jobs can be in any slot. For other lists slot 0
- *      is enough, because every job begins there.
- *   2. All slots are asked for their parts of the candidates. These decide whether a job is listed.
+ * A delete job deletes matching messages in all slots. A slot is a shard of the channels, with its own Raft log and
+ * leader. Each slot records only its own part of a job, so the state of a job is known only after asking all slots. The
+ * cluster can keep hundreds of thousands of jobs, so a page is filled in rounds of two steps:
  *
- * Terms: A slot is a shard of the channels, with its own Raft log and leader. A delete job deletes the messages that
- * a selector matches; each slot has its own part of it. It is held if a legal hold has kept some of them, and purged
- * when their bytes have left all files. A consumer is a named reader of changes, which confirms the deletes that it
- * has processed. A place is the sort key of a job; the list descends by place, and continues at list->below. A
- * candidate is a job that may belong on the page. The horizon is the lowest place down to which a round's candidates
- * are complete. A scan (slot_scan.h) sends a query to each of several slots.
+ * Step 1 gets candidates, which are jobs that may belong on the page, from the slots' indexes of jobs.
+ * Step 2 asks all slots for their parts of these candidates, and lists those that match the client's filter.
  *
- * A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node)
- * and names the next handler. Setting req->timed_from_ms restarts the request's timeout. */
+ * Terms:
+ * - A place is the sort key of a job. The list goes from high places to low ones, and continues below list->below.
+ * - The horizon is the lowest place that a round covers. Below it, a slot may have jobs that it has not sent yet.
+ * - A job is held if a legal hold has kept some of its messages, and purged when the deleted bytes have left all files.
+ * - A consumer is an outside reader of changes. A job is confirmed when all consumers have processed its deletes.
+ * - A job is open until it has ended, and is purged and confirmed.
+ * - A scan (slot_scan.h) sends a query to each of several slots.
+ *
+ * A request runs as a chain of handlers. Each one replies, or waits for calls (asynchronous operations of the node) and
+ * names the next handler. Setting req->timed_from_ms restarts the request's timeout. */
 #include <stdlib.h>
 
 #include "http/cluster/delete_job_parts.h"
@@ -61,7 +65,7 @@ static void note_incomplete(struct request *req, struct delete_job_listing *list
 /* Called by the scan of step 1 for each slot: builds the query for a page of that slot's candidates. */
 static void build_candidates_query(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
-    struct delete_job_listing *listing = (struct delete_job_listing *)scan; /* the listing begins with the scan */
+    struct delete_job_listing *listing = (struct delete_job_listing *)scan; /* both have the same address */
     struct request *req = listing->reading.req;
     (void)limit;
     *ret = (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS,
@@ -94,7 +98,8 @@ static int compare_highest_first(const void *a, const void *b)
     return msg_job_place_is_below(one->place, other->place) - msg_job_place_is_below(other->place, one->place);
 }
 
-/* Merges one slot's page into the candidates, and keeps the highest. */
+/* Merges the jobs that one slot has offered in step 1 into listing->candidates. The candidates stay sorted, highest
+ * place first, and at most MSG_JOBS_PAGE_MAX of them are kept. */
 static void add_candidates(struct request *req, struct delete_job_listing *listing, const struct msg_delete_jobs *page)
 {
     /* Several slots can offer the same job. Add only those that are new. */
@@ -108,10 +113,12 @@ static void add_candidates(struct request *req, struct delete_job_listing *listi
     }
     qsort(listing->candidates, listing->count, sizeof(*listing->candidates), compare_highest_first);
 
-    /* The list must not skip a job. If this slot has more jobs than it has sent, those below page->last are unknown, so
-     * the round must end there. The same holds below the last candidate for which there is room. */
+    /* The slot has more jobs below page->last, the place at which its answer ends. If this round listed lower
+     * candidates from other slots, it would skip those jobs. So the round must end at page->last or above. */
     if (page->more)
         raise_horizon(listing, page->last);
+
+    /* If there are too many candidates for one round, it ends at the last one that fits. */
     if (listing->count > MSG_JOBS_PAGE_MAX) {
         raise_horizon(listing, listing->candidates[MSG_JOBS_PAGE_MAX - 1].place);
         listing->count = MSG_JOBS_PAGE_MAX;
@@ -129,7 +136,7 @@ static void add_candidates(struct request *req, struct delete_job_listing *listi
  * cannot be read does not fail the request; the reply then says that the list may lack jobs. */
 static enum err add_slot_candidates(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct delete_job_listing *listing = (struct delete_job_listing *)scan; /* the listing begins with the scan */
+    struct delete_job_listing *listing = (struct delete_job_listing *)scan; /* both have the same address */
     const struct node_call *call = slot_scan_call(scan);
     if (call->err != OK) {
         note_incomplete(req, listing, call->why.text);
@@ -154,20 +161,24 @@ static bool is_confirmed(const struct delete_job_listing *listing, const struct 
     return job_sum_finished(job) == job_all_slots_count(&listing->reading) && job->unconfirmed == 0;
 }
 
-/* Adds a candidate to the page if clients may see the job and the list's filter selects it. */
+/* Called for each candidate after step 2. `job` sums up its parts from all slots. Adds the job to the page if it
+ * matches the client's filter. */
 static void list_job_if_selected(struct request *req, struct delete_job_listing *listing, const struct job_sum *job)
 {
     const struct job_reading *reading = &listing->reading;
-    /* Leave out a job that has expired or is hidden from the caller, and one whose state depends on a slot that could
-     * not be read. */
+
+    /* Leave out a job whose record has expired, or which the client's token may not see. Also leave it out if its state
+     * is unknown, because a slot could not be read. */
     if (!job_sum_exists(reading, job) || job_sum_is_unknown(reading, job))
         return;
 
-    /* Clients can ask for the "open" jobs. These include a job that has ended but is unsettled: its deletes are not yet
-     * purged and confirmed. A cancelled job is never unsettled. */
+    /* job_list_add applies the filter. For the filter "open", it must know whether the job still waits to be purged or
+     * confirmed: is_unsettled. A cancelled job waits for neither. */
     struct job_view view = job_sum_view(reading, job);
     bool is_settled = job_sum_is_purged(reading, job) && listing->has_consumers && is_confirmed(listing, job);
     view.is_unsettled = view.state != NODE_JOB_CANCELLED && !is_settled;
+
+    /* If the consumers could not be read, it is unknown whether they have confirmed the job. */
     json_object_set_new(view.details, "confirmed_everywhere",
                         listing->has_consumers ? json_boolean(is_confirmed(listing, job)) : json_null());
 
@@ -182,7 +193,9 @@ static void end_round(struct request *req, struct delete_job_listing *listing, u
     listing->rounds++;
     listing->examined_count += examined_count;
 
-    /* Continue after the last candidate that was examined or, if all were, at the horizon. */
+    /* Record where the next round, or the client's next page, begins. If the page became full before all candidates
+     * were examined, that is below the last examined one. Otherwise it is below the horizon. A round without a horizon
+     * had all remaining jobs as candidates. */
     bool has_candidates_left = examined_count < listing->count;
     list->has_more = has_candidates_left || listing->has_horizon;
     list->below = has_candidates_left ? listing->candidates[examined_count - 1].place : listing->horizon;
@@ -231,15 +244,17 @@ static void on_candidates_found(struct request *req)
 static void begin_round(struct request *req)
 {
     struct delete_job_listing *listing = req->state;
-    /* Every job begins in slot 0. So that slot alone can list the newest jobs, and those that have not reached all
-     * slots ("partial"). Whether a job is unfinished or held can depend on any slot. */
+
+    /* listing->source is the index of jobs that suits the client's filter. Every job is created in slot 0 and then
+     * spreads to the other slots. So slot 0 alone knows all jobs (NEWEST), and those that may not have spread
+     * everywhere (PARTIAL). The other indexes select jobs by their state, which differs from slot to slot. */
     bool needs_all_slots = listing->source != MSG_JOBS_NEWEST && listing->source != MSG_JOBS_PARTIAL;
     listing->count = 0;
     listing->has_horizon = false;
 
     const struct slot_scan scan = {.end_slot = needs_all_slots ? node_slot_count(http_node(req->http)) : 1,
                                    .consistency = NODE_LINEARIZABLE,
-                                   .items_left = 1, /* never counted down, so all these slots are visited */
+                                   .items_left = 1, /* a scan ends early if this falls to 0; here it never does */
                                    .ask = build_candidates_query,
                                    .visit = add_slot_candidates,
                                    .finish = on_candidates_found,
@@ -282,9 +297,12 @@ static enum msg_jobs_list source_for(const struct job_list *list)
     return MSG_JOBS_NEWEST;
 }
 
+/* Adds a page of delete jobs to `list`, the reply to GET /v1/jobs. This takes several handlers. The last of them calls
+ * job_list_continue, which adds any other kinds of jobs and sends the reply. */
 void delete_jobs_list(struct request *req, struct job_list *list)
 {
-    if (list->filter == JOB_FILTER_STATE && list->state == NODE_JOB_QUEUED) { /* a delete job begins at once */
+    /* If the client asks for queued jobs, there is nothing to add: a delete job always begins at once. */
+    if (list->filter == JOB_FILTER_STATE && list->state == NODE_JOB_QUEUED) {
         job_list_continue(req, list);
         return;
     }
@@ -295,6 +313,6 @@ void delete_jobs_list(struct request *req, struct job_list *list)
     listing->list = list;
     listing->source = source_for(list);
 
-    /* The consumers are read first, because each job's confirmation depends on them. */
+    /* The reply says for each job whether all consumers have confirmed it. So fetch the consumers first. */
     confirmations_ask(req, on_consumers_read);
 }

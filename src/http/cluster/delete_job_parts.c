@@ -79,6 +79,8 @@ static bool is_better_sample(const struct job_sum *job, const struct msg_delete_
 static void add_part(struct request *req, struct job_sum *job, const struct msg_delete_job *part)
 {
     assert(part->state < DELETE_JOB_STATES);
+
+    /* One part is kept whole, as job->sample. It supplies what all parts have in common, such as the selector. */
     if (is_better_sample(job, part)) {
         /* The part's strings are freed with the slot's answer, so copy them. */
         job->sample = *part;
@@ -134,8 +136,9 @@ static enum err add_slot_parts(struct request *req, struct slot_scan *scan, stru
     struct arena arena;
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
-    /* The answer has only the jobs that the slot knows, in the order of the ids. `next_part` is the index of the next
-     * one. */
+
+    /* Match the parts in the answer with reading->ids. Both are in the same order, but the answer omits the jobs that
+     * this slot does not have. */
     for (uint32_t i = 0, next_part = 0; err == OK && i < reading->count && next_part < answer.delete_jobs.count; i++) {
         const struct msg_delete_job *part = &answer.delete_jobs.items[next_part];
         if (!bytes_is_equal(part->job, reading->ids[i]))
@@ -166,7 +169,7 @@ void job_parts_read(struct request *req, request_handler *next)
 
     const struct slot_scan scan = {.end_slot = node_slot_count(http_node(req->http)),
                                    .consistency = NODE_LINEARIZABLE,
-                                   .items_left = 1, /* never counted down, so all slots are visited */
+                                   .items_left = 1, /* a scan ends early if this falls to 0; here it never does */
                                    .ask = build_parts_query,
                                    .visit = add_slot_parts,
                                    .finish = next,
@@ -218,16 +221,19 @@ bool job_sum_is_unknown(const struct job_reading *reading, const struct job_sum 
 
 enum node_job_state job_sum_state(const struct job_reading *reading, const struct job_sum *job)
 {
+    /* job->parts counts the slots by the state of their part. A slot that could not be read may still be deleting. */
     if (job->parts[DELETE_JOB_RUNNING] > 0 || reading->unread_slots > 0)
         return NODE_JOB_RUNNING;
     if (job->parts[DELETE_JOB_CANCELLED] > 0)
         return NODE_JOB_CANCELLED;
 
-    /* A job that some slots lack is still beginning, or has failed to. The exception is an old held job: its held
-     * parts are kept longer than the others, which may have expired. */
+    /* Held parts are kept longer than the others. So an old held job may be missing from the slots whose parts have
+     * expired, and the next check must not take that for a failure. */
     bool is_held = job->parts[DELETE_JOB_HELD] > 0;
     if (is_held && may_have_expired(reading, job))
         return NODE_JOB_HELD;
+
+    /* Some slots lack the job. The request that creates it in each slot is either still at work, or has failed. */
     if (!is_in_all_slots(reading, job))
         return may_be_beginning(reading, job) ? NODE_JOB_RUNNING : NODE_JOB_FAILED;
 
@@ -304,15 +310,17 @@ static json_t *name_json(struct bytes name, bool is_withheld)
     return is_withheld ? json_null() : NULL;
 }
 
-/* Returns the JSON members that only a delete job has: its selector, its counts, and its origin, which is the
- * operator and reason that the client gave. A value of NULL omits its member. */
+/* Returns the JSON members that only a delete job has: its selector, its counts, and the operator and reason that the
+ * client gave. What all parts have in common is taken from one of them, job->sample. In JTREE_OBJECT, a value of NULL
+ * omits its member. */
 static json_t *delete_details_json(const struct job_sum *job)
 {
     const struct selection *selected = &job->sample.selection;
-    /* When a job ends, it drops the user and channel names of its selector, and `withheld` records which it had. Such a
-     * name is shown as null. */
+
+    /* When a job ends, the user and channel names are removed from its stored selector. A bit in `withheld` remains for
+     * each removed name. The reply has JSON null for such a name, and omits a name that the selector never had. */
     bool has_users = selected->from_uid.len > 0 || (selected->withheld & SELECTION_FROM_UID) != 0;
-    struct fields given = delete_origin_given(&job->sample.origin);
+    struct fields operator_and_reason = delete_origin_given(&job->sample.origin);
     json_t *ret = JTREE_OBJECT(
         {selection_count_users(selected) > 1 ? "from_uids" : "from_uid", has_users ? users_json(selected) : NULL},
         {"message_count", jtree_u64(job->messages)}, {"held_message_count", jtree_u64(job->held_messages)},
@@ -325,8 +333,8 @@ static json_t *delete_details_json(const struct job_sum *job)
         {"channel_prefix", name_json(selected->channel_prefix, selected->withheld & SELECTION_CHANNEL_PREFIX)},
         {"forget_channels", selected->forget_channels ? json_true() : NULL});
 
-    for (uint32_t i = 0; i < given.count; i++)
-        json_object_set_new(ret, given.table[i].name, jtree_bytes(*fields_bytes(given, i)));
+    for (uint32_t i = 0; i < operator_and_reason.count; i++)
+        json_object_set_new(ret, operator_and_reason.table[i].name, jtree_bytes(*fields_bytes(operator_and_reason, i)));
     return ret;
 }
 
@@ -334,17 +342,18 @@ struct job_view job_sum_view(const struct job_reading *reading, const struct job
 {
     enum node_job_state state = job_sum_state(reading, job);
     json_t *details = delete_details_json(job);
+
     /* A held job can have purged all that it deleted, while the held messages remain. Clients take purged_everywhere to
      * mean "everything is gone", so it also requires the state "done". */
     bool is_gone = state == NODE_JOB_DONE && job_sum_is_purged(reading, job);
     json_object_set_new(details, "purged_everywhere", json_boolean(is_gone));
 
-    /* The progress is counted in slots that have finished, and whose replicas have all applied that. A held job
-     * counts as finished in all slots, also in those whose record has expired. */
+    /* The progress is `done` of `total` slots. A slot is done if its part has finished, and all its replicas have
+     * applied that; job->unapplied counts the finished parts that still wait for a replica. A held job has finished in
+     * all slots, but its parts cannot be counted, because some may have expired. */
     uint32_t finished_slots_count = state == NODE_JOB_HELD ? job_all_slots_count(reading) : job_sum_finished(job);
 
-    /* A running job has one item for each slot that it waits for: the slot is still deleting, or some replica has not
-     * applied the end of its part. */
+    /* For a running job, items_count tells the client how many slots are not done yet. */
     uint32_t awaited_slots_count = job->parts[DELETE_JOB_RUNNING] + job->unapplied;
     return (struct job_view){.id = arena_string(&reading->req->arena, job->sample.job),
                              .kind = "delete_messages",

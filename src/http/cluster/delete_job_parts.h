@@ -36,11 +36,14 @@ struct job_reading {
     struct consumer_progress *progress; /* in the arena; see job_parts_progress. May be NULL */
 };
 
-/* Reads the jobs with the ids in the struct job_reading at req->state from all slots, sets its `sums`, and then runs
- * next. A slot that cannot be read is no error; it counts in unread_slots. */
+/* Asks all slots for their parts of some jobs, adds up the parts of each job, and then runs the handler `next`.
+ * req->state must point to a struct job_reading: its `ids` name the jobs, and its `sums` get the results. A slot that
+ * cannot be read does not fail the request, and is counted in unread_slots. */
 void job_parts_read(struct request *req, request_handler *next);
-/* Returns, for each of reading->consumers, its filter and the log index that it has confirmed in this slot. A query
- * for jobs needs that to tell which parts are confirmed. The next group of slots reuses the memory. */
+/* A slot can tell whether its part of a job is confirmed only if the query says how far the consumers are. This
+ * function returns the array for such a query: for each of reading->consumers, which channels it follows, and up to
+ * which log index it has confirmed the deletes of `slot`. The array is valid until the scan moves on to its next group
+ * of slots. */
 const struct consumer_progress *job_parts_progress(struct job_reading *reading, uint32_t slot);
 
 /* Returns the number of slots in the cluster. Call it after job_parts_read. */
@@ -68,7 +71,8 @@ bool job_sum_is_purged(const struct job_reading *reading, const struct job_sum *
 /* Returns a text that says what a legal hold has kept of the job's messages, and what the client can do. The text is
  * in the request's arena. */
 const char *job_sum_describe_held(const struct job_reading *reading, const struct job_sum *job);
-/* Returns the job as clients see it, without items. The caller owns view.details. */
+/* Converts the totals of a delete job into a job_view, the form in which the API shows all kinds of jobs. view.items,
+ * the list of what the job waits for, is left for the caller to fill. The caller owns view.details. */
 struct job_view job_sum_view(const struct job_reading *reading, const struct job_sum *job);
 
 #endif

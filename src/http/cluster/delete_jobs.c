@@ -158,8 +158,9 @@ struct one_job {
     bool has_reread_job;         /* see on_replicas_answered */
 };
 
-/* Called by job_parts_read for the part of each slot; reading->scan.slot is that slot. Records the log index that
- * consumers must confirm there, and adds the part to job->open if it is still open. */
+/* Called by job_parts_read for the job's part in the slot reading->scan.slot. Collects what later handlers need in
+ * order to say whom the job waits for: the log index that consumers must confirm in this slot, and, if the part is
+ * open, an entry in job->open. */
 static void note_part(struct job_reading *reading, const struct msg_delete_job *part)
 {
     struct one_job *job = (struct one_job *)reading; /* `reading` is its first member */
@@ -168,11 +169,12 @@ static void note_part(struct job_reading *reading, const struct msg_delete_job *
     bool is_open = job->wait == WAIT_PURGED ? !part->is_purged_everywhere : !part->is_applied_everywhere;
     if (!is_open || part->state == DELETE_JOB_CANCELLED)
         return;
-    if (job->open_count >= SHOWN_SLOTS_MAX)
+    if (job->open_count >= SHOWN_SLOTS_MAX) /* the reply describes only this many slots */
         return;
 
-    /* The replicas must reach the log index of the part's end. While it runs, use that of its latest delete
-     * (last_index) or of its beginning (log_index). */
+    /* A replica will be reported as pending if it has not reached `index` in the slot's log. For an ended part, that is
+     * the entry that ended it. For a running part, it is the latest delete (last_index) or, if there is none yet, the
+     * entry that began the part (log_index). */
     bool has_ended = delete_job_is_finished(part->state);
     uint64_t index = has_ended ? part->ended_index : MAX(part->log_index, part->last_index);
     job->open[job->open_count++] = (struct open_part){.slot = reading->scan.slot,
@@ -255,7 +257,9 @@ static uint32_t fill_items(const struct open_part *part, const struct node_call 
 
     for (uint32_t i = 0; i < call->admin->items_count; i++) {
         const struct node_admin_item *replica = &call->admin->items[i];
-        bool is_pending = replica->unheard || replica->applied < part->index; /* unheard: it never answered */
+
+        /* An "unheard" replica has not answered the leader, so its progress is unknown. */
+        bool is_pending = replica->unheard || replica->applied < part->index;
         struct node_job_item *item = &items[count++];
         *item = (struct node_job_item){
             .slot = part->slot, .node = replica->node, .result = is_pending ? "pending" : "applied"};
@@ -278,6 +282,8 @@ static void list_unpurged(struct request *req, const struct one_job *job, struct
         for (uint32_t k = 0; k < call->admin->items_count; k++) {
             const struct node_admin_item *replica = &call->admin->items[k];
 
+            /* A replica has one purged index for all deletes, and one for erasures alone. `scope` selects the one for
+             * this job. */
             bool has_purged = replica->purged[job->open[i].scope] >= job->open[i].index;
             if (has_purged)
                 continue;
@@ -325,7 +331,7 @@ static void reply_with_certificate(struct request *req, const struct one_job *jo
 {
     const struct job_sum *sum = sum_of(job);
     enum node_job_state state = job_sum_state(&job->reading, sum);
-    const char *unpurged_text = describe_unpurged(req, job);
+    const char *unpurged_text = describe_unpurged(req, job); /* needs the answers, so before they are freed */
     struct why why;
     free_replica_answers(req, job);
 
@@ -339,11 +345,12 @@ static void reply_with_certificate(struct request *req, const struct one_job *jo
         return;
     }
     if (job_sum_is_purged(&job->reading, sum)) {
-        certificate_reply(req, /* record: a job has none */ NULL, &job->confirmations);
+        certificate_reply(req, /* record */ NULL, &job->confirmations);
         return;
     }
 
-    /* There is no certificate. Tell the client whether it is worth waiting for one. */
+    /* There is no certificate. Tell the client whether it is worth waiting for one. If unpurged_text is NULL, no node
+     * is known to be behind, but some slot has yet to record that all its replicas have purged. */
     if (state == NODE_JOB_CANCELLED || state == NODE_JOB_FAILED)
         why_set(&why, ERR_CONFLICT, "the job %s, so it gets no certificate",
                 state == NODE_JOB_CANCELLED ? "was cancelled" : "did not begin in all slots");
@@ -354,14 +361,16 @@ static void reply_with_certificate(struct request *req, const struct one_job *jo
     reply_problem(req, ERR_CONFLICT, &why);
 }
 
-/* Sets view->items, which tell the client what a running job waits for. Each part that is not applied everywhere gets
- * one item for its slot, and one for each replica. req->calls[i] has the progress of the replicas of job->open[i]. */
+/* Sets view->items, the list that tells the client which slots and replicas a running job waits for. A job in any other
+ * state gets an empty list. req->calls[i] has the leader's answer on the replicas of the part job->open[i]. */
 static void set_view_items(struct request *req, const struct one_job *job, struct job_view *view)
 {
+    /* A part needs one item for its slot, and one for each replica that the leader's answer can have. */
     size_t items_max = job->open_count * (1 + ARRAY_LEN(req->calls->admin->items));
     struct node_job_item *items = arena_alloc(&req->arena, items_max * sizeof(*items));
     uint32_t shown_parts_count = 0;
     for (uint32_t i = 0; i < job->open_count && view->state == NODE_JOB_RUNNING; i++) {
+        /* A part that is open only because it is not purged yet does not keep the job running. */
         if (!job->open[i].is_applied_everywhere) {
             view->items_len += fill_items(&job->open[i], &req->calls[i], items + view->items_len);
             shown_parts_count++;
@@ -382,6 +391,7 @@ static void reply_with_job(struct request *req, const struct one_job *job)
         reply_with_certificate(req, job);
         return;
     }
+
     /* If the job's state depends on a slot that could not be read, reply with that slot's error. */
     if (job_sum_is_unknown(&job->reading, sum_of(job))) {
         free_replica_answers(req, job);
@@ -392,6 +402,7 @@ static void reply_with_job(struct request *req, const struct one_job *job)
     struct job_view view = job_sum_view(&job->reading, sum_of(job));
     set_view_items(req, job, &view);
 
+    /* A job is done before it is purged. If the client has waited for the purge, name the nodes that still lack it. */
     if (job->wait == WAIT_PURGED && view.state == NODE_JOB_DONE)
         view.detail = describe_unpurged(req, job);
     json_object_update_new(view.details, confirmations_json(&job->confirmations));
@@ -411,9 +422,9 @@ static void read_again(struct request *req)
     job_parts_read(req, on_job_read);
 }
 
-/* After a part has ended, its replicas take two steps: they apply the end, and then they purge. Returns whether, in
- * every open part, all replicas have now taken the first step that was missing when the job was read. req->calls[i] has
- * the current progress of the replicas of job->open[i]. */
+/* Returns whether the replicas of every open part have caught up since the job was read. If so, what was read is
+ * outdated, and the caller reads the job again. req->calls[i] has the current progress of the replicas of
+ * job->open[i]. */
 static bool have_replicas_caught_up(const struct request *req, const struct one_job *job)
 {
     for (uint32_t i = 0; i < job->open_count; i++) {
@@ -423,6 +434,8 @@ static bool have_replicas_caught_up(const struct request *req, const struct one_
 
         for (uint32_t k = 0; k < call->admin->items_count; k++) {
             const struct node_admin_item *replica = &call->admin->items[k];
+
+            /* Replicas first apply the end of a part, and then purge. Check the step that the part was waiting for. */
             raft_index reached_index =
                 job->open[i].is_applied_everywhere ? replica->purged[job->open[i].scope] : replica->applied;
             if (reached_index < job->open[i].index)
@@ -461,8 +474,9 @@ static bool should_keep_waiting(const struct one_job *job)
     return job->wait == WAIT_CONFIRMED && !job->confirmations.is_confirmed;
 }
 
-/* Runs when the job and the consumers have been read. Polls again if the client still waits, and otherwise goes on
- * to the reply. */
+/* Runs when the job and the list of consumers have been read. The client may have asked to wait until the job is purged
+ * or confirmed. If so, and there is time left, the job is read again after a pause. Otherwise this handler goes on to
+ * the reply. */
 static void on_consumers_read(struct request *req)
 {
     struct one_job *job = req->state;
@@ -470,7 +484,8 @@ static void on_consumers_read(struct request *req)
     req->timed_from_ms = now_ms;
 
     struct why why = {.err = OK};
-    /* Only a certificate needs the consumers. After an error, a reply with the job has confirmed_everywhere: null. */
+    /* Find out which consumers have confirmed the job. That fails if they could not be read. A certificate must list
+     * them, so its request then fails. A plain status is still sent, with "confirmed_everywhere": null. */
     if (update_confirmations(req, job, &why) != OK && job->wants_certificate) {
         reply_problem(req, why.err, &why);
         return;
@@ -493,7 +508,8 @@ static void on_consumers_read(struct request *req)
     for (uint32_t i = 0; i < job->open_count; i++) {
         request_prepare_call(req, &calls[i], NODE_CALL_REPLICAS, job->open[i].slot);
 
-        /* Given the log index of a part's end, the leader also records it if all replicas have got that far. */
+        /* For an ended part, also ask the leader to check whether all replicas have reached its end, and if so, to
+         * record that in the slot. The next read of the job then shows it. 0 asks for no such check. */
         calls[i].replicas.delete_index = job->open[i].has_ended ? job->open[i].index : 0;
     }
     request_wait_calls(req, calls, job->open_count, on_replicas_answered);
@@ -573,7 +589,8 @@ static void cancel_if_possible(struct request *req)
 
     enum node_job_state state = job_sum_state(&job->reading, sum_of(job));
     if (!job_sum_is_cancellable(&job->reading, sum_of(job))) {
-        /* No slot is deleting any more. The job still counts as running until all replicas have applied that. */
+        /* No slot is deleting any more. Either the job has ended, or its state is still "running" only because some
+         * replica has not applied the end yet. */
         struct why why;
         why_set(&why, ERR_CONFLICT, "job '%.*s' has nothing left to delete: it %s%s", (int)req->name.len,
                 (const char *)req->name.data, state == NODE_JOB_RUNNING ? "only waits for a node" : "is ",
