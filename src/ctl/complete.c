@@ -7,10 +7,12 @@
 #include <stdio.h>
 #include <string.h>
 
-/* Appends the words of command names that begin with `typed`. A name has one or two words, such as "status" or "node
- * add". If first_word is empty, offers first words; otherwise offers the second words that can follow it. */
+/* Completes one word of a command's name, and appends a line for each candidate. `typed` is what the user has typed of
+ * the word so far. A name has one or two words, such as "status" or "node add". If the user is typing the second word,
+ * first_word is the word before it; otherwise first_word is empty. */
 static void offer_commands(const char *first_word, const char *typed, struct buf *out)
 {
+    /* For "node" and "dr", the name must begin with "node dr", and the word to complete starts after "node ". */
     char name_prefix[80];
     snprintf(name_prefix, sizeof(name_prefix), "%s%s%s", first_word, first_word[0] != '\0' ? " " : "", typed);
     size_t word_start = first_word[0] != '\0' ? strlen(first_word) + strlen(" ") : 0;
@@ -26,7 +28,8 @@ static void offer_commands(const char *first_word, const char *typed, struct buf
         if (is_last_word) {
             buf_printf(out, "%s\t%s\n", name + word_start, ctl_commands[i].help);
         } else {
-            /* "node add" and "node drain" are neighbors in the table, and "node" is offered once for both. */
+            /* This is the first of two words. Offer "node" only once for "node add" and "node drain". Commands with the
+             * same first word are neighbors in the table, so it is enough to compare with the previous match. */
             bool is_already_offered = strncmp(name, previous_match, word_end + strlen(" ")) == 0;
             if (!is_already_offered)
                 buf_printf(out, "%.*s\n", (int)word_end, name);
@@ -71,15 +74,17 @@ int ctl_complete(const struct ctl_flag_table *table, int count, char **words)
     if (name_at < typed_at && strcmp(words[name_at], "help") == 0)
         name_at++;
 
+    /* Find the flags that are allowed here: those of all commands, and the command's own if its name is typed. */
     const struct ctl_command *command = ctl_find_command(typed_at - name_at, words + name_at, &name_words);
     const struct ctl_flag_table flags = command != NULL
                                             ? ctl_flags_of(table, command, CTL_COMMON_FLAGS)
                                             : ctl_flags_select(table, CTL_COMMON_FLAGS, /* more_names */ "");
 
-    const struct flag *flag_of_value = find_flag_of_value(&flags, words, typed_at);
-    if (flag_of_value != NULL) {
+    /* The last word can be the value of a flag, a flag, or the first or second word of a command's name. */
+    const struct flag *flag_awaiting_value = find_flag_of_value(&flags, words, typed_at);
+    if (flag_awaiting_value != NULL) {
         /* Values are offered only for --output. */
-        if (strcmp(flag_of_value->name, "output") == 0)
+        if (strcmp(flag_awaiting_value->name, "output") == 0)
             buf_printf(&out, "table\njson\nndjson\n%s", command != NULL && command->has_csv ? "csv\n" : "");
     } else if (words[typed_at][0] == '-') {
         offer_flags(&flags, words[typed_at], &out);

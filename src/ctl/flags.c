@@ -62,6 +62,8 @@ static enum err set_file(const struct flag *flag, const char *text, struct why *
 
 void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
 {
+    /* The columns are: the name, the short letter or 0, the kind of value, the variable that gets the value, the
+     * value's placeholder in the help, and the help text. */
     /* clang-format off */
     const struct flag rows[] = {
         FLAG("server", 's', LIST, &flags->servers, "HOST:PORT,...", "servers to try in turn (default: $LETHE_SERVER, 127.0.0.1:5001)"),
@@ -162,7 +164,8 @@ struct ctl_flag_table ctl_flags_of(const struct ctl_flag_table *table, const str
 {
     struct ctl_flag_table ret = ctl_flags_select(table, command->flags, more_names);
 
-    /* Replace the general help of a flag where this command has a text of its own. */
+    /* Some flags, such as --file, have a special meaning for one command. ctl_flag_texts has the help for these cases,
+     * which replaces the general help. */
     for (size_t i = 0; i < ctl_flag_texts_count; i++) {
         const struct ctl_flag_text *text = &ctl_flag_texts[i];
         if (strcmp(text->command, command->name) != 0)

@@ -23,9 +23,11 @@ void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags);
 /* The flags that all commands accept. */
 #define CTL_COMMON_FLAGS "server token cacert insecure timeout output quiet help"
 
-/* Returns the rows listed in names, followed by those in more_names. Both are lists of names separated by spaces. */
+/* Returns a table with only some of the flags in `table`: first those in `names`, and then those in more_names. Both
+ * are lists of flag names separated by spaces, such as "limit wide". */
 struct ctl_flag_table ctl_flags_select(const struct ctl_flag_table *table, const char *names, const char *more_names);
-/* Returns the flags of a command with its own help texts, followed by the rows in more_names. */
+/* Returns the flags that a command accepts, for parsing or for help. `table` has the flags of all commands. more_names
+ * lists flags to add after the command's own: CTL_COMMON_FLAGS, or "" for none. */
 struct ctl_flag_table ctl_flags_of(const struct ctl_flag_table *table, const struct ctl_command *command,
                                    const char *more_names);
 /* Returns the number of words before the name of the command. These are common flags and their values. */

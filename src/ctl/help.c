@@ -92,6 +92,8 @@ int ctl_unknown_command(int count, char **words)
     }
     buf_append_string(&nouns, "help version");
 
+    /* Look for a mistyped noun ("stauts"), a mistyped verb ("node drian"), and a word that lethectl has another name
+     * for ("read" for "get"). Each result is empty if there is no suggestion. */
     struct bytes nearest_noun = words_nearest(buf_string(&nouns), bytes_of_string(words[0]));
     struct bytes nearest_verb = count > 1 ? words_nearest(buf_string(&verbs), bytes_of_string(words[1])) : BYTES_NONE;
     suggest_by_meaning(words[0], &meant);

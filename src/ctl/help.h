@@ -19,7 +19,8 @@ int ctl_help_all(const struct ctl_flag_table *table);
 int ctl_help_one(const struct ctl_flag_table *table, const struct ctl_command *command);
 /* Prints the manual page. Defined in man.c. */
 int ctl_help_man(const struct ctl_flag_table *table);
-/* Prints the possible completions of the last word. Defined in complete.c. */
+/* Prints the possible completions of the last of `words`, which are what the user has typed after "lethectl". `table`
+ * has the flags of all commands. Returns an exit code. Defined in complete.c. */
 int ctl_complete(const struct ctl_flag_table *table, int count, char **words);
 /* Implements `lethectl help [WORD ...]`. The words name a command, the first word of several commands, or a topic. */
 int ctl_help_for(const struct ctl_flag_table *table, int count, char **words);

@@ -17,9 +17,8 @@ static struct bytes trim_line(struct bytes line)
     return line;
 }
 
-/* Returns why a line of the --from-uids file cannot be a user name, or NULL. A name with an invisible mistake would
- * match no message, so that user would not be erased. There would be no warning either, because the other names
- * match. */
+/* Returns why a line of the --from-uids file cannot be a user name, or NULL if it can. This catches mistakes that an
+ * editor does not show. A name with such a mistake matches no message, so the user's messages would silently stay. */
 static const char *find_mistake(struct bytes name)
 {
     if (name.len == 0)
@@ -75,11 +74,13 @@ int ctl_build_selector(const struct ctl *ctl, json_t **ret_selector)
     if (flags->from_uid != NULL && flags->users_file != NULL)
         return ctl_fail(CTL_USAGE, "give --from-uid or --from-uids, not both");
 
+    /* `users` is one name (--from-uid), an array of names (--from-uids FILE), or NULL. */
     json_t *users = text_if_given(flags->from_uid);
     int code = flags->users_file == NULL ? CTL_OK : read_users(flags->users_file, &users);
     if (code != CTL_OK)
         return code;
 
+    /* A member whose value is NULL is left out. */
     *ret_selector = JTREE_OBJECT({flags->users_file != NULL ? "from_uids" : "from_uid", users},
                                  {"channel_type", flags->has_channel_type ? jtree_u64(flags->channel_type) : NULL},
                                  {"channel_id", text_if_given(flags->channel_id)},

@@ -20,8 +20,8 @@ void ctl_add_node(struct client_table *table, uint64_t node);                   
 struct ctl_column {
     const char *heading, *key;
 };
-/* Writes a table to stdout, with one row per object of the JSON array `list`. A right-aligned column has numbers.
- * Returns like ctl_write. */
+/* Writes a table to stdout, with one row per object of the JSON array `list`. A column whose heading begins with ">"
+ * must hold numbers, and is aligned right. Returns an exit code. */
 int ctl_write_list(const json_t *list, const struct ctl_column *columns, size_t count);
 /* The next two format any JSON value: strings and numbers unchanged, arrays with commas, and "-" for null. */
 void ctl_add_value(struct client_table *table, const json_t *value);

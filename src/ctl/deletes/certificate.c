@@ -27,6 +27,7 @@
 
 enum { KEYS_MAX_BYTES = 64 * 1024 * 1024, SALT_FILE_MAX_BYTES = 4096 };
 
+/* `certificate get ID`: fetches the certificate of a delete or a job, and writes it to stdout unchanged. */
 int ctl_run_certificate_get(struct ctl *ctl)
 {
     struct buf path = BUF_INIT;
@@ -91,6 +92,7 @@ static int show_keys(const json_t *root)
     return ctl_write_table_take(table);
 }
 
+/* `key list`: prints the public key of each node. The operator saves the output, to verify certificates later. */
 int ctl_run_key_list(struct ctl *ctl)
 {
     json_t *cluster = NULL;
@@ -103,6 +105,7 @@ int ctl_run_key_list(struct ctl *ctl)
         json_decref(root);
     }
 
+    /* The list lacks the key of each node that has not answered. If there are any, name them and fail. */
     if (code == CTL_OK)
         code = ctl_report_unreachable(cluster);
     json_decref(cluster);
@@ -169,8 +172,8 @@ static bool has_line_end(const char *name)
     return name != NULL && strchr(name, '\n') != NULL;
 }
 
-/* Puts the user and channel names of the command line into *ret, so that the caller can hash them and compare the
- * hash with that of the job. Without --channel-prefix, it takes the prefix that the certificate shows, if any. */
+/* Puts the user and channel names of the command line into *ret. The caller hashes them, and compares the result with
+ * the hash in the certificate. */
 static int build_selection(struct ctl *ctl, const struct certificate_job *job, struct arena *arena,
                            struct selection *ret)
 {
@@ -189,6 +192,8 @@ static int build_selection(struct ctl *ctl, const struct certificate_job *job, s
         users = json_object_get(selector, "from_uid");
     ret->from_uid = arena_copy(arena, join_users(users, arena));
     ret->channel_id = flags->channel_id == NULL ? BYTES_NONE : bytes_of_string(flags->channel_id);
+
+    /* Some certificates show the channel prefix as plain text. The user then need not give it again. */
     ret->channel_prefix =
         flags->channel_prefix == NULL ? job->selection.channel_prefix : bytes_of_string(flags->channel_prefix);
     json_decref(selector);
@@ -256,8 +261,11 @@ static void check_document(struct bytes document, struct arena *arena, struct fi
         finding->verdict = err == ERR_NOT_SUPPORTED ? VERDICT_UNCHECKED : VERDICT_FORGED;
 }
 
-/* If the command line gives user or channel names, or a salt, checks that the job of the certificate at path
- * selected exactly those names. The certificate has only their salted hash. */
+/* Lets the user check whom a certificate is for, as in `certificate verify FILE --from-uid ann`. Hashes the names of
+ * the command line with the salt, and compares the result with the hash in the certificate, whose file is `path`.
+ *
+ * A match sets finding->named, and a mismatch sets the verdict. Both return CTL_OK. An error is returned only if the
+ * salt or the names are invalid or cannot be read. */
 static int check_names(struct ctl *ctl, const char *path, struct arena *arena, struct finding *finding)
 {
     const struct ctl_flags *flags = &ctl->flags;
@@ -349,13 +357,16 @@ static void append_signers(const struct ctl *ctl, const struct finding *finding,
                client_plural(finding->replicas, "replica").text);
 }
 
-/* Writes the verdict to stdout in plain words, followed by what the certificate claims, if that is to be shown. */
+/* Prints the finding in plain words: first the verdict, and then what the certificate claims was erased. The claims are
+ * printed if the certificate is valid, or if it is unchecked only because --keys was not given. */
 static int write_finding_text(const struct ctl *ctl, const struct finding *finding)
 {
     const struct certificate *certificate = &finding->certificate;
     struct buf out = BUF_INIT;
     append_heading(ctl, finding, &out);
 
+    /* The heading of a valid certificate already states the main claim ("3 messages were erased ..."). An unchecked
+     * certificate is only quoted. */
     if (shows_claims(ctl, finding) && finding->verdict != VERDICT_VALID) {
         buf_append_string(&out, "The certificate says that ");
         summary_append_claim(certificate, &out);
@@ -423,8 +434,8 @@ int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys,
         return ctl_fail(CTL_LOCAL, "%s", why.text);
     }
 
-    /* Each check changes finding.verdict if it fails, and the first failure stays. The keys come last, because
-     * unknown keys give the weakest verdict, "cannot be checked". */
+    /* Check the signatures, the names and the keys, until a check fails and changes finding.verdict. The keys come
+     * last, so that their vague verdict "cannot be checked" does not hide a definite one, such as "forged". */
     struct finding finding = {.verdict = VERDICT_VALID};
     struct arena arena;
     arena_init(&arena);
@@ -441,6 +452,7 @@ int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys,
     return code == CTL_OK ? (int)verdicts[finding.verdict].code : code;
 }
 
+/* `certificate verify FILE`: checks the certificate in FILE, and prints the verdict. */
 int ctl_run_certificate_verify(struct ctl *ctl)
 {
     struct buf keys = BUF_INIT;

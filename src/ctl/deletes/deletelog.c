@@ -44,7 +44,7 @@ static int compare_records(const void *a, const void *b)
 }
 
 /* Sorts the records, and frees all but the newest `limit`. */
-static void drop_old(struct newest *newest)
+static void sort_and_drop_old(struct newest *newest)
 {
     qsort(newest->records, newest->count, sizeof(*newest->records), compare_records);
     while (newest->count > newest->limit) {
@@ -63,9 +63,9 @@ static int add_record(const json_t *record, void *arg)
         (struct listed_delete){jtree_get_u64(record, "deleted_at", 0), alloc_string(buf_string(&json))};
     buf_done(&json);
 
-    /* Sorting only when the array is full keeps the memory bounded, without a sort for each record. */
+    /* The array has room for twice the records that will be shown. When it is full, drop the older half. */
     if (newest->count == 2 * newest->limit)
-        drop_old(newest);
+        sort_and_drop_old(newest);
     return CTL_OK;
 }
 
@@ -98,7 +98,8 @@ static void add_row(struct client_table *table, const json_t *record)
     buf_done(&ranges);
 }
 
-/* Prints the records, the oldest first, as a table or as JSON. */
+/* Prints the result of `delete-log list`, as a table or as JSON. newest->records begins with the newest record. It is
+ * printed backwards, so that the output is in the order of time. */
 static int show_newest(struct ctl *ctl, const struct newest *newest)
 {
     static const char *const headings[] = {"TIME",     "OPERATOR", "CHANNEL", "SEQS",
@@ -139,11 +140,13 @@ static int list_newest(struct ctl *ctl, const char *path)
     if (limit > SHOWN_MAX)
         return ctl_fail(CTL_USAGE, "--limit is at most %d; use -o ndjson for more", SHOWN_MAX);
 
+    /* The log can be long, so add_record drops old records while it collects. Room for twice the limit lets it do that
+     * in batches, instead of sorting after each record. */
     struct newest newest = {.limit = (size_t)limit,
                             .records = alloc_zero(2 * (size_t)limit * sizeof(struct listed_delete))};
     int code =
         ctl_each_list_item(ctl, path, "deletes", /* limit */ UINT64_MAX, add_record, &newest, /* ret_more */ NULL);
-    drop_old(&newest);
+    sort_and_drop_old(&newest);
     if (code == CTL_OK)
         code = show_newest(ctl, &newest);
 
@@ -283,8 +286,11 @@ static void append_wait(const struct ctl *ctl, uint64_t until_ms, struct buf *pa
     buf_printf(path, "?wait_for=%s&wait=%" PRIu64 "ms", awaited_state(ctl), wait_ms);
 }
 
-/* Gets the state of the delete that the first argument names. With --wait, repeats the request until the delete has
- * the awaited state everywhere, or the time is up. *ret_root must be NULL at first, and gets the last reply. */
+/* Fetches the state of the delete whose id is the command's argument. Without --wait, sends one request. With --wait,
+ * repeats the request and shows a progress line, until the delete is applied everywhere (or purged or confirmed, as the
+ * flags say) or the time is up. A timeout also returns CTL_OK.
+ *
+ * *ret_root must be NULL at first. It gets the last reply, which the caller frees. */
 static int poll_delete(struct ctl *ctl, json_t **ret_root)
 {
     struct client_line line;
@@ -294,8 +300,8 @@ static int poll_delete(struct ctl *ctl, json_t **ret_root)
 
     bool is_first = true, is_last = !ctl->flags.has_wait;
     for (;;) {
-        /* To need few requests, ask the server to reply only when the state is reached. The first request does not, so
-         * that the user sees the present state at once. Nor does the last, which is sent when the time is up. */
+        /* Most requests are long polls: the server delays its reply while the state is not reached. Two ask for an
+         * immediate reply: the first, so that the user sees the state at once, and the last, as no time is left. */
         bool lets_server_wait = !is_first && !is_last;
         struct buf path = BUF_INIT;
         buf_append_string(&path, "/v1/deletes/");
@@ -323,6 +329,8 @@ static int poll_delete(struct ctl *ctl, json_t **ret_root)
     return code;
 }
 
+/* `delete-log show ID`: prints how far a delete has come. With --wait, first waits until the delete is applied
+ * everywhere (or purged, with --purged; or confirmed, with --confirmed), and returns CTL_NOT_YET if time runs out. */
 int ctl_run_delete_log_show(struct ctl *ctl)
 {
     json_t *root = NULL;

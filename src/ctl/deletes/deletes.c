@@ -114,12 +114,12 @@ static int send_dry_run(struct ctl *ctl, const struct ctl_channel *channel, stru
     return code;
 }
 
-/* Deletes `ranges`, the JSON array from the reply to the dry run. The caller frees *ret_json.
+/* Sends the real delete after the dry run. `ranges` is the JSON array of seq ranges that the dry run has returned. The
+ * caller frees *ret_json, the reply.
  *
- * The request also has the --keep, --all or --before of the command. The server deletes only the ranges, and records
- * that condition in case of an undo. For example, a channel has the seqs 1 to 9, and an earlier delete has removed 1 to
- * 5. The ranges of --all are then only 6 to 9. If the earlier delete is undone, the recorded --all keeps 1 to 5 from
- * coming back. */
+ * The server deletes only these ranges. If the request also has a condition, such as "keep", the server just records
+ * it. The record matters if an operator later undoes an earlier delete: messages that meet the condition then stay
+ * deleted. */
 static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, const struct jvalue *ranges,
                          struct jvalue **ret_json)
 {
@@ -127,10 +127,12 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, con
     buf_append_string(&body, "{\"ranges\":");
     buf_append_bytes(&body, ranges->raw);
     if (!has_seq_arguments(ctl)) {
+        /* Record --keep, --all or --before. Suppose that an earlier delete has removed seqs 1 to 5 of 9. The ranges for
+         * --all are then only 6 to 9, but the user also wants 1 to 5 to stay deleted. */
         append_keep_or_before(ctl, &body);
     } else if (client_json_count(ranges) == 0) {
-        /* The command names seqs, but the server has found none: the channel may be forgotten, and its seqs with it.
-         * So that an undo cannot bring them back, record the condition "keep no message". */
+        /* The user has named seqs, but the channel has none at all. It may have been forgotten, and an undo would then
+         * bring the named messages back. Record "keep 0 messages" to prevent that. */
         jwrite_member_u64(&body, "keep", 0);
     }
 
@@ -170,8 +172,8 @@ static void append_delete(const struct ctl *ctl, const char *verb, const struct 
     if (ctl->flags.is_erasing && !client_json_bool(reply, "purged_everywhere", true))
         buf_append_string(out, ", purge pending");
 
-    /* A request with very many ranges becomes several deletes. Then the first id is shown, and the last
-     * ("delete_id"). */
+    /* End with the id, as in ", delete 3-7". The server splits a request with very many ranges into several deletes.
+     * Then "delete_ids" has all ids and "delete_id" the last, and the text is ", 3 deletes from 3-7 to 3-9". */
     const struct jvalue *ids = client_json_find(reply, "delete_ids");
     if (client_json_count(ids) > 1)
         buf_printf(out, ", %s from %.*s", client_plural(client_json_count(ids), "delete").text,
@@ -223,6 +225,7 @@ static bool needs_request(const struct ctl *ctl, const struct jvalue *planned)
     return !has_seq_arguments(ctl) || may_be_forgotten;
 }
 
+/* `delete CHANNEL ...`: sends the dry run, asks for confirmation, deletes, and prints the result. */
 int ctl_run_delete(struct ctl *ctl)
 {
     struct ctl_channel channel;
@@ -235,11 +238,14 @@ int ctl_run_delete(struct ctl *ctl)
 
     int code = send_dry_run(ctl, &channel, &planned);
     if (code == CTL_OK && (ctl->flags.is_dry_run || !needs_request(ctl, planned))) {
+        /* The user wants only the dry run, or there is nothing to do. The reply to the dry run is the result. */
         code = show_delete(ctl, ctl->flags.is_dry_run ? "would delete" : "deleted", planned);
     } else if (code == CTL_OK) {
         const struct jvalue *ranges = client_json_find(planned, "ranges");
 
-        /* A request without ranges is only recorded, and deletes nothing. So it needs no confirmation. */
+        /* There may be no ranges because an earlier delete has removed the messages. The request is sent anyway, so
+         * that they stay deleted if the earlier delete is undone. It removes nothing now, so it needs no
+         * confirmation. */
         if (client_json_count(ranges) > 0)
             code = confirm_delete(ctl, planned);
         if (code == CTL_OK)

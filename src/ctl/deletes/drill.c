@@ -103,15 +103,16 @@ static void append_encodings(struct buf *out, uint64_t number)
         buf_put_u8(out, (uint8_t)(number >> 7 * i | 0x80));
 }
 
-/* Creates a search for the hashes of the payloads. A node computes such hashes to recognize retries and to compare
- * rows. A hash that stays on disk would let someone confirm a guess of the erased payload. */
+/* Creates a search for the hashes of the payloads. Nodes hash payloads, for example to recognize a repeated send.
+ * Erasure must remove the hashes too, because a hash would let someone confirm a guess of the erased payload. */
 static struct ctl_search *new_hash_search(const struct drill *drill)
 {
     /* The hash keys that nodes use: MSG_KEY_REQUEST in msg/apply/state.h, and SEED_STRING in store/rowhash.c. */
     static const uint64_t keys[] = {0x4c53564c4c544802ull, 0x4c65746865536c63ull};
     struct buf all = BUF_INIT;
 
-    /* Hash each payload with each key. The hashes of one payload are adjacent, and form one value of the search. */
+    /* For each payload, collect HASHES_BYTES bytes: its hash with each key, in each encoding in which a node may store
+     * a number. The search counts the payload as found if a file has any one of these encoded numbers. */
     for (size_t i = 0; i < PAYLOADS; i++) {
         for (size_t k = 0; k < ARRAY_LEN(keys); k++) {
             struct hash128 hash = hash128_of(bytes_of(drill->values[i], PAYLOAD_BYTES), keys[k]);
@@ -139,9 +140,9 @@ static void append_message(const struct drill *drill, size_t value_index, struct
     buf_append_string(body, "\",\"payload_encoding\":\"base64\"}");
 }
 
-/* Sends the payloads drill->values[first] to [first + count - 1] in one batch, and checks that the server accepts
- * exactly `expected` of them. *ret_ms gets the timestamp of the first. Each batch also has the blocked user's
- * message (BLOCKED), which is refused. */
+/* Sends one batch: `count` messages, whose payloads begin at drill->values[first], and one more message from the
+ * blocked user, which the server must refuse. Fails unless the server accepts exactly `expected` messages. *ret_ms gets
+ * the timestamp that the server has given to the first message. */
 static int send_values(const struct drill *drill, size_t first, size_t count, size_t expected, uint64_t *ret_ms)
 {
     struct buf body = BUF_INIT;
@@ -235,9 +236,11 @@ static int search_until(const struct drill *drill, const char *dir, bool is_afte
     }
 }
 
-/* Searches all data directories for the values, and reports what it finds. Before the deletes, waits until each
- * directory has them. After the deletes, neither they nor their hashes may be found. Returns CTL_REFUSED if a
- * directory is not as expected. */
+/* Searches each data directory for the drill's values, and reports the result as text or in drill->json. The drill
+ * calls this twice. Before the deletes, the values must be found; a node may lag, so the search is repeated for up to
+ * FIND_TIMEOUT_MS. After the deletes, a single search must find no value and no hash of a payload.
+ *
+ * Returns CTL_REFUSED if a directory fails the test. */
 static int search_all(struct drill *drill, bool is_after_deletes)
 {
     const struct flag_list *dirs = &drill->ctl->flags.data_dirs;
@@ -272,9 +275,11 @@ static int search_all(struct drill *drill, bool is_after_deletes)
 
 /* ---- deleting ----------------------------------------------------------------------------------- */
 
-/* Erases the next MESSAGES_PER_FORM messages with the form of delete request that has the index `form`. The forms
- * must be used in order, because each one counts on the earlier ones. Saves the id of the delete in
- * drill->delete_id. */
+/* The API has several forms of delete request, and the drill tests each on 10 of its 80 messages. This function sends
+ * the request forms[form], checks that it has deleted 10 messages, and saves its id in drill->delete_id.
+ *
+ * The caller must use the forms in order, because the last three delete from what is left: "before" deletes the rest of
+ * the first batch (seqs 51 to 60), "keep" 61 to 70, and the DELETE of the channel 71 to 80. */
 static int delete_with_form(struct drill *drill, unsigned form)
 {
     static const struct {
@@ -397,16 +402,20 @@ static int set_block(const struct drill *drill, bool is_blocked)
     return code;
 }
 
-/* Sends the first message again, erases its sender and the channel, and waits for the certificate. The retry puts a
- * payload and the names into the Raft logs again, and the job must remove these copies too. */
+/* The step of the drill that tests the erasure of names. Starts a job that erases the drill's user and channel, and
+ * waits for the job's certificate. */
 static int erase_user(const struct drill *drill)
 {
     json_t *reply = NULL;
+
+    /* First resend the first message, as a client that retries would. This puts new copies of its payload and of the
+     * names into the Raft logs, which the job must also remove. */
     uint64_t sent_ms; /* not used */
     int code = send_values(drill, /* first */ 0, /* count */ 1, /* expected */ 1, &sent_ms);
     if (code != CTL_OK)
         return code;
 
+    /* "forget_channels" also removes the empty channel, with its name. */
     json_t *body = JTREE_OBJECT({"from_uid", jtree_bytes(bytes_of(drill->values[USER], NAME_BYTES))},
                                 {"forget_channels", json_true()}, {"erase", json_true()});
     code = ctl_send(drill->ctl, CLIENT_POST, "/v1/messages:delete", body, /* ret_location */ NULL, &reply);
@@ -471,10 +480,12 @@ static int expect_versions_gone(const struct drill *drill)
                        "an earlier version of an edited message");
 }
 
-/* Sends the first message again, edits it a second time, and checks that its earlier versions are gone. The retry
- * puts version 1 into the Raft logs again, and the purge after the edit must remove this copy too. */
+/* The step of the drill that tests whether an edit can erase old payloads. The first message was edited once before, so
+ * it is at version 2. This step edits it again, and checks that versions 1 and 2 are gone from all files. */
 static int erase_versions(struct drill *drill)
 {
+    /* First resend the original message, as a client that retries would. This puts a new copy of version 1 into the
+     * Raft logs, which must disappear too. */
     uint64_t sent_ms; /* not used */
     int code = send_values(drill, /* first */ 0, /* count */ 1, /* expected */ 1, &sent_ms);
     if (code == CTL_OK)
@@ -491,21 +502,24 @@ static int erase_versions(struct drill *drill)
     return code;
 }
 
-/* Runs the steps of the drill, while drill->blocked_user is blocked. */
+/* Runs the drill: sends the messages, finds them on disk, erases them, and checks that they are gone. The caller has
+ * blocked drill->blocked_user. */
 static int run_steps(struct drill *drill)
 {
+    /* One of the deletes will select messages by time. So send an old batch and a new batch, with a pause between. */
     enum { NEW_MESSAGES = MESSAGES - OLD_MESSAGES };
     uint64_t first_batch_ms = 0;
     int code =
         send_values(drill, /* first */ 0, /* count */ OLD_MESSAGES, /* expected */ OLD_MESSAGES, &first_batch_ms);
-    ctl_sleep_ms(RETRY_MS); /* the second batch needs a later timestamp, for the delete with `before` */
+    ctl_sleep_ms(RETRY_MS);
 
-    /* The second batch ends with the value REFUSED, which is not stored. */
+    /* The new batch has one extra message, values[REFUSED]. The server refuses it, because it reuses the client_msg_no
+     * of the first message. */
     if (code == CTL_OK)
         code = send_values(drill, /* first */ OLD_MESSAGES, /* count */ NEW_MESSAGES + 1, /* expected */ NEW_MESSAGES,
                            &drill->second_batch_ms);
 
-    /* This edit does not erase, because the first search must still find version 1. */
+    /* Give the first message a second version. Version 1 stays on disk for now, so that the search below finds both. */
     if (code == CTL_OK)
         code = edit_first_message(drill, /* version */ 1, /* erases */ false,
                                   bytes_of(drill->values[EDITED], PAYLOAD_BYTES));
@@ -519,14 +533,15 @@ static int run_steps(struct drill *drill)
                         "directories of nodes with channel %d/%s",
                         drill->channel.type, drill->id);
 
+    /* Erase these two versions. Then erase all messages, a few with each form of delete request. */
     code = erase_versions(drill);
     for (unsigned form = 0; form < DELETE_FORMS && code == CTL_OK; form++)
         code = delete_with_form(drill, form);
     if (code == CTL_OK)
         code = wait_until_purged(drill);
 
-    /* Search before the user is erased. That erasure also removes the channel, and so purges the whole shard that
-     * had it, which would hide what the deletes have missed. */
+    /* Check the deletes now. erase_user purges the whole shard that has the channel, and so would also remove any
+     * payload that the deletes have wrongly left behind. */
     if (code == CTL_OK)
         code = expect_gone(drill, (const uint8_t *)drill->values, MESSAGES, "an erased message");
     if (code == CTL_OK)
@@ -534,11 +549,13 @@ static int run_steps(struct drill *drill)
     return code == CTL_OK ? search_all(drill, /* is_after_deletes */ true) : code;
 }
 
+/* `erase-drill`: prepares the values and a blocked user, runs the steps of the drill, and cleans up. */
 int ctl_run_erase_drill(struct ctl *ctl)
 {
     if (ctl->flags.data_dirs.count == 0)
         return ctl_fail(CTL_USAGE, "name the data directory of a node: --data-dir");
 
+    /* All values are random bytes. Three of them serve as names, and so are made printable. */
     struct drill drill = {.ctl = ctl, .delete_id = BUF_INIT, .json = json_object()};
     drill.values = alloc(VALUES * PAYLOAD_BYTES);
     random_fill(drill.values, VALUES * PAYLOAD_BYTES);
@@ -548,9 +565,11 @@ int ctl_run_erase_drill(struct ctl *ctl)
     snprintf(drill.id, sizeof(drill.id), "erase-drill-%.*s", NAME_BYTES, (const char *)drill.values[CHANNEL]);
     drill.channel = (struct ctl_channel){.type = 1, .id = drill.id};
 
+    /* Prepare the two searches of the data directories: for the values, and for hashes of the payloads. */
     drill.search = ctl_search_new((const uint8_t *)drill.values, VALUES, PAYLOAD_BYTES);
     drill.hashes = new_hash_search(&drill);
 
+    /* Block a second, made-up user, to test that a message of a blocked user leaves no trace. */
     uint64_t number;
     random_fill(&number, sizeof(number));
     snprintf(drill.blocked_user, sizeof(drill.blocked_user), "erase-drill-%016" PRIx64, number);

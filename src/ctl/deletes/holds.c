@@ -110,8 +110,8 @@ static int show_dry_run(struct ctl *ctl, const json_t *counts)
     return ctl_write_take(&out);
 }
 
-/* Prints what a new hold covers, so that a typing error in its filter is noticed. The messages are counted only
- * after the hold is set, because counting can take long, and messages could expire meanwhile. */
+/* Prints the result of `hold set`. `hold` is the server's reply. The text says how many messages the hold covers, so
+ * that the user notices a mistyped filter. */
 static int show_new_hold(struct ctl *ctl, const json_t *hold)
 {
     struct buf out = BUF_INIT;
@@ -119,6 +119,8 @@ static int show_new_hold(struct ctl *ctl, const json_t *hold)
     if (ctl->is_json)
         return ctl_write_tree(ctl, hold, /* list */ NULL);
 
+    /* To get the counts, repeat the request as a dry run. (Counting can take long, so it must not come first and delay
+     * the hold.) If the dry run fails, the hold is still in force: show its filter instead. */
     buf_printf(&out, "the hold %s is in force for ", jtree_get_text(hold, "name", "?"));
     if (put_hold(ctl, /* is_dry_run */ true, &counts) == CTL_OK) {
         append_counts(counts, &out);
@@ -161,8 +163,9 @@ static int delete_hold(struct ctl *ctl, bool is_dry_run, json_t **ret_reply)
     return code;
 }
 
-/* Counts the messages that would expire if the hold were lifted. With --dry-run, prints the count. Otherwise asks
- * for confirmation, even if the count is 0, because the channels lose their protection. */
+/* Shows what lifting the hold would delete: the messages that are past their retention, and that only the hold still
+ * keeps. With --dry-run, only prints their count. Otherwise also asks for confirmation, even if the count is 0, because
+ * the channels lose their protection. */
 static int preview_lift(struct ctl *ctl)
 {
     json_t *counts = NULL;
@@ -188,6 +191,8 @@ static int preview_lift(struct ctl *ctl)
     return code;
 }
 
+/* `hold lift NAME`: shows what would be deleted, asks for confirmation, and removes the hold. An erasure that the hold
+ * has stopped does not resume by itself, so the output reminds the user to repeat it. */
 int ctl_run_hold_lift(struct ctl *ctl)
 {
     if (ctl->flags.reason == NULL && !ctl->flags.is_dry_run)

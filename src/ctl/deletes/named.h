@@ -19,7 +19,9 @@ struct ctl_named_kind {
     const char *if_unknown; /* advice after a change with an unknown outcome; may be NULL */
 };
 
-/* Sends a request to PATH/NAME, like ctl_send, or like ctl_get for CLIENT_GET. */
+/* Sends a request for the item that the command names, such as /v1/consumers/NAME. `body` is freed; it must be NULL for
+ * a GET. The caller frees *ret_root, the JSON of the reply. Prints errors. If it is unknown whether a change was
+ * applied, also prints the advice in kind->if_unknown. */
 int ctl_named_call(struct ctl *ctl, const struct ctl_named_kind *kind, enum client_method method, json_t *body,
                    json_t **ret_root);
 /* Like ctl_named_call, and prints the item that the server returns. */

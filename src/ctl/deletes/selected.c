@@ -65,7 +65,9 @@ static void append_counts(const struct ctl *ctl, const json_t *counts, struct bu
     append_examples(counts, out);
 }
 
-/* Appends a line about the messages or empty channels that a legal hold keeps, if there are any. */
+/* Appends a line about what a legal hold protects from deletion, if anything. The caller has just appended a total,
+ * such as "would delete 5 messages". Besides messages, a hold can keep empty channels, which --forget-channels would
+ * otherwise remove. */
 static void append_held(const json_t *counts, struct buf *out)
 {
     uint64_t messages = jtree_get_u64(counts, "held_message_count", 0);
@@ -87,6 +89,7 @@ static void append_held(const json_t *counts, struct buf *out)
     buf_append_string(out, ", so there will be no certificate. Repeat this command after the hold is lifted.");
 }
 
+/* `user unblock USER`: makes the cluster accept new messages of a blocked user again. */
 int ctl_run_user_unblock(struct ctl *ctl)
 {
     struct buf path = BUF_INIT, out = BUF_INIT;
@@ -200,11 +203,11 @@ static json_t *delete_body(const struct ctl_flags *flags, json_t *selector, cons
     return body;
 }
 
-/* Shows what the job would delete, and asks for confirmation. --dry-run only shows it, and --yes skips both.
+/* Counts with a dry run what the job would delete, shows the count, and asks for confirmation. With --dry-run, nothing
+ * is asked. With only --yes, the function does nothing.
  *
- * may_continue says that an earlier run of `erase` may have started a job, which this run would resume. That job does
- * not delete messages that arrived after it began. The dry run counts them too, so the text says "at most". The user
- * must confirm again, because a new job starts if the arguments differ from those of the earlier run. */
+ * may_continue changes only the wording. It is true if this run of `erase` may resume the job of an earlier run. The
+ * count is then an upper bound, because it includes messages that are too new for the earlier job. */
 static int preview_and_confirm(struct ctl *ctl, json_t *selector, bool may_continue)
 {
     const struct ctl_flags *flags = &ctl->flags;
@@ -223,6 +226,7 @@ static int preview_and_confirm(struct ctl *ctl, json_t *selector, bool may_conti
     return code;
 }
 
+/* `messages delete`: asks for confirmation, and runs a job that deletes the messages that the flags select. */
 int ctl_run_messages_delete(struct ctl *ctl)
 {
     json_t *selector = NULL, *job = NULL;
@@ -236,6 +240,8 @@ int ctl_run_messages_delete(struct ctl *ctl)
         if (code == CTL_UNKNOWN)
             ctl_fail(code, "some slots may have begun to delete: repeat the command until it succeeds");
     }
+
+    /* With --dry-run or --no-wait, there is no ended job to show. */
     if (code == CTL_OK && job != NULL)
         code = show_deleted(ctl, job);
 
@@ -345,7 +351,9 @@ static bool can_be_continued(int code, const json_t *start_reply, const json_t *
     return start_reply != NULL || code == CTL_UNKNOWN;
 }
 
-/* Starts or resumes the job, follows it to its end, and saves its certificate. */
+/* The main step of `erase`: starts the job, waits for its end, and saves its certificate in --file. If an earlier run
+ * has sent the same request with the same salt, the server returns the existing job instead of starting another. After
+ * a failure, tells the user how to go on. */
 static int run_erase_job(struct ctl *ctl, json_t *selector, const char *salt)
 {
     const char *file = ctl->flags.file;
@@ -358,6 +366,8 @@ static int run_erase_job(struct ctl *ctl, json_t *selector, const char *salt)
     if (code == CTL_OK)
         code = ctl_job_follow(ctl, buf_string(&job_path), &job);
 
+    /* `job` is set only if the job has ended. The state "held" means that a legal hold has kept some messages. After a
+     * failed job, the user must remove the salt file, or the next run would get the same job again. */
     if (code == CTL_OK)
         code = save_certificate(ctl, buf_bytes(&job_path), until_ms);
     else if (job != NULL && strcmp(jtree_get_text(job, "state", ""), "held") == 0)
@@ -366,8 +376,9 @@ static int run_erase_job(struct ctl *ctl, json_t *selector, const char *salt)
         ctl_fail(code, "to begin a new job, remove %s" CTL_SALT_SUFFIX, file);
 
     if (code != CTL_OK && can_be_continued(code, start_reply, job)) {
-        /* Once the job has started, an exit code such as CTL_UNREACHABLE would wrongly say that nothing was changed.
-         * CTL_LOCAL stays: it means that the certificate has arrived, but could not be saved. */
+        /* The command was interrupted, for example by a lost connection. If the job has started, exit with "not
+         * finished yet", because a code such as CTL_UNREACHABLE promises that nothing was changed. Only a failure to
+         * write the certificate file (CTL_LOCAL) keeps its code. */
         bool has_job_started = start_reply != NULL;
         if (has_job_started && code != CTL_LOCAL)
             code = CTL_NOT_YET;
@@ -380,8 +391,8 @@ static int run_erase_job(struct ctl *ctl, json_t *selector, const char *salt)
     return code;
 }
 
-/* Warns if messages that arrived after the job began match the selector. The certificate is valid anyway, so the
- * exit code does not change. */
+/* The last step of `erase`. A job deletes only the messages that existed when it began, so newer ones may match the
+ * selector by now. Counts them with a dry run, and warns if there are any. They do not make the command fail. */
 static void warn_of_newer_messages(struct ctl *ctl, json_t *selector)
 {
     struct buf text = BUF_INIT;
@@ -409,11 +420,13 @@ static int check_erase_flags(const struct ctl *ctl)
     if (flags->is_dry_run)
         return CTL_OK;
 
+    /* `file` is also NULL after `--file -`, which means standard output. */
     if (flags->file == NULL)
         return ctl_fail(CTL_USAGE,
                         "give --file, the file for the certificate; its salt is saved beside it, so it cannot be -");
 
-    /* A time such as -1h is relative to now, and would select other messages when the command is repeated. */
+    /* The user resumes an interrupted erasure by repeating the command. A relative time, such as -1h, would then select
+     * other messages. */
     if (flags->before != NULL && flags->before[0] == '-')
         return ctl_fail(CTL_USAGE, "--before must be a fixed time here, so that the command can be repeated");
     if (file_is_there(flags->file))
@@ -423,6 +436,10 @@ static int check_erase_flags(const struct ctl *ctl)
     return CTL_OK;
 }
 
+/* `erase`: deletes and purges the selected messages, saves the certificate in --file, and verifies the certificate.
+ *
+ * The user can resume an interrupted erasure by repeating the command. For that, the first run saves its salt in
+ * FILE.salt before it starts the job. A later run sends the same salt, by which the server finds the same job. */
 int ctl_run_erase(struct ctl *ctl)
 {
     const char *file = ctl->flags.file;
@@ -434,6 +451,8 @@ int ctl_run_erase(struct ctl *ctl)
     if (ctl->words_count > 0)
         ctl->flags.from_uid = ctl->words[0];
 
+    /* Read all inputs before anything is deleted. `keys` gets the nodes' public keys from --keys, with which the
+     * certificate is verified at the end. */
     if (code == CTL_OK)
         code = ctl_build_selector(ctl, &selector);
     if (code == CTL_OK)

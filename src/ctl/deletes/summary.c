@@ -55,7 +55,7 @@ void summary_append_claim(const struct certificate *certificate, struct buf *out
 /* Appends the lines that describe a single delete or edit. */
 static void append_delete(const struct msg_delete_record *record, struct buf *out)
 {
-    /* A forgotten channel was removed together with its name, so the record has no id. */
+    /* If the channel has been removed together with its name ("forgotten"), the channel id in the record is empty. */
     begin_line("Channel:", out);
     buf_printf(out, "%u/", record->channel.type);
     client_append_plain(record->channel.id.len > 0 ? record->channel.id : bytes_of_string("(forgotten)"), out);
@@ -100,15 +100,17 @@ static void append_users(const struct certificate_job *job, const struct selecti
     }
 }
 
-/* Appends which channels the job has covered. `selection->withheld` says which names were left out of the
- * certificate. Those can only come from `named`. */
+/* Appends the line that says which channels the job has covered, such as "Where: all channels of type 2 whose id begins
+ * with room-". `selection` is the job's selection as the certificate shows it. */
 static void append_channels(const struct selection *selection, const struct selection *named, struct buf *out)
 {
-    /* A certificate never shows the channel id of its job, and shows the prefix only sometimes. */
+    /* A job can select channels by id or by a prefix of the id. In place of an id, the certificate has only a bit in
+     * `withheld`. For a prefix, it has either such a bit or the prefix itself. */
     bool selects_by_id = selection->withheld & SELECTION_CHANNEL_ID;
     bool selects_by_prefix = selection->channel_prefix.len > 0 || (selection->withheld & SELECTION_CHANNEL_PREFIX);
 
-    /* `name` is empty if it is withheld, and the reader has not given it. */
+    /* Take the id or prefix from the reader's verified names, or else from the certificate. If neither has it, `name`
+     * is empty. */
     const struct selection *known_names = named == NULL ? selection : named;
     struct bytes name = selects_by_id ? known_names->channel_id : known_names->channel_prefix;
 

@@ -14,13 +14,15 @@ void summary_append_claim(const struct certificate *certificate, struct buf *out
 void summary_append(const struct certificate *certificate, const struct selection *named, struct buf *out);
 /* Appends the numbers of consumers, if there are any. Only the issuer signs them, and the text says so. */
 void summary_append_consumers(const struct certificate *certificate, struct buf *out);
-/* Appends the cluster, the key of each member and its slots. */
+/* Appends the details for --verbose: the id of the cluster, the nodes that could not sign because they were removed
+ * from it, and a table of the nodes that have signed. */
 void summary_append_details(const struct certificate *certificate, struct buf *out);
 
 /* ---- certificate.c ---------------------------------------------------------------------------- */
 /* The salt of the certificate in FILE is in FILE.salt. */
 #define CTL_SALT_SUFFIX ".salt"
-/* Reads the salt of the certificate at path. Leaves salt empty if there is no such file. Prints errors. */
+/* Reads the salt that belongs to the certificate file `path`, from the file PATH.salt. If PATH.salt does not exist,
+ * succeeds and leaves `salt` empty. Prints errors. */
 int ctl_read_salt(const char *path, struct buf *salt);
 /* Reads the file that --keys names, if that flag is given. Prints errors. */
 int ctl_read_keys(const struct ctl *ctl, struct buf *keys);

@@ -89,9 +89,9 @@ static void handle_event(struct feed_printer *printer)
         buf_append_string(&printer->cursor, client_json_text(data, "cursor", ""));
         printer->is_finished = !printer->ctl->flags.is_following && client_json_bool(data, "caught_up", false);
 
-        /* The event lists the slots that this server cannot read. A count above 0 ends the stream, and the command
-         * switches to another server. If no server can read them, it would switch all the time, and hardly read the
-         * other slots. So after a switch, the list is ignored until stay_until_ms. */
+        /* If this server cannot read some slots, another server may be able to. Storing a count above 0 makes
+         * read_stream switch servers. After a switch, stay with the new server until stay_until_ms. Otherwise a slot
+         * that is down everywhere would cause constant switching. */
         if (clock_mono_ms() >= printer->stay_until_ms)
             printer->unavailable_slot_count = client_json_count(client_json_find(data, "unavailable_slots"));
     }
@@ -151,7 +151,8 @@ static void switch_server(struct feed_printer *printer, const char *server)
     printer->unavailable_slot_count = 0;
 }
 
-/* Reads the stream until it ends. Sets printer->code after an error that a retry would not fix. */
+/* Sends one request for the feed, whose events on_data prints until the stream ends. Sets printer->code if the command
+ * must fail. Otherwise the caller calls again, unless printer->is_finished. */
 static void read_stream(struct feed_printer *printer)
 {
     struct client_reply reply;
@@ -171,7 +172,8 @@ static void read_stream(struct feed_printer *printer)
     buf_clear(&printer->line);
     enum err err = client_call(printer->ctl->client, &request, &reply, &why);
 
-    /* With --follow, neither a busy server nor a broken stream ends the command. */
+    /* An HTTP error or a broken stream ends the command, except that --follow retries after a busy server or a broken
+     * stream. The stream does not count as broken if on_data has stopped it after an error or the last event. */
     bool follows = printer->ctl->flags.is_following;
     bool is_refused = err == OK && reply.status >= 400;
     bool is_busy = reply.status == 503 || reply.status == 429;
@@ -191,6 +193,8 @@ static void read_stream(struct feed_printer *printer)
     buf_done(&path);
 }
 
+/* `changes`: prints events until the feed has caught up with the present, or without end with --follow. If a stream
+ * ends before that without a fatal error, opens another. */
 int ctl_run_changes(struct ctl *ctl)
 {
     struct feed_printer printer = {.ctl = ctl, .cursor = BUF_INIT, .line = BUF_INIT};

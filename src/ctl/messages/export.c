@@ -55,7 +55,7 @@ static int write_pending(struct export *export)
 }
 
 /* Adds export->line to the output, which is written in blocks of about WRITE_BYTES. */
-static int queue_text(struct export *export)
+static int queue_line_buffer(struct export *export)
 {
     buf_append_bytes(&export->pending, buf_bytes(&export->line));
     return export->pending.len >= WRITE_BYTES ? write_pending(export) : CTL_OK;
@@ -65,7 +65,7 @@ static int queue_text(struct export *export)
 static int queue_message_line(struct export *export)
 {
     buf_append_string(&export->line, "\n");
-    int code = queue_text(export);
+    int code = queue_line_buffer(export);
     if (code == CTL_OK)
         export->message_count++;
     return code;
@@ -89,15 +89,17 @@ static int get_channel(struct export *export, json_t **ret_channel)
     return ctl_get(export->ctl, buf_string(&export->path), ret_channel);
 }
 
-/* Appends members to export->line, the open JSON object of the channel's last message or gap, so that an import can
- * recreate the end of the channel. "import_position" says how far earlier imports into the channel have come. A gap has
- * no time of its own, so it also gets the "timestamp" of the last message that the channel had. */
+/* Adds two facts about the channel to the line of its last message or gap, so that an import can restore them. The line
+ * is in export->line, and its JSON object is still open.
+ *
+ * "timestamp" is the time of the channel's last message. It is added only to a gap, since a message has its own.
+ * "import_position" exists if the channel was itself filled by an import, and says how far that import has come. */
 static int append_channel_end(struct export *export, bool is_gap)
 {
     json_t *reply = NULL;
 
-    /* The channel's item in the list of channels has these values. That saves a request, if the channel ended at the
-     * same seq when it was listed. */
+    /* Both facts are in the server's description of the channel. `export --all` already has a description from listing
+     * the channels, export->listed. Fetch a new one if there is none, or if it ends at another seq than the export. */
     bool is_listing_current = jtree_get_u64(export->listed, "last_seq", 0) == export->to_seq;
     int code = is_listing_current ? CTL_OK : get_channel(export, &reply);
     const json_t *channel = is_listing_current ? export->listed : reply;
@@ -119,8 +121,8 @@ static int append_channel_end(struct export *export, bool is_gap)
     return code;
 }
 
-/* Writes the line of one message or gap, and leaves any error in export->code. arg is the struct export. Damaged
- * messages are lost but were not deleted, so they are written as "skipped_range". */
+/* The callback for each message or gap of a channel: writes it as one line of JSON. arg is the struct export. An error
+ * is left in export->code, and later calls then do nothing. */
 static void write_item(const struct ctl_item *item, void *arg)
 {
     struct export *export = arg;
@@ -130,15 +132,20 @@ static void write_item(const struct ctl_item *item, void *arg)
 
     begin_line(export);
     if (item->gap == NULL) {
+        /* A message: begin_line has opened an object that names the channel. Copy the message's members into it. */
         buf_append_string(line, ",");
         buf_append(line, item->json->raw.data + 1, item->json->raw.len - 2); /* without the braces */
     } else {
+        /* A gap: its seqs are "deleted", "skipped" (never used) or "damaged" (unreadable). Nobody has deleted the
+         * damaged messages, so they are written as skipped. They are counted, so that the command can report the
+         * loss. */
         if (strcmp(item->gap, "damaged") == 0)
             export->damaged_count += item->end + 1 - item->start;
         buf_printf(line, ",\"%s\":{\"start_seq\":%" PRIu64 ",\"end_seq\":%" PRIu64 "}",
                    strcmp(item->gap, "deleted") == 0 ? "deleted_range" : "skipped_range", item->start, item->end);
     }
 
+    /* The last message or gap also carries facts about the channel as a whole. */
     if (item->end == export->to_seq)
         export->code = append_channel_end(export, /* is_gap */ item->gap != NULL);
     if (export->code != CTL_OK)
@@ -149,7 +156,7 @@ static void write_item(const struct ctl_item *item, void *arg)
         export->code = queue_message_line(export);
     } else {
         buf_append_string(line, "\n");
-        export->code = queue_text(export);
+        export->code = queue_line_buffer(export);
     }
 }
 
@@ -185,6 +192,7 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
         if (export->to_seq == 0 || export->to_seq > last_seq)
             export->to_seq = last_seq;
 
+        /* Write the messages and gaps of the page. next_seq is the first seq after them. */
         uint64_t next_seq = ctl_each_seq(root, from_seq, write_item, export);
         more = client_json_bool(root, "more", false);
         if (more && next_seq == from_seq)
@@ -206,7 +214,7 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
     if (export->code != CTL_OK)
         return export->code;
     int code = ctl_export_limits(export->ctl, channel, export->listed, &export->line);
-    return code == CTL_OK ? queue_text(export) : code;
+    return code == CTL_OK ? queue_line_buffer(export) : code;
 }
 
 /* The callback for each item of the reply to /v1/channels: exports that channel. */
@@ -237,16 +245,19 @@ static int export_matching_channels(struct export *export)
     return code;
 }
 
-/* Exports all selected channels. An export of the whole cluster also has its legal holds, retention rules and
- * blocked users. The legal holds come first, so that an import sets them before any of their messages can expire. */
+/* Implements `export --all`: exports the channels that --channel-type and --channel-prefix select. Without these flags,
+ * it exports the whole cluster, including the legal holds, retention rules and blocked users. */
 static int export_all(struct export *export)
 {
     const struct ctl_flags *flags = &export->ctl->flags;
     bool is_whole_cluster = flags->channel_prefix == NULL && !flags->has_channel_type;
+
+    /* The holds come first, so that an import sets them before the messages that they protect can expire. If the user
+     * is not allowed to read holds, the export goes on without them. */
     bool are_holds_denied = false;
     int code = is_whole_cluster ? ctl_export_holds(export->ctl, &export->line, &are_holds_denied) : CTL_OK;
     if (code == CTL_OK)
-        code = queue_text(export); /* the holds, if any */
+        code = queue_line_buffer(export); /* the holds, if any */
 
     if (code == CTL_OK)
         code = export_matching_channels(export);
@@ -257,11 +268,12 @@ static int export_all(struct export *export)
                    client_plural(export->held_channel_count, "channel").text,
                    is_whole_cluster ? "reading them needs the role admin" : "only an export of all channels has them");
 
+    /* An export of the whole cluster ends with the retention rules and blocked users. */
     if (code != CTL_OK || !is_whole_cluster)
         return code;
     buf_clear(&export->line);
     code = ctl_export_settings(export->ctl, &export->line);
-    return code == CTL_OK ? queue_text(export) : code;
+    return code == CTL_OK ? queue_line_buffer(export) : code;
 }
 
 /* Initializes *export, and opens --file if it is given. close_output must follow, also after an error. */
@@ -275,13 +287,13 @@ static int open_output(struct export *export, struct ctl *ctl)
     return CTL_OK;
 }
 
-/* Closes the output. An output file is kept only if code is CTL_OK. Returns code, or the error of a failed write. */
+/* Ends an export whose result so far is `code`, and frees its buffers. An output file is kept only if code is CTL_OK.
+ * Returns code, or the error of a failed write. */
 static int close_output(struct export *export, int code)
 {
     struct why why = {0};
 
-    /* After an error, the pending lines still go to standard output. A file is discarded, so they are not written
-     * there. */
+    /* Write the buffered lines. After an error, do so only for standard output (fd < 0), since a file is discarded. */
     if (code == CTL_OK)
         code = write_pending(export);
     else if (export->file.fd < 0)
@@ -299,6 +311,8 @@ static int close_output(struct export *export, int code)
     return code;
 }
 
+/* `export CHANNEL` and `export --all`. If the server cannot read some messages, the export is written without them, and
+ * the command then fails, so that the loss is noticed. */
 int ctl_run_export(struct ctl *ctl)
 {
     struct ctl_channel channel;
@@ -404,8 +418,12 @@ static bool on_data(struct bytes data, void *arg)
     return stream->code == CTL_OK;
 }
 
-/* Reads the stream until it ends or breaks, and puts the reason into *problem. Returns false, and sets stream->code,
- * if the export cannot be resumed. */
+/* Sends one request of `messages export`, which resumes at stream->cursor if there is one. on_data writes the messages
+ * as they arrive.
+ *
+ * Returns true if the export is complete (stream->is_done), or if the caller may retry because the stream broke or the
+ * server was busy. *problem then has the error text to print if the caller gives up. Returns false, with stream->code
+ * set, after any other error. */
 static bool read_stream(struct export_download *stream, struct buf *problem)
 {
     struct export *export = &stream->export;
@@ -471,12 +489,15 @@ static int run_stream(struct export_download *stream)
     }
     buf_done(&problem);
 
+    /* The last line of the stream has told how many messages the server sent. Exactly as many must have been
+     * written. */
     if (stream->code == CTL_OK && stream->total != export->message_count)
         stream->code = ctl_fail(CTL_REFUSED, "the server has sent %s, not %" PRIu64,
                                 client_plural(stream->total, "message").text, export->message_count);
     return stream->code;
 }
 
+/* `messages export`: writes the messages that the flags select, from all channels, to --file or to stdout. */
 int ctl_run_messages_export(struct ctl *ctl)
 {
     json_t *selector = NULL;

@@ -29,6 +29,8 @@ void ctl_append_payload(const struct jvalue *message, bool is_wide, struct buf *
     struct buf json = BUF_INIT;
     arena_init(&decoded);
 
+    /* The server sends a payload as base64, as a JSON value such as an object, or as a plain string, which needs no
+     * conversion. */
     if (is_base64) {
         (void)base64_decode(text, &decoded, &text);
     } else if (payload != NULL && payload->kind != JVALUE_STRING) {
@@ -195,9 +197,9 @@ static int get_page(struct ctl *ctl, const struct ctl_channel *channel, const st
     return code;
 }
 
-/* Gets the pages of the window. The server may end a page before the limit if messages are large. Further pages are
- * read only with --limit, because all pages are kept in memory. *ret_more is set to whether the window has more
- * messages. */
+/* Fetches the messages of the window into `pages`. Without --limit, fetches only one page. With --limit, goes on until
+ * it has window.limit messages or there are no more, because the server may return fewer in a page than were asked for.
+ * *ret_more is set to whether the window has messages that were not fetched. */
 static int get_pages(struct ctl *ctl, const struct ctl_channel *channel, struct window window, struct pages *pages,
                      bool *ret_more)
 {
@@ -225,7 +227,7 @@ static void add_pages(const struct pages *pages, struct window window, bool has_
     bool is_newest = window.start == 0;
     uint64_t next_seq = window.start;
     for (size_t i = 0; i < pages->count; i++) {
-        /* without a start, the pages were fetched newest first */
+        /* The newest messages are fetched backwards, so their last page has the lowest seqs. */
         size_t at = is_newest ? pages->count - 1 - i : i;
         next_seq = ctl_each_seq(pages->items[at], next_seq, add_item, output);
     }
@@ -233,24 +235,25 @@ static void add_pages(const struct pages *pages, struct window window, bool has_
     output->first_seq = client_json_u64(pages->items[0], "first_seq", 0);
     output->last_seq = client_json_u64(pages->items[0], "last_seq", 0);
 
-    /* Do the pages cover the window up to its highest seq? A range is read upwards, so they do if nothing is left. The
-     * newest messages are read downwards from that seq, so they always do. */
+    /* The window may end with skipped seqs: if it ends at 20 and its last item is 17, then 18 to 20 need a gap. This
+     * holds only if the end of the window was fetched. For the newest messages it always was, as they are fetched from
+     * the end. */
     uint64_t end_seq = is_newest ? output->last_seq : MIN(window.end, output->last_seq);
     bool reaches_end = is_newest || !has_more;
-
-    /* If they cover it up to seq 20, but their last item is seq 17, then 18 to 20 were skipped. */
     bool is_next_seq_known = next_seq != 0; /* false if the newest messages were asked for, and no item came */
     if (reaches_end && is_next_seq_known && next_seq <= end_seq)
         add_item(&(struct ctl_item){.start = next_seq, .end = end_seq, .gap = "skipped"}, output);
     output->has_more |= has_more;
 }
 
-/* Adds the messages from start to end to the output, or the newest ones if start is 0. All ranges of the command
- * share one limit. */
+/* Fetches the messages with the seqs from start to end, and adds them to the output. If start is 0, fetches the newest
+ * messages of the channel instead. */
 static int get_range(struct ctl *ctl, const struct ctl_channel *channel, uint64_t start, uint64_t end,
                      struct get_output *output)
 {
-    /* Without --limit, the server decides how many of the newest messages it returns: window.limit stays 0. */
+    /* A command can name several ranges. Together they may show --limit messages, or MESSAGES_MAX by default, so this
+     * range gets what the earlier ones have left. The newest messages have another default: window.limit stays 0, which
+     * lets the server choose their number. */
     struct window window = {.start = start, .end = end};
     bool is_newest = start == 0;
     if (ctl->flags.has_limit || !is_newest) {
@@ -329,6 +332,7 @@ static int write_output(struct ctl *ctl, struct get_output *output)
     return code;
 }
 
+/* `get CHANNEL [SEQ or START-END ...]`: prints the named messages, or the newest ones if only the channel is given. */
 int ctl_run_get(struct ctl *ctl)
 {
     static const char *const headings[] = {">SEQ", "TIME", "FROM", "PAYLOAD"};
@@ -359,6 +363,8 @@ int ctl_run_get(struct ctl *ctl)
     else
         for (size_t i = 0; code == CTL_OK && i < range_count; i++)
             code = get_range(ctl, &channel, starts[i], ends[i], &output);
+
+    /* With --raw, get_one has already written the payload. */
     if (code == CTL_OK && !ctl->flags.is_raw)
         code = write_output(ctl, &output);
 
