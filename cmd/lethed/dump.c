@@ -11,11 +11,13 @@
  * rows and digests, which tests compare. Exits with 1 if a stored digest differs from the one recomputed from the
  * rows.
  *
- * Terms: A slot is a shard, and a row is a key and its value in the store. The digest is a hash of all rows of a
- * slot; the slot "fits" if its rows are consistent and match the stored digest. The totals at a seq are the size and
- * the hash of a channel's messages up to that seq. The put_ functions append fields to the JSON object that is open
- * in `line`, which must have one already. The functions that print rows stop at a failed read, and store_iter_done
- * then returns that error. */
+ * Terms: A slot is a shard with its own Raft log, and a log index is the number of an entry in that log. A row is a
+ * key and its value in the store. The digest is a hash of all rows of a slot. The slot "fits" if its rows are
+ * consistent and match the stored digest. A seq is the number of a message in its channel. The totals at a seq are
+ * the size and the hash of a channel's messages up to that seq.
+ *
+ * The put_ functions append a comma and a field to the JSON object in `line`. The functions that print rows stop at a
+ * failed read, and store_iter_done then returns that error. */
 #include "base/utf8.h"
 #include "base/hash.h"
 #include "lethed.h"
@@ -110,9 +112,8 @@ static enum err dump_messages(struct dump *dump, uint32_t slot, struct why *why)
         put_fields(line, message_fields(&row->body));
         put_totals(line, "total_bytes", "total_digest", &row->totals);
 
-        /* An edit does not update the totals: they still count the size and hash of the original message. So an edited
-         * message stores how it differs from the original in these two, which is called its excess. The log index of
-         * the edit is 0 if there was none. */
+        /* An edited message gets more fields. Its totals above still count its original content. The "excess" is the
+         * correction: the difference in size and hash between the edited content and the original. */
         if (row->edit.log_index != 0) {
             put_u64(line, "edit_index", row->edit.log_index);
             put_totals(line, "excess_bytes", "excess_digest", &row->edit.excess);
@@ -146,7 +147,7 @@ static enum err dump_channels(struct dump *dump, uint32_t slot, struct why *why)
         put_u64(line, "deleted_count", row->deleted_count);
         put_u64(line, "deleted_bytes", row->deleted_bytes);
         put_u64(line, "edited_count", row->edited_count);
-        put_u64(line, "delete_version", row->delete_version);
+        put_u64(line, "delete_version", row->delete_version); /* counts the channel's deletes and edits */
         jwrite_member_bytes(line, "retention", row->retention);
         buf_append_string(line, "}");
         err = write_line(dump, why);
@@ -208,9 +209,8 @@ static enum err dump_delete_log(struct dump *dump, uint32_t slot, struct why *wh
     return err != OK ? err : iter_err;
 }
 
-/* Prints one line for each dedup row of the slot. Such a row remembers a send, so that a retry does not store the
- * message twice. `id` is a hash of the sender and of the client's number for the message. The rows of one period of
- * time form a generation, and expire together. */
+/* Prints one line for each dedup (deduplication) row of the slot. The slot writes a dedup row when it stores a message.
+ * If the client sends the message again, the slot finds the row, and does not store a second copy. */
 static enum err dump_dedup(struct dump *dump, uint32_t slot, struct why *why)
 {
     struct store_iter *iter = store_iter_dedup(dump->store, /* snapshot */ NULL, slot);
@@ -218,8 +218,8 @@ static enum err dump_dedup(struct dump *dump, uint32_t slot, struct why *why)
     enum err err = OK;
 
     while (err == OK && store_iter_next(iter)) {
-        uint64_t generation = 0;
-        struct hash128 id;
+        uint64_t generation = 0; /* the period in which the row was written; rows of one period expire together */
+        struct hash128 id;       /* a hash of the sender and of the number that the client gave the message */
         const struct row_dedup *row = store_iter_dedup_row(iter, &generation, &id);
 
         begin_row(line, "dedup", slot);
@@ -228,7 +228,7 @@ static enum err dump_dedup(struct dump *dump, uint32_t slot, struct why *why)
         put_hash(line, "id", id);
         put_u64(line, "seq", row->seq);
         put_u64(line, "log_index", row->log_index);
-        put_u64(line, "position", row->position);
+        put_u64(line, "position", row->position); /* of the message within its log entry */
         put_u64(line, "timestamp", row->timestamp_ms);
         buf_append_string(line, "}");
         err = write_line(dump, why);
@@ -238,8 +238,8 @@ static enum err dump_dedup(struct dump *dump, uint32_t slot, struct why *why)
     return err != OK ? err : iter_err;
 }
 
-/* Prints one line for each row that says that a user has written in a channel. The row is marked as idle when the user
- * has no message left there. */
+/* The store records in which channels each user has written, with one row for each pair of a user (from_uid) and a
+ * channel. Prints one line for each of these rows in the slot. */
 static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why *why)
 {
     struct store_iter *iter = store_iter_user_channels(
@@ -256,6 +256,8 @@ static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why 
         jwrite_member_bytes(line, "from_uid", from_uid);
         put_u64(line, "log_index", row->log_index);
         put_u64(line, "first_seq", row->first_seq);
+
+        /* "Idle" means that the user has no message left in the channel. That is so since the log index idle_index. */
         if (row->is_idle)
             put_u64(line, "idle_index", row->idle_index);
         buf_append_string(line, "}");
@@ -266,7 +268,8 @@ static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why 
     return err != OK ? err : iter_err;
 }
 
-/* Prints one line for each of the slot's jobs, which delete messages in many channels. */
+/* Prints one line for each delete job that the slot has recorded. A job deletes messages in many channels, for example
+ * all messages of the user from_uid. */
 static enum err dump_delete_jobs(struct dump *dump, uint32_t slot, struct why *why)
 {
     static const char *const states[DELETE_JOB_STATES] = {"running", "done", "cancelled", "held"};
@@ -281,9 +284,9 @@ static enum err dump_delete_jobs(struct dump *dump, uint32_t slot, struct why *w
         jwrite_member_bytes(line, "job", row->job);
         jwrite_member_bytes(line, "state", bytes_of_string(states[row->state]));
         jwrite_member_bytes(line, "from_uid", row->selection.from_uid);
-        put_u64(line, "blocks", row->blocks);
-        put_u64(line, "deletes", row->deletes);
-        put_u64(line, "messages", row->messages);
+        put_u64(line, "blocks", row->blocks);     /* 1 if the job makes the slot refuse new messages of its user */
+        put_u64(line, "deletes", row->deletes);   /* how many deletes the job has made */
+        put_u64(line, "messages", row->messages); /* how many messages they have removed */
         buf_append_string(line, "}");
         err = write_line(dump, why);
     }
@@ -336,7 +339,7 @@ static enum err dump_slot(struct dump *dump, uint32_t slot, bool with_rows, stru
 
     bool fits = hash128_is_equal(check.stored, check.recomputed) && check.is_consistent;
 
-    /* Add the slot to what the end of the dump reports. */
+    /* Update the results of the whole dump. They decide its last line, its notice and its exit code. */
     dump->slots_used++;
     if (last_index > check.applied_index)
         dump->unapplied_entries += last_index - check.applied_index;
@@ -354,7 +357,7 @@ static enum err dump_slot(struct dump *dump, uint32_t slot, bool with_rows, stru
     put_u64(line, "deleted_ranges", check.deleted_ranges);
     put_u64(line, "delete_records", check.delete_records);
     put_u64(line, "dedup_rows", check.dedup_rows);
-    put_u64(line, "floor", state.floor);
+    put_u64(line, "floor", state.floor); /* the slot has a record of every delete above this log index */
     put_u64(line, "log_base", base_index);
     put_u64(line, "log_last", last_index);
     buf_append_string(line, "}");
@@ -439,5 +442,7 @@ int lethed_dump(int argc, char **argv)
     msg_free(dump.msg);
     store_close(dump.store);
     buf_done(&dump.line);
+
+    /* LETHED_CANNOT_START is exit code 1, which subcommands use for a general failure. */
     return err == OK && !dump.is_inconsistent ? LETHED_OK : LETHED_CANNOT_START;
 }

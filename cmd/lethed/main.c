@@ -142,8 +142,9 @@ static void serve_until_stop_signal(struct signal_source *signals, struct runnin
 {
     bool is_announced = false;
     while (true) {
-        /* Announce that the node is ready, but not while a restored node is still asking whether its old cluster
-         * runs. It exits if so, and 'systemctl start' must then fail. */
+        /* Tell the service manager once that the node is ready. Normally that happens in the first iteration. But a
+         * restored node first asks the other nodes whether its old cluster still runs, and exits if it does. Wait for
+         * that answer, so that 'systemctl start' reports the exit as a failed start. */
         if (!is_announced && !node_is_asking(running->node)) {
             log_info("lethed", "serving", "http=%s node=%u", http_address(running->http),
                      (unsigned)node_self(running->node));
@@ -158,11 +159,12 @@ static void serve_until_stop_signal(struct signal_source *signals, struct runnin
         /* The logger suppresses lines that repeat too often. Let it say how many it has left out. */
         log_report_repeats(/* at_exit */ false);
 
-        /* Answer the HTTP requests that ask whether this node could start again if it were stopped now. */
+        /* Before a restart, an operator can ask over HTTP whether the node's present configuration would let it start
+         * again. If a request is waiting for that check, run it now. */
         restart_check_if_asked(running);
 
-        /* SIGHUP reloads the configuration, the tokens and the TLS certificates. The last two are also loaded without a
-         * signal, when their files change. */
+        /* SIGHUP reloads the configuration, the tokens and the TLS certificates. Without a signal, only the tokens and
+         * the certificates are reloaded, if their files have changed. */
         if (event == SIGNAL_RELOAD) {
             notify_manager(NOTIFY_RELOADING);
             reload(running);
@@ -228,17 +230,18 @@ static void stop_http_and_node(struct running *running)
     mutex_done(&watchdog.lock);
 }
 
-/* Starts the node. members: space for NODE_MEMBERS_MAX, which the node's options borrow.
- *
- * A data directory records the name and the slot count of its cluster, and the start fails with ERR_WRONG_IDENTITY if
- * the configuration has others. But a spare node should be able to run on a restored backup without being configured
- * for it. So if 'cluster.members' is empty, this takes both values from the directory, and tries again. */
+/* Starts the node, and sets running->node. `members` is an array of NODE_MEMBERS_MAX elements, which this function
+ * fills with the nodes of 'cluster.members'. */
 static enum err start_node(struct running *running, struct node_member *members, struct why *why)
 {
     setup_members(running->config, members);
     node_on_fatal(on_fatal, running->argv);
     struct node_options options = setup_node(running->config, members);
     enum err err = node_start(&options, &running->node, why);
+
+    /* Normally that is all. But ERR_WRONG_IDENTITY can mean that the data directory has another cluster name or slot
+     * count than the configuration. That happens when an operator starts a spare node on a restored backup. If the node
+     * runs alone, setup_take_cluster copies both values from the directory into the configuration, for a second try. */
     if (err != ERR_WRONG_IDENTITY || !setup_take_cluster(running->config))
         return err;
 
@@ -266,9 +269,11 @@ static int run_daemon(int argc, char **argv, struct config *config)
     if (process_allows_core_files())
         log_warn("lethed", "LETHE_CORE_FILES is set: a core file would keep messages that no purge reaches");
 
-    /* The order matters. The state of the token and TLS files is noted before they are read, so that no later change
-     * is missed. Signals are blocked before any thread starts, because threads inherit that. */
+    /* The token and TLS files are reloaded when they change. Record their sizes and change times before they are first
+     * read, so that no change is missed. */
     reload_watch_files(&running);
+
+    /* signal_open blocks the signals. It must run before any thread starts, so that all threads inherit the mask. */
     enum err err = signal_open(&signals, &why);
     if (err == OK && log_start_writer() != OK)
         err = why_set(&why, ERR_IO, "cannot start the thread of the log");

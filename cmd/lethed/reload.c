@@ -52,8 +52,10 @@ void config_view_free(struct config_view *config_view)
 
 /* ---- logging ------------------------------------------------------------------------------------- */
 
-/* Logs the result of a reload. `before` has the old values of the reloadable options, and `after` the values in use.
- * `configured` has the values that a restart would give to the other options. */
+/* Tells the operator what a reload has done. `after` is the configuration that is now in use.
+ * - A reloadable option is logged as changed if it differs from its old value, which is in `before`.
+ * - Any other option takes effect only at a restart. It gets a warning if it differs from the value that the reload
+ *   has just read, which is in `configured`. */
 static void log_changes(const struct config *before, const struct config *after, const struct config *configured)
 {
     unsigned changed_count = 0, not_reloadable_count = 0;
@@ -138,7 +140,8 @@ void reload_watch_files(struct running *running)
     }
 }
 
-/* Polls one set of files, and loads it if it has changed. Returns an error while the changed files cannot be used. */
+/* Polls one set of files, and loads it if it has changed. An error makes the caller show an alarm to the operator,
+ * which says that outdated files are in use. OK ends that alarm. */
 static enum err poll_set(struct running *running, enum file_set set, struct why *why)
 {
     enum { CHANGES_MAX = 5 };
@@ -153,9 +156,8 @@ static enum err poll_set(struct running *running, enum file_set set, struct why 
     if (watch->changes_in_a_row == 0)
         return load_and_stamp_set(running, set, why);
 
-    /* The files are still changing, so wait for the next poll. Normally that is no error. But the caller keeps an alarm
-     * raised only while it gets errors, and two cases need the alarm:
-     * - An earlier version of the files was invalid. The alarm must last until a valid one is loaded.
+    /* The files are still changing, so wait for the next poll. That needs no alarm, except in two cases:
+     * - An earlier version of the files was invalid. Its alarm must last until a valid version is loaded.
      * - The files change at every poll, so they would never be loaded. */
     bool has_failed_since_load = watch->failed_stamp != watch->loaded_stamp; /* a successful load makes them equal */
     if (has_failed_since_load || watch->changes_in_a_row > CHANGES_MAX)
@@ -186,8 +188,7 @@ void reload_changed_files(struct running *running)
                   option_names[set], LOG_QUOTED(why.text));
     }
 
-    /* Tell the operator with the alarm stale_credentials that old files are in use. If no set has failed, NULL ends
-     * that alarm. */
+    /* If a set has failed, raise the alarm stale_credentials with the collected text. Otherwise end the alarm. */
     node_set_stale_credentials(running->node, detail.len > 0 ? buf_string(&detail) : NULL);
     buf_done(&detail);
 }
@@ -258,9 +259,10 @@ void reload(struct running *running)
 
     setup_log(running->config);
 
-    /* After the swap, `loaded` has the values that are not in use. For a reloadable option, such as the log level, that
-     * is the value from before. For any other, such as the data directory, it is the configured value, which waits for
-     * a restart. So `loaded` is passed in both roles. */
+    /* swap_in_and_apply has exchanged the reloadable options between `loaded` and running->config. So `loaded` now has
+     * both things that log_changes compares with the values in use:
+     * - before: the old values of the reloadable options, such as the log level.
+     * - configured: the new values of the options that need a restart, such as the data directory. */
     log_changes(/* before */ &loaded, /* after */ running->config, /* configured */ &loaded);
     update_config_view(running, &loaded);
     config_done(&loaded);

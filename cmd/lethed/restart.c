@@ -72,12 +72,14 @@ static unsigned long port_of(const char *address)
     return colon == NULL ? 0 : strtoul(colon + 1, NULL, 10);
 }
 
-/* Checks that a new address can be used, by listening on it for a moment. in_use: the LISTEN_OPTIONS addresses of
- * this process. Their ports are taken now, but will be free after it stops. For such a port, only the host is tried,
- * with port 0, which means any free port. */
+/* Checks that the node could listen on the address `wanted` after a restart, by listening on it for a moment. in_use
+ * is the array of the addresses on which this process listens now. */
 static enum err try_listen(struct listen_option wanted, const struct listen_option *in_use, struct why *why)
 {
     char address[LISTEN_ADDRESS_SIZE], bound[LISTEN_ADDRESS_SIZE];
+
+    /* If this process itself occupies the wanted port, the test would fail, although a restart frees the port. In that
+     * case test only the host: port 0 lets the kernel choose a free port. */
     unsigned long port = port_of(wanted.address);
     for (size_t i = 0; i < LISTEN_OPTIONS; i++)
         if (port_of(in_use[i].address) == port)
@@ -89,7 +91,7 @@ static enum err try_listen(struct listen_option wanted, const struct listen_opti
     enum err err = listen_open(wanted.key, address, &fd, bound, why);
     if (err == OK)
         close(fd);
-    else if (err == ERR_IO) /* the text of other errors already has the option */
+    else if (err == ERR_IO) /* listen_open names the option in all its error texts except this one */
         why_wrap(why, "'%s'", wanted.key);
     return err;
 }
@@ -114,6 +116,7 @@ static enum err check_addresses(const struct config *now, const struct config *n
 
     enum err err = OK;
     for (size_t i = 0; i < LISTEN_OPTIONS && err == OK; i++) {
+        /* An empty address turns its listener off, and an unchanged one is known to work. */
         if (wanted[i].address[0] == '\0' || strcmp(wanted[i].address, in_use[i].address) == 0)
             continue;
         err = check_port_is_unique(wanted, i, why);

@@ -223,7 +223,8 @@ static enum err confirm(const struct arguments *arguments, struct why *why)
     return is_yes ? OK : why_set(why, ERR_INTERRUPTED, "not confirmed");
 }
 
-/* Prints one line for each thing that the result lacks, and nothing if it is complete. */
+/* Tells the operator what could not be restored, because sources were missing or damaged. Prints one line for each
+ * loss, and nothing if the restore is complete. */
 static void print_losses(const struct restore_report *report)
 {
     if (report->empty_slots.count > 0)
@@ -234,9 +235,15 @@ static void print_losses(const struct restore_report *report)
     for (const struct restore_lost_channel *lost = report->lost; lost != report->lost + report->lost_count; lost++)
         printf("Lost: %" PRIu64 " message%s of channel %u/%.*s in slot %u.\n", lost->count, plural(lost->count),
                lost->channel.type, (int)lost->channel.id.len, (const char *)lost->channel.id.data, lost->slot);
+
+    /* Besides messages, a slot stores the history of its deletes and jobs, and the users who may not send. The older
+     * part of these records can be lost too. print_slots ends each sentence, for example with "slots 4-6." */
     if (report->without_old_records.count > 0)
         print_slots("Lost: the blocked users, jobs and delete records that only a missing or damaged backup has for",
                     &report->without_old_records);
+
+    /* An undo copies deleted messages back from older sources. In these slots it has not found all of them, and a
+     * source is damaged. */
     if (report->partly_undone.count > 0)
         print_slots("Lost: the messages for the undo that a damaged source may have in", &report->partly_undone);
 }
@@ -299,7 +306,8 @@ static enum err confirm_and_restore(const struct arguments *arguments, struct re
     if (err != OK)
         return err;
 
-    /* The restored node begins a new cluster, so its data directory and the cluster get new random ids. */
+    /* The restored node begins a new cluster. So it gets two new random ids: `incarnation` for its data directory, and
+     * cluster.id. */
     struct restore_report report = {0};
     struct restore_target target = {.node_id = arguments->node_id,
                                     .incarnation = random_u64(),
@@ -315,15 +323,15 @@ static enum err confirm_and_restore(const struct arguments *arguments, struct re
     return err;
 }
 
-/* Opens the sources. If the operator has named a folder, the restore chooses backup files in it. Their names are
- * printed, so that the operator sees the choice before confirming. */
+/* Opens the paths of --from, and adds them to `sources`. */
 static enum err open_sources(const struct arguments *arguments, struct restore_sources *sources, struct why *why)
 {
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < arguments->paths_count; i++)
         err = restore_add_sources(sources, arguments->paths[i], why);
 
-    /* The files of a folder were added from its last to its first. Go backwards, to print them in their order. */
+    /* If a path is a folder, restore_add_sources has chosen backup files in it. Print their names, so that the operator
+     * sees the choice before confirming. The loop runs backwards, because the files were added in reverse order. */
     for (uint32_t i = sources->count; err == OK && i-- > 0;) {
         bool is_from_folder = sources->items[i].found_path != NULL;
         if (is_from_folder)
@@ -345,6 +353,8 @@ int lethed_restore(int argc, char **argv)
         return code;
     }
 
+    /* sources.items is still empty; open_sources fills it below. The feature level says which versions of the data
+     * this build can read. */
     const struct msg_undo undo = undo_ids_get(&arguments.undo);
     struct restore_options options = {.sources = sources.items,
                                       .feature_level = wire_feature_level(),
@@ -373,5 +383,7 @@ int lethed_restore(int argc, char **argv)
         return LETHED_OK;
     (void)fflush(stdout);
     fprintf(stderr, "lethed restore: %s\nlethed restore: nothing was restored\n", why.text);
+
+    /* Subcommands share the daemon's exit codes. Here they mean "wrong arguments" and "any other failure". */
     return err == ERR_BAD_PARAMETER ? LETHED_BAD_CONFIG : LETHED_CANNOT_START;
 }

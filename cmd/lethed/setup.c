@@ -54,7 +54,8 @@ void setup_members(const struct config *config, struct node_member *members)
         bool is_self = strcmp(from->name, config->name) == 0;
         bool is_advertised = is_self && config->cluster_advertise[0] != '\0';
 
-        /* Of the other nodes, the configuration has only the name and the address in 'cluster.members'. */
+        /* 'cluster.members' gives each node's name and address. This node knows more about itself: 'cluster.advertise'
+         * replaces its address if that option is set, and it has its own HTTP address. */
         memcpy(members[i].name, from->name, sizeof(members[i].name));
         snprintf(members[i].address, sizeof(members[i].address), "%s",
                  is_advertised ? config->cluster_advertise : from->address);
@@ -96,9 +97,12 @@ struct node_options setup_node(const struct config *config, const struct node_me
 {
     struct node_options options;
     node_options_init(&options);
-    CONFIG_TABLE(COPY, CONFIG_SKIP, CONFIG_SKIP) /* copies each option of the node to the field of the same name */
 
-    /* These are not in the table, or are derived from it. A node without members does not listen for other nodes. */
+    /* This expands to `options.x = config->x;` for each option x of the node. It skips the options of the HTTP server
+     * and of the main program. */
+    CONFIG_TABLE(COPY, CONFIG_SKIP, CONFIG_SKIP)
+
+    /* Set the fields that the macro does not cover. A node that runs alone does not listen for other nodes. */
     options.buffer_bytes = config->buffer_bytes;
     options.store_threads = config->store_threads;
     options.members = members;

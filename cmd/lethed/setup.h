@@ -15,7 +15,8 @@ void setup_members(const struct config *config, struct node_member *members);
  * node without 'cluster.members', such as a spare node that is started on a restored backup. Returns false if the
  * node has members, or the directory cannot be read. */
 bool setup_take_cluster(struct config *config);
-/* The returned options borrow the strings of config, and the array members. */
+/* Converts the configuration to the options for node_start. `members` is the array that setup_members has filled. The
+ * result borrows that array and the strings of config. */
 struct node_options setup_node(const struct config *config, const struct node_member *members);
 /* The returned options borrow the strings of config. */
 struct http_options setup_http(const struct config *config);

@@ -158,5 +158,7 @@ int lethed_token(int argc, char **argv)
     if (err == OK)
         return LETHED_OK;
     fprintf(stderr, "lethed token: %s\n", why.text);
+
+    /* Subcommands share the daemon's exit codes. Here they mean "invalid input" and "any other failure". */
     return err_kind(err) == ERR_KIND_INPUT ? LETHED_BAD_CONFIG : LETHED_CANNOT_START;
 }

@@ -159,6 +159,7 @@ static void print_reason(const struct msg_kept *kept)
 {
     switch (kept->reason) {
     case MSG_KEPT_BY_DELETE:
+        /* A second delete covers the same messages, and is not being undone. */
         printf("also asked for by the %s %u-%" PRIu64, kept->is_erasure ? "erasure" : "delete", kept->delete_id.slot,
                kept->delete_id.log_index);
         break;
@@ -167,17 +168,22 @@ static void print_reason(const struct msg_kept *kept)
         print_sanitized(kept->job);
         break;
     case MSG_KEPT_IN_DOUBT:
+        /* When a job ends, it drops the names of its users and channels, because they can be personal data. The
+         * restore then cannot always tell whether the job covers these messages. */
         printf("possibly asked for by a later job that has removed its names, such as the %s ",
                kept->is_erasure ? "erasure" : "job");
         print_sanitized(kept->job);
         break;
     case MSG_KEPT_EDITED:
+        /* The backups have only the text that the edit has replaced, which must not come back. */
         printf("edited after the last backup from before the delete");
         break;
     case MSG_KEPT_NAME_USED:
+        /* After the channel was removed, a later request has used the same channel name. */
         printf("the channel was forgotten, and its name was then deleted, forgotten or imported into");
         break;
     case MSG_KEPT_SHORT_LOG:
+        /* Records are missing, so the restore cannot rule out that a second delete covers these messages. */
         printf("the delete log does not reach back to a backup from before the delete");
         break;
     case MSG_KEPT_NO_SOURCE:

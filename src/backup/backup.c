@@ -36,8 +36,8 @@ enum {
 };
 #define TIME_MAX_MS UINT64_C(253402300799999) /* the end of the year 9999 */
 
-/* Encodes or decodes the body of a BEGIN frame, depending on the direction of the codec. The last argument of each
- * number is its highest valid value. */
+/* Encodes or decodes the body of a BEGIN frame, depending on the direction of the codec. The last argument of
+ * codec_u32 and codec_u64 is the highest value that decoding accepts. */
 static void head_fields(struct codec *codec, struct backup_head *head)
 {
     codec_bool(codec, &head->is_differential);
@@ -48,7 +48,11 @@ static void head_fields(struct codec *codec, struct backup_head *head)
     codec_u32(codec, &head->feature_level, UINT32_MAX);
     codec_u64(codec, &head->index, BACKUP_INDEX_MAX);
     codec_u64(codec, &head->term, INT64_MAX);
+
+    /* A differential backup has the changes between the log indexes `since` and `index`. In a full backup, `since` must
+     * be 0. */
     codec_u64(codec, &head->since, head->is_differential ? head->index : 0);
+
     codec_u64(codec, &head->known_ms, TIME_MAX_MS);
     codec_check(codec, head->slot < head->slot_count && head->cluster_id[0] != '\0');
 }
@@ -143,7 +147,7 @@ static void escape_marks(struct buf *out, size_t start)
 {
     struct buf rest = BUF_INIT;
     size_t first_mark_end = end_of_mark(buf_bytes(out), start), copied_bytes = 0;
-    if (first_mark_end == 0)
+    if (first_mark_end == 0) /* the body has no mark */
         return;
 
     /* The body grows, so move aside what follows the first mark, and copy it back with the zeros. */
@@ -286,9 +290,8 @@ static enum err accept_begin(struct backup_reader *reader, struct bytes body, st
     if (!codec_is_done(&codec))
         return damage_error(reader, ERR_BAD_FORMAT, "the head of the slot is invalid", why);
 
-    /* Slots come in order from 0, so after 3 finished slots this must be slot 3. It may be the second BEGIN of slot 3:
-     * a download that broke off starts the slot again. While the reader searches for a frame after damage
-     * (is_skipping), slot 3 may be lost, so any later slot is accepted too. */
+    /* Slots come in order from 0, so after 3 finished slots this must be slot 3. The exception is a reader that is
+     * skipping a damaged part of the file. Whole slots may be lost there, so it accepts any later slot too. */
     bool is_in_order = reader->is_skipping ? head.slot >= state->slots_done : head.slot == state->slots_done;
     if (!is_in_order)
         return why_set(why, ERR_BAD_FORMAT, "the backup has slot %u where slot %u must be", head.slot,
@@ -298,7 +301,9 @@ static enum err accept_begin(struct backup_reader *reader, struct bytes body, st
         return damage_error(reader, ERR_BAD_FORMAT, "the slot is from another cluster or another kind of backup", why);
 
     state->head = head;
-    state->slots_done = head.slot;
+    state->slots_done = head.slot; /* skipped slots count as done */
+
+    /* Each slot was copied at its own time, known_ms. The earliest of these times is the start of the backup. */
     state->began_ms = is_first ? head.known_ms : MIN(state->began_ms, head.known_ms);
     reader->is_in_slot = true;
     return OK;
@@ -353,7 +358,8 @@ enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, str
         return why_set(why, ERR_BAD_FORMAT, "the backup ends at byte %" PRIu64 ", but more bytes follow",
                        reader->state.bytes);
 
-    /* Fewer bytes than those of MAGIC may have arrived, so compare only as many as there are. */
+    /* A header consists of MAGIC, the version, the kind and the length of the body. Check MAGIC first, or as much of it
+     * as has arrived. */
     bool has_magic = memcmp(start, MAGIC, MIN(left_bytes, (size_t)MAGIC_BYTES)) == 0;
     if (!has_magic && reader->state.bytes == 0)
         return why_set(why, ERR_BAD_FORMAT, "this is not a backup");
@@ -380,6 +386,7 @@ enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, str
         return why_set(why, ERR_WRONG_FORMAT, "the backup has format %u, and this build reads format %d", version,
                        VERSION);
 
+    /* Check that this kind of frame may come now, and update the reader's state. Only an END frame fills `counts`. */
     struct backup_counts counts = {0};
     enum err err = accept_frame(reader, kind, body, &counts, why);
     if (err != OK)
@@ -435,8 +442,11 @@ enum err backup_read(struct backup_reader *reader, int fd, struct backup_frame *
     }
 }
 
-/* Follows the headers of the ROWS frames from *offset on. If an END frame follows them, sets *offset to its start and
- * *ret_checksum to the checksum of the frame before it, and returns true. */
+/* Finds the END frame of a slot without reading the rows, by jumping from header to header. *offset is the position in
+ * the file just after the slot's BEGIN frame.
+ *
+ * On success, *offset is the position of the END frame. *ret_checksum is the checksum of the preceding frame, which is
+ * needed to verify the END frame. Returns false if the file ends first, or has anything but ROWS frames on the way. */
 static bool find_end_frame(int fd, off_t *offset, uint64_t *ret_checksum)
 {
     /* Each read gets the checksum that ends one frame, and the header of the next. */
@@ -503,7 +513,8 @@ static bool accept_if_begin(struct backup_reader *reader)
     if (kind != BACKUP_BEGIN || body_len > BEGIN_MAX_BYTES)
         return false;
 
-    /* With is_skipping, the frame may be of a later slot than the expected one. */
+    /* The header looks right, so let backup_next check the whole frame. It normally insists that no slot is left out.
+     * is_skipping lifts that rule, because the damage may have destroyed whole slots. */
     reader->is_skipping = true;
     enum err err = backup_next(reader, &frame, NULL);
     reader->is_skipping = false;
@@ -512,10 +523,11 @@ static bool accept_if_begin(struct backup_reader *reader)
 
 enum err backup_skip_damage(struct backup_reader *reader, int fd, struct why *why)
 {
-    /* Try each byte as the beginning of a BEGIN frame. The input always holds enough for a whole one, if the file
-     * does. */
+    /* Try each byte as the start of a BEGIN frame. Each step advances the reader's offset in its input buffer
+     * (`accepted`) and its offset in the file (state.bytes). */
     bool is_end = false;
     for (;; reader->accepted++, reader->state.bytes++) {
+        /* Buffer enough bytes for a whole BEGIN frame, unless the file ends first. */
         while (!is_end && reader->input.len - reader->accepted < BEGIN_MAX_BYTES) {
             enum err err = read_input(reader, fd, &is_end, why);
             if (err != OK)
@@ -528,7 +540,7 @@ enum err backup_skip_damage(struct backup_reader *reader, int fd, struct why *wh
             return OK;
     }
 
-    /* No BEGIN frame follows, so the remaining slots are lost. */
+    /* The file has ended, so the remaining slots are lost. Count them as done, so that the reader expects no more. */
     reader->state.slots_done = reader->state.head.slot_count;
     return OK;
 }

@@ -65,7 +65,7 @@ struct backup_state {
     uint64_t began_ms;       /* the earliest known_ms so far */
     uint32_t slots_done;     /* number of finished slots; the file is complete if this is head.slot_count, and not 0 */
     uint64_t messages, channels; /* of the finished slots */
-    uint64_t bytes;
+    uint64_t bytes;              /* the reader's offset in the stream */
 };
 
 struct backup_reader;
@@ -75,24 +75,27 @@ const struct backup_state *backup_reader_state(const struct backup_reader *reade
 bool backup_is_complete(const struct backup_reader *reader);
 /* Adds a copy of the next bytes of the stream. */
 void backup_feed(struct backup_reader *reader, struct bytes bytes);
-/* Checks and returns the next frame, or BACKUP_NO_FRAME if more bytes are needed. An error changes nothing.
+/* Takes the next frame from the bytes that backup_feed has supplied, checks it, and returns it in *ret. If no whole
+ * frame has arrived yet, returns OK with the kind BACKUP_NO_FRAME. An error leaves the reader unchanged.
  * Errors: ERR_BAD_FORMAT    not a backup, or frames in the wrong order
  *         ERR_WRONG_FORMAT  written by a newer build
- *         ERR_CORRUPT       a wrong checksum, or a FAILURE frame, whose text is then in why */
+ *         ERR_CORRUPT       a frame is damaged, or the writer has given up and sent its reason in a FAILURE frame */
 MUST_USE enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, struct why *why);
 /* Drops the bytes that backup_next has not accepted. Call it before a slot is fed again after a broken stream. */
 void backup_discard(struct backup_reader *reader);
-/* As backup_next, but reads the bytes from a file or a pipe. BACKUP_NO_FRAME is the end of a complete file.
- * Errors: also ERR_CORRUPT  the file is truncated
- *              ERR_IO       read(2) failed, or a signal interrupted it */
+/* Reads the next frame from a file or a pipe into *ret. At the end of a complete backup, ret->kind is BACKUP_NO_FRAME.
+ * Errors: those of backup_next, and
+ *         ERR_CORRUPT  the file is truncated
+ *         ERR_IO       read(2) failed, or a signal interrupted it */
 MUST_USE enum err backup_read(struct backup_reader *reader, int fd, struct backup_frame *ret, struct why *why);
-/* After ERR_CORRUPT or ERR_BAD_FORMAT from backup_read: reads on to the next valid BEGIN frame, and accepts it. The
- * slots before it then count as done. If there is none, all slots do, unless no BEGIN frame was ever accepted.
+/* Lets a restore use the rest of a damaged file. Call it after backup_read has failed with ERR_CORRUPT or
+ * ERR_BAD_FORMAT. It searches for the next valid BEGIN frame and accepts it, so that backup_read continues with the
+ * rows of that slot. If it finds none, it stops at the end of the file, and also returns OK.
  * Errors: ERR_IO */
 MUST_USE enum err backup_skip_damage(struct backup_reader *reader, int fd, struct why *why);
-/* After a BEGIN frame from backup_read: moves past the ROWS frames of this slot, and reads only their headers. So it
- * does not notice damage inside their bodies. It does nothing if fd is a pipe, or if the headers lead to no END frame;
- * backup_read then reads these frames, and reports any damage. */
+/* Saves time when the caller does not need the rows of a slot. Call it after backup_read has returned the slot's BEGIN
+ * frame. It seeks to the slot's END frame, so damage in the rows goes unnoticed. If it cannot seek there, it does
+ * nothing, and backup_read returns the ROWS frames as usual. */
 void backup_skip_rows(struct backup_reader *reader, int fd);
 /* Decompresses a ROWS frame. *ret is valid until the next call. Errors: ERR_CORRUPT */
 MUST_USE enum err backup_rows(struct backup_reader *reader, const struct backup_frame *frame, struct bytes *ret,

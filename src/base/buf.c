@@ -218,8 +218,8 @@ uint64_t reader_varint(struct reader *reader)
         if (at[i] >= 0x80)
             continue;
 
-        /* This is the last byte. If it is 0, the number has a shorter encoding. Nine bytes hold 63 bits, so a tenth may
-         * add only one more. */
+        /* This is the last byte. Refuse a needless zero at the end, so that each number has only one encoding. Also
+         * refuse more than 64 bits: nine bytes hold 63, so a tenth byte may add only one. */
         bool is_padded = i > 0 && at[i] == 0;
         bool overflows = i == BYTES_MAX - 1 && at[i] > 1;
         if (is_padded || overflows)

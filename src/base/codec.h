@@ -84,7 +84,8 @@ void codec_fixed(struct codec *codec, void *value, size_t size);
 void codec_block(struct codec *codec, struct bytes *value, size_t max);
 /* All bytes that are left, without a length. Borrows from the input. */
 void codec_rest(struct codec *codec, struct bytes *value);
-/* A string in an array of size bytes, with its NUL. A longer one, or one with a NUL inside, is refused. */
+/* Writes or reads the C string in `value`, an array of `size` bytes. Reading fails if the string and its final NUL do
+ * not fit into the array, or if the string has a NUL inside. */
 void codec_string(struct codec *codec, char *value, size_t size);
 /* An error code, stored as its slug (its stable name in base/err.h). OK is stored as an empty string. An unknown
  * slug is read as ERR_OUTCOME_UNKNOWN. */
@@ -94,7 +95,8 @@ void codec_channel(struct codec *codec, struct channel *value, bool may_be_none)
 /* What identifies a forgotten channel (one that was removed together with its name) in place of that name. In a
  * record, it follows the channel only if the channel's id is empty. */
 void codec_trace(struct codec *codec, struct channel_trace *value);
-/* Ascending ranges that do not overlap. */
+/* Writes or reads an array of at most `max` ranges, which must ascend and not overlap. Reading allocates the array in
+ * the codec's arena. */
 void codec_ranges(struct codec *codec, const struct range **ranges, uint32_t *count, uint32_t max);
 
 /* The number of elements that follow, each of at least one byte. */

@@ -57,6 +57,8 @@ void consumer_fields(struct codec *codec, struct consumer *consumer)
     codec_block(codec, &consumer->owner, CONSUMER_OWNER_MAX_BYTES);
     codec_u32(codec, &consumer->channel_type.encoded, TYPE_FILTER_ENCODED_MAX);
     codec_block(codec, &consumer->channel_prefix, CHANNEL_ID_MAX_BYTES);
+
+    /* The cursor: the id of the cluster in which it is valid, and one log index for each slot. */
     CODEC_NUMBERS(codec, &consumer->cluster);
     CODEC_ARRAY(codec, consumer->indexes, consumer->slots_count, SLOTS_MAX, index_fields);
     codec_check(codec, consumer_check(consumer, NULL) == OK);

@@ -69,8 +69,9 @@ enum consumer_outcome {
 MUST_USE enum err consumer_check_name(struct bytes name, struct why *why);
 /* Checks the name and the limits of the other fields. Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err consumer_check(const struct consumer *consumer, struct why *why);
-/* Write or read consumers (base/codec.h). Reading fails unless each consumer passes consumer_check. */
+/* Encodes or decodes a consumer, depending on the direction of the codec. Decoding fails if the consumer is invalid. */
 void consumer_fields(struct codec *codec, struct consumer *consumer);
+/* Encodes or decodes all consumers of a cluster. Decoding fails if one of them is invalid. */
 void consumers_fields(struct codec *codec, struct consumers *consumers);
 
 /* Returns the consumer's filter as a selection, which borrows from the consumer. */
@@ -80,11 +81,12 @@ MUST_USE enum consumer_outcome consumer_check_same(const struct consumer *stored
 /* Returns a number that stands for a consumer, and so for its filter, but is not derived from any name. A consumer that
  * is created again, or starts again after a restore, gets another one. The value is stored, and must not change. */
 uint64_t consumer_id(const struct consumer_state *state);
-/* Returns the ids of the consumers whose prefixes exclude all channels of the selection, each as le64, in arena.
+/* Lists the consumers that cannot have read any message of the selection. For example, a consumer with the prefix
+ * "shop-" never sees the channel "room-1". Returns their ids, each as 8 little-endian bytes, allocated in arena.
  *
- * A delete job need not wait for these consumers. But when it ends, it may drop its channel id or prefix
- * (selection_withhold), and can then no longer tell which they are. So it lists them before that, in
- * selection.foreign_consumers. */
+ * A delete job stores this list, so that it does not wait for these consumers to confirm its deletes. The list cannot
+ * be computed later: a job that has ended may drop the channel names from its selection, as they can be personal
+ * data. */
 struct bytes consumers_list_foreign(const struct consumers *consumers, const struct selection *selection,
                                     struct arena *arena);
 /* Returns whether the consumer with this filter and id may have received messages of a selection. A delete or a job

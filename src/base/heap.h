@@ -21,6 +21,7 @@ struct heap {
 
 void heap_init(struct heap *heap);
 void heap_done(struct heap *heap); /* frees the array, not the nodes */
+/* Adds a node with the deadline `key`. The heap borrows the node until heap_remove. */
 void heap_push(struct heap *heap, struct heap_node *node, uint64_t key);
 struct heap_node *heap_peek(const struct heap *heap);        /* NULL when empty */
 void heap_remove(struct heap *heap, struct heap_node *node); /* does nothing if node is not in a heap */

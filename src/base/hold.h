@@ -30,6 +30,8 @@ struct holds {
  * (consumer_check_name). Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err hold_check_name(struct bytes name, struct why *why);
 MUST_USE enum err hold_check(const struct hold *hold, struct why *why);
+/* Checks that a list has at most HOLDS_MAX holds, all valid, with unique names in ascending order.
+ * Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err holds_check(const struct holds *holds, struct why *why);
 /* Writes or reads holds (base/codec.h). After reading, the caller must call holds_check. */
 void holds_fields(struct codec *codec, struct holds *holds);

@@ -20,7 +20,7 @@ struct interned *intern_add(struct intern_pool *pool, struct bytes bytes)
 
         /* The bytes follow the struct, in the same allocation. */
         *interned = (struct interned){.bytes = bytes_of(interned + 1, bytes.len)};
-        arena_init(&interned->arena);
+        arena_init(&interned->arena); /* for what callers derive from the bytes, such as their decoded form */
         if (bytes.len > 0)
             memcpy(interned + 1, bytes.data, bytes.len);
 

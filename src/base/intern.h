@@ -21,7 +21,7 @@ struct interned {
     struct arena arena;
 };
 
-/* Returns a new reference to the pool's copy of bytes. */
+/* Returns the pool's copy of `bytes`, which is made if there is none yet. The caller releases it with intern_drop. */
 struct interned *intern_add(struct intern_pool *pool, struct bytes bytes);
 /* Drops a reference. The last one frees the copy and its arena. interned may be NULL. */
 void intern_drop(struct intern_pool *pool, struct interned *interned);

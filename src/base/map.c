@@ -59,7 +59,7 @@ void map_free(struct map *map, void (*free_value)(void *value))
         return;
 
     for (size_t i = 0; i < map->len; i++) {
-        void *value = map->entries[i].value;
+        void *value = map->entries[i].value; /* NULL for a removed entry */
         entry_done(&map->entries[i]);
         if (value != NULL && free_value != NULL)
             free_value(value);
@@ -109,8 +109,8 @@ static void table_add(struct map *map, uint32_t hash, size_t entry_index)
 /* Drops removed entries, and resizes the map. map_put calls it when the array of entries is full. */
 static void rebuild(struct map *map)
 {
-    /* The array gets room for 3/4 as many entries as the table has places. Choose the size so that the entries, with
-     * the one that is about to be added, fill at most half of that: 3/8 of the table. */
+    /* The table may become 3/4 full before the next rebuild. To leave room for growth, start at half of that: choose a
+     * size at which the present entries and the new one fill at most 3/8 of the table. */
     size_t table_size = TABLE_MIN;
     while (table_size / 8 * 3 < map->count + 1)
         table_size *= 2;
@@ -152,6 +152,8 @@ void *map_put(struct map *map, struct bytes key, void *value)
         return old_value;
     }
 
+    /* The key is new, so append an entry. `len` is the used length of the array. Unlike `count`, it includes removed
+     * entries. */
     if (map->len == map->capacity)
         rebuild(map);
 

@@ -30,7 +30,8 @@ struct ranges {
 
 void ranges_init(struct ranges *ranges);
 void ranges_done(struct ranges *ranges);
-void ranges_add(struct ranges *ranges, uint64_t start, uint64_t end); /* start <= end */
+/* Adds the integers from start to end, both included. For example, adding 4-6 to {1-3, 9-9} gives {1-6, 9-9}. */
+void ranges_add(struct ranges *ranges, uint64_t start, uint64_t end);
 bool ranges_has(const struct ranges *ranges, uint64_t value);
 /* Returns the position of the first item with end >= value, or ranges->count if there is none. */
 size_t ranges_first_ending_from(const struct ranges *ranges, uint64_t value);

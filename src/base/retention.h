@@ -49,7 +49,9 @@ struct retention_rule {
     struct type_filter channel_type; /* filter: only channels of this type */
     struct bytes channel_prefix;     /* filter: only channels whose ids have this prefix */
     struct retention limits;
-    bool is_of_limited_token; /* a limited token has set it. Only then may such a token change or remove it */
+    /* The rule was set with an access token that is limited to some channels. Limited tokens may change or remove only
+     * the rules that have this flag. */
+    bool is_of_limited_token;
 };
 
 /* All retention rules and legal holds of a cluster. They are changed in slot 0, and every other slot has a copy. */
@@ -63,13 +65,15 @@ struct retention_rules {
     struct holds holds;
 };
 
-/* Validate a name, a rule and a set of rules. Names have the same form as those of consumers. Errors:
- * ERR_BAD_PARAMETER. */
+/* Validate a name and a rule. Names have the same form as those of consumers. Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err retention_check_name(struct bytes name, struct why *why);
 MUST_USE enum err retention_check_rule(const struct retention_rule *rule, struct why *why);
+/* Validates all rules and holds of a cluster, and their revision. The names of the rules must be unique and ascending.
+ * Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err retention_check_rules(const struct retention_rules *rules, struct why *why);
-/* Write or read rules (base/codec.h). Reading fails unless the result passes the checks above. */
+/* Encodes or decodes a rule, depending on the direction of the codec. Decoding fails if the rule is invalid. */
 void retention_rule_fields(struct codec *codec, struct retention_rule *rule);
+/* Encodes or decodes all rules and holds. Decoding fails unless they pass retention_check_rules. */
 void retention_rules_fields(struct codec *codec, struct retention_rules *rules);
 void retention_rules_encode(const struct retention_rules *rules, struct buf *out); /* appends */
 /* Decodes rules, and allocates them and their strings in arena. Returns false if the bytes are invalid. */

@@ -30,7 +30,8 @@ static size_t code_point_len(const uint8_t *at, size_t left)
     if (first < 0x80)
         return 1;
 
-    /* A lower byte is a continuation byte, or begins an overlong encoding. A higher one is above U+10FFFF. */
+    /* Only 0xc2 to 0xf4 can begin a sequence. 0x80 to 0xbf are continuation bytes, 0xc0 and 0xc1 would begin an
+     * overlong encoding, and 0xf5 or more a code point above U+10FFFF. */
     if (first < 0xc2 || first > 0xf4)
         return 0;
 
@@ -119,7 +120,8 @@ size_t utf8_next(struct bytes text, uint32_t *ret_unsafe)
         return 1;
     }
 
-    /* The first byte of a longer code point has 7 - len bits of it, and each further byte has 6. */
+    /* Decode the code point. In a sequence of several bytes, the first supplies its low (7 - len) bits, and each
+     * further byte its low 6 bits. */
     uint32_t code = len == 1 ? text.data[0] : text.data[0] & (0x7fu >> len);
     for (size_t i = 1; i < len; i++)
         code = code << 6 | (text.data[i] & 0x3fu);

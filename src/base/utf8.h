@@ -12,12 +12,17 @@ bool utf8_is_valid(struct bytes bytes);
 struct bytes utf8_skip_mark(struct bytes text);
 /* Replaces each byte that is not part of a valid character with '?'. */
 void utf8_repair(uint8_t *data, size_t len);
-/* True if bytes are valid UTF-8 and contain a C0 or C1 control character or DEL. */
+/* Returns whether a UTF-8 text has a control character: U+0000 to U+001F, or U+007F to U+009F. Returns false for any
+ * text that is not valid UTF-8, so check untrusted bytes with utf8_is_valid too. */
 bool utf8_has_control(struct bytes bytes);
-/* Returns the length of the character at the start of text, which must not be empty, or 1 for an invalid byte.
- * *ret_unsafe says whether the character is unsafe on a terminal. It is the code point for a control character or
- * one that changes the direction of text, U+FFFD for an invalid byte, and otherwise UTF8_SAFE. */
-#define UTF8_SAFE UINT32_MAX
+
+#define UTF8_SAFE UINT32_MAX /* not a code point; see utf8_next */
+
+/* Examines the first character of a text that is to be shown on a terminal, and returns its length in bytes. The text
+ * must not be empty. Sets *ret_unsafe to:
+ * - UTF8_SAFE, if the character can be printed as it is.
+ * - Its code point, if it is unsafe: a control character, or one that changes the direction of text.
+ * - U+FFFD, if the text does not begin with valid UTF-8. The length is then 1. */
 size_t utf8_next(struct bytes text, uint32_t *ret_unsafe);
 /* Appends text for display on a terminal. Unsafe characters (see utf8_next) other than line ends and tabs become
  * escapes such as \u202e. These are JSON escapes, so a JSON text keeps its meaning. */

@@ -49,7 +49,7 @@ bool certificate_is_salt(struct bytes text); /* true if text has the form of a s
 /* Returns the SHA-256 of the salt, a newline and `secret`, as hex digits allocated in arena. */
 struct bytes certificate_hash_salted(const char *salt, struct bytes secret, struct arena *arena);
 /* Returns the SHA-256 of the salt and the user and channel names in the selection, as hex digits allocated in arena.
- * The guide defines the hashed text. Without the salt, no one can test whether a name was selected. */
+ * Whoever has the salt can compute the same hash, to check which names a certificate is about. */
 struct bytes certificate_hash_names(const char *salt, const struct selection *selection, struct arena *arena);
 
 /* ---- documents ---------------------------------------------------------------------------------- */
@@ -133,7 +133,8 @@ struct certificate_total {
     uint64_t purged_ms;          /* the latest of all slots */
     uint32_t nodes;              /* the number of different nodes in purged_from */
 };
-/* Adds up what the statements say about their slots. Each slot counts once. */
+/* Computes the figures for the whole cluster, such as the number of deleted messages, from the figures that the members
+ * state for each slot (shard). */
 struct certificate_total certificate_sum(const struct certificate *certificate);
 /* Returns the time of the delete, or of the job's end. Backups that began earlier can contain the messages. */
 uint64_t certificate_deleted_ms(const struct certificate *certificate);

@@ -94,7 +94,8 @@ static void put_node_set(struct buf *out, const struct node_set *nodes)
         buf_printf(out, "%s%u", i == 0 ? "" : ",", nodes->ids[i]);
 }
 
-/* Writes the field "delete": the delete record that the statement is about. */
+/* Writes the field "delete" of a certificate for a single delete: which messages were deleted, when and by whom, and
+ * when and from which nodes they were purged. */
 static void put_delete(struct buf *out, const struct certificate_statement *statement)
 {
     const struct msg_delete_record *record = statement->record;
@@ -108,6 +109,8 @@ static void put_delete(struct buf *out, const struct certificate_statement *stat
     jwrite_member_u64(out, "channel_type", record->channel.type);
     jwrite_member_string(out, "channel_id", record->channel.id);
     put_seqs(out, record);
+
+    /* An edit of a message counts as a delete too: it deletes the previous version of the message. */
     if (delete_is_edit(&record->origin))
         put_count(out, "replaced_version", record->origin.replaced_version);
 
@@ -134,8 +137,7 @@ static void put_time_or_null(struct buf *out, const char *name, uint64_t wall_ms
         put_time(out, name, wall_ms);
 }
 
-/* Writes the field "job": who has asked for the job, and its conditions. "withheld" says which conditions the job
- * had, but the document leaves out, because they are names. "names_hash" is the salted hash of these names. */
+/* Writes the field "job": who has asked for the job, and the conditions by which it has selected messages. */
 static void put_job(struct buf *out, const struct certificate_statement *statement)
 {
     const struct certificate_job *job = statement->job;
@@ -152,8 +154,10 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
         jwrite_member_u64(out, "channel_type", (uint64_t)type_filter_get(job->selection.channel_type));
     jwrite_member_string(out, "channel_prefix", job->selection.channel_prefix);
     jwrite_member_bool(out, "forget_channels", job->selection.forget_channels);
-    jwrite_member_bool(out, "block", job->has_blocked);
+    jwrite_member_bool(out, "block", job->has_blocked); /* whether the job has barred its user from sending */
 
+    /* The names of users and channels can be personal data, so a job drops them when it ends. `true` here means that
+     * the job had this condition, but the document does not show its value. */
     jwrite_key(out, "withheld");
     buf_put_u8(out, '{');
     jwrite_member_bool(out, "from_uid", job->selection.withheld & SELECTION_FROM_UID);
@@ -161,6 +165,7 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
     jwrite_member_bool(out, "channel_prefix", job->selection.withheld & SELECTION_CHANNEL_PREFIX);
     buf_put_u8(out, '}');
 
+    /* The document has a salted hash of the names instead. Whoever has the salt can check names against it. */
     jwrite_member_string(out, "names_hash", job->selection.names_hash);
     jwrite_member_u64(out, "slots", job->slots_count);
     buf_put_u8(out, '}');
@@ -179,8 +184,12 @@ static void put_removed_nodes(struct buf *out, const struct certificate_statemen
     buf_put_u8(out, ']');
 }
 
-/* Writes the field "slots" of a member's statement about a job: one string, with the slots separated by spaces. Each
- * slot has the form SLOT:VOTERS:PURGED_FROM:DELETES:MESSAGES:LAST_INDEX:END_INDEX:BEGAN_MS:ENDED_MS:PURGED_MS. */
+/* Writes the field "slots", in which a member states what a job has done in each slot that the member stores. The value
+ * is one string, with one item for each slot, separated by spaces. An item has the fields of struct certificate_slot:
+ *
+ *   SLOT:VOTERS:PURGED_FROM:DELETES:MESSAGES:LAST_INDEX:END_INDEX:BEGAN_MS:ENDED_MS:PURGED_MS
+ *
+ * PURGED_FROM lists the nodes that have purged the messages, such as 1,2,3. All other fields are single numbers. */
 static void put_slots(struct buf *out, const struct certificate_statement *statement)
 {
     jwrite_key(out, "slots");
@@ -235,6 +244,9 @@ static void append_member(const struct certificate_statement *statement, struct 
     jwrite_key(out, "incarnation"); /* the random number of the node's data directory */
     buf_printf(out, "\"%016" PRIx64 "\"", statement->incarnation);
     jwrite_member_text(out, "build", statement->build);
+
+    /* A verifier checks that a majority of each slot's voting replicas have signed, so it needs their number. A single
+     * delete has only one slot. For a job, put_slots writes the number for each slot, with the job's results there. */
     if (statement->job != NULL)
         put_slots(out, statement);
     else
@@ -276,8 +288,8 @@ struct certificate_total certificate_sum(const struct certificate *certificate)
 {
     struct certificate_total total = {.began_ms = UINT64_MAX};
 
-    bool is_counted[SLOTS_MAX] = {false}; /* count each slot once, although all its replicas report it */
-    uint32_t nodes[CERTIFICATE_MEMBERS_MAX];
+    bool is_counted[SLOTS_MAX] = {false};    /* count each slot once, although all its replicas report it */
+    uint32_t nodes[CERTIFICATE_MEMBERS_MAX]; /* the ids of the nodes that have purged; total.nodes counts them */
     for (uint32_t i = 0; i < certificate->parts_count; i++) {
         const struct certificate_statement *statement = &certificate->parts[i].statement;
         for (uint32_t k = 0; k < statement->slots_count; k++) {
@@ -325,7 +337,8 @@ static void put_sentence(struct buf *out, const char *sentence)
     jwrite_string(out, bytes_of_string(sentence));
 }
 
-/* Writes the field "in_words": what can remain after the erasure, for people. */
+/* Writes the field "in_words": a list of sentences that tell the reader of a certificate which data may still exist in
+ * spite of the erasure. */
 static void put_remains_in_words(struct buf *out, const struct certificate_statement *statement)
 {
     const struct certificate_job *job = statement->job;
@@ -334,10 +347,12 @@ static void put_remains_in_words(struct buf *out, const struct certificate_state
 
     put_sentence(out, job == NULL ? "Backups that began before the delete can have the messages."
                                   : "Backups that began before the job ended can have the messages.");
+
+    /* To "block" a user is to refuse the user's new messages, for which the cluster must keep the name. */
     put_sentence(out, "The name of a user remains while any block of that user exists.");
 
-    /* Only a job with forget_channels removes the names of channels from the files, and only of those that it has
-     * emptied. Any other certificate promises nothing about them, even if its delete record no longer shows a name. */
+    /* Deleting messages normally leaves the names of their channels in the files. A job with the option forget_channels
+     * also removes the names of the channels that it empties. Its sentence lists the channels that it misses. */
     if (job != NULL && job->selection.forget_channels)
         put_sentence(out, "The names of channels that still have messages remain, and of those in which the user wrote "
                           "only before an earlier job, or only messages whose deletes have left the delete log.");
@@ -366,8 +381,8 @@ static void put_remains(struct buf *out, const struct certificate_statement *sta
     jwrite_key(out, "remains");
     buf_put_u8(out, '{');
 
-    /* Which names of channels can remain: normally all. If the job has also removed ("forgotten") the channels that it
-     * emptied, then only those of the others. */
+    /* The names of channels normally stay in the files: "all". A job with the option forget_channels removes
+     * ("forgets") the names of the channels that it empties, so only the "not_forgotten" ones remain. */
     jwrite_member_text(out, "channel_names", forgets ? "not_forgotten" : "all");
     put_removed_nodes(out, statement);
     put_remains_in_words(out, statement);
@@ -413,9 +428,8 @@ void document_append_issuer_text(const struct jvalue *document, struct buf *out)
     canonical_append(document, omitted, out);
 }
 
-/* Appends the text that a member signs for its statement: the canonical form of the shared fields and of its own.
- * Appends nothing if a string in the statement is not UTF-8. A signature of that empty text is worthless:
- * certificate_is_signed refuses it. */
+/* Appends the exact bytes that a member's signature covers. They have two pieces: the fields that are the same for all
+ * members ("shared"), such as what was deleted, and the member's own fields, such as its node id. */
 static void append_signed_text(const struct certificate_statement *statement, struct buf *out)
 {
     struct buf shared_json = BUF_INIT, member_json = BUF_INIT;
@@ -424,7 +438,8 @@ static void append_signed_text(const struct certificate_statement *statement, st
     buf_put_u8(&shared_json, '}');
     append_member(statement, &member_json);
 
-    /* The canonical form is made from parsed values, exactly as a verifier makes it. */
+    /* Parse both pieces, and write them again in canonical form, as a verifier does. Parsing fails if a string is not
+     * UTF-8. Nothing is appended then, and certificate_is_signed refuses the statement. */
     const struct jvalue *shared, *member;
     struct arena arena;
     arena_init(&arena);
@@ -462,7 +477,7 @@ bool certificate_is_signed(const struct certificate_part *part)
 /* Appends the whole document except the issuer's signature. */
 static void append_unsigned(const struct certificate *certificate, const struct certificate_key *key, struct buf *out)
 {
-    /* All statements agree in the shared fields, so any of them can supply these. */
+    /* What was deleted and what can remain is the same in all statements. Write it only once, from the first. */
     const struct certificate_statement *first = &certificate->parts[0].statement;
     buf_put_u8(out, '{');
     put_shared(out, first);

@@ -21,8 +21,8 @@ void document_append_total(const struct certificate *certificate, struct buf *ou
 
 /* ---- read.c ------------------------------------------------------------------------------------- */
 
-/* Converts a parsed document into *ret. Checks the form of every field that one node alone could have written, but
- * no signature. The content of *ret is in arena, or borrowed from the document.
+/* Converts the parsed JSON of a certificate into *ret. This checks only the form; the caller must still verify the
+ * signatures. The content of *ret is in arena, or borrowed from the document.
  * Errors: ERR_BAD_FORMAT; ERR_NOT_SUPPORTED if this version does not know the document's format */
 MUST_USE enum err document_read(const struct jvalue *document, struct arena *arena, struct certificate *ret,
                                 struct why *why);

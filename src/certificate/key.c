@@ -65,8 +65,8 @@ static enum err create_key_file(const char *path, EVP_PKEY **ret_pair, struct wh
     return err;
 }
 
-/* Reads the key, and checks that the file is exactly what append_key_file writes for it. The caller frees *ret_pair,
- * which may also be set after an error. */
+/* Reads the node's key from its file, and checks the file for damage. The caller frees *ret_pair, also after an
+ * error. */
 static enum err read_key_file(const char *path, EVP_PKEY **ret_pair, struct why *why)
 {
     struct buf pem = BUF_INIT, expected = BUF_INIT;
@@ -79,7 +79,8 @@ static enum err read_key_file(const char *path, EVP_PKEY **ret_pair, struct why 
         BIO_free(text);
         ERR_clear_error();
 
-        /* Write the key again, and compare. `expected` stays empty if the file has no Ed25519 key. */
+        /* The file has both the private and the public key. To detect damage, rebuild its text from the private key
+         * alone, and compare. `expected` stays empty if the file has no Ed25519 key. */
         if (*ret_pair != NULL && EVP_PKEY_get_id(*ret_pair) == EVP_PKEY_ED25519)
             append_key_file(*ret_pair, &expected);
         if (expected.len == 0 || !bytes_is_equal(buf_bytes(&pem), buf_bytes(&expected)))

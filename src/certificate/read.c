@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Converts a parsed document into a struct certificate.
  *
- * The fields that every member has signed are read leniently: they are only shown, and a missing one becomes 0. All
- * others are read strictly, because one node alone can write them. So one node cannot make a document carry a text
- * of its own.
+ * The description of the delete or job is signed by all members, so no single node can forge it. It is read leniently:
+ * a missing field becomes 0. The other fields are written by one node alone. Their form is checked strictly, so that a
+ * dishonest node cannot add fields with claims of its own.
  *
  * Terms: A certificate of erasure is about one delete, or about one job: a delete of some users' or channels'
  * messages in all slots (shards). A member is a node, and a part is its signed statement. The voters of a slot are
@@ -74,8 +74,8 @@ static uint64_t get_time(const struct jvalue *object, const char *name)
     return times_parse(get_text(object, name), /* now_ms */ 0, &wall_ms) ? wall_ms : 0;
 }
 
-/* Parses a field that is a string of lower-case hex digits. The digits are not checked: any other character gives a
- * meaningless number. */
+/* Returns the number in a field that is a string of lower-case hex digits. Any other character gives a meaningless
+ * number. That is harmless: this reads only the id of a member's data directory, on which no check depends. */
 static uint64_t get_hex(const struct jvalue *object, const char *name)
 {
     struct bytes text = get_text(object, name);
@@ -138,7 +138,7 @@ static const struct msg_delete_record *read_record(const struct jvalue *object, 
     record->already_deleted = get_count(object, "already_deleted");
     record->origin.replaced_version = get_count(object, "replaced_version");
     record->deleted_at_ms = get_time(object, "deleted_at");
-    get_texts(object, delete_origin_texts(&record->origin));
+    get_texts(object, delete_origin_texts(&record->origin)); /* "request_id", "operator" and "reason" */
     return record;
 }
 
@@ -155,20 +155,24 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
     struct certificate_job *job = arena_zero(arena, sizeof(*job));
 
     job->id = get_text(object, "job_id");
-    get_texts(object, delete_origin_given(&job->origin));
+    get_texts(object, delete_origin_given(&job->origin)); /* "operator" and "reason" */
 
+    /* The conditions by which the job has selected messages. */
     job->selection.before_ms = get_time(object, "before");
     uint64_t type;
     bool has_type = canonical_get_number(find_field(object, "channel_type"), &type);
     job->selection.channel_type = type_filter_of(has_type ? (uint8_t)type : CHANNEL_TYPE_ANY);
     job->selection.channel_prefix = get_text(object, "channel_prefix");
     job->selection.forget_channels = get_bool(object, "forget_channels");
+
+    /* A document leaves out ("withholds") names of users and channels, which can be personal data. It only says which
+     * kinds of names the job had, and gives a hash of them. */
     job->selection.withheld = get_withheld(object, "from_uid", SELECTION_FROM_UID) |
                               get_withheld(object, "channel_id", SELECTION_CHANNEL_ID) |
                               get_withheld(object, "channel_prefix", SELECTION_CHANNEL_PREFIX);
     job->selection.names_hash = get_text(object, "names_hash");
 
-    job->has_blocked = get_bool(object, "block");
+    job->has_blocked = get_bool(object, "block"); /* whether the job has barred its user from sending */
     uint64_t slots = 0;
     (void)canonical_get_number(find_field(object, "slots"), &slots);
     job->slots_count = (uint32_t)MIN(slots, UINT32_MAX);
@@ -266,7 +270,8 @@ static bool read_slot(struct bytes text, uint32_t slots_count, struct certificat
     bool is_valid = number_parse(words_take(&text, ':'), slots_count - 1, &slot) &&
                     number_parse(words_take(&text, ':'), WORDS_NUMBER_MAX, &voters);
 
-    /* `facts` is the rest of the text, on which all members must agree. */
+    /* words_take has removed the first two fields from `text`. Keep the rest as `facts`: the verifier compares that
+     * text between the members, which must all state the same about this slot. */
     *ret =
         (struct certificate_slot){.slot = (uint32_t)slot, .voters = (uint32_t)MIN(voters, UINT32_MAX), .facts = text};
     ret->purged_from = read_node_set(words_take(&text, ':'));
@@ -302,8 +307,9 @@ static bool read_slots_of_job(const struct jvalue *member, struct arena *arena, 
     return true;
 }
 
-/* Reads what a member states about the one slot of a delete. The member adds only the number of voters. The rest
- * comes from `subject`, the field "delete". */
+/* Fills statement->slots for a certificate of a single delete, which concerns only one slot. `member` is the JSON
+ * object with one member's own fields, and `subject` is the document's field "delete". Returns false if `member` lacks
+ * the number of voters. */
 static bool read_slot_of_delete(const struct jvalue *member, const struct jvalue *subject, struct arena *arena,
                                 struct certificate_statement *statement)
 {
@@ -311,8 +317,8 @@ static bool read_slot_of_delete(const struct jvalue *member, const struct jvalue
     if (!canonical_get_number(find_field(member, "voters"), &voters))
         return false;
 
-    /* The slot comes from the unchecked id of the delete, and is later used as an array index. The modulo keeps it
-     * in range. */
+    /* The signatures are not verified yet, so a forged document can have any slot number. The verifier uses the number
+     * as an array index, and the modulo keeps that in range. */
     struct certificate_slot *slot = arena_alloc(arena, sizeof(*slot));
     *slot = (struct certificate_slot){.slot = statement->record->slot % SLOTS_MAX,
                                       .voters = (uint32_t)MIN(voters, UINT32_MAX),
@@ -351,7 +357,8 @@ static bool read_part(const struct jvalue *document, const struct jvalue *item, 
     return read_slot_of_delete(member, find_field(document, "delete"), arena, statement);
 }
 
-/* Reads the field "members". Each part begins as a copy of `shared`. */
+/* Reads the list "members" into certificate->parts. The document has the description of the delete or job only once,
+ * and the caller has read it into `shared`. Each part gets a copy of that, and then its member's own fields. */
 static enum err read_parts(const struct jvalue *document, const struct certificate_statement *shared,
                            struct arena *arena, struct certificate *certificate, struct why *why)
 {
@@ -396,6 +403,7 @@ enum err document_read(const struct jvalue *document, struct arena *arena, struc
     if (err != OK)
         return err;
 
+    /* These sentences tell people which data may still exist, for example in backups. */
     read_sentences(find_field(find_field(document, "remains"), "in_words"), arena, ret);
 
     if (!read_consumers(find_field(document, "consumers"), ret))
