@@ -149,11 +149,13 @@ uint64_t certificate_deleted_ms(const struct certificate *certificate);
  *         ERR_TOO_LARGE      it is longer than CERTIFICATE_MAX_BYTES */
 MUST_USE enum err certificate_verify(struct bytes document, struct arena *arena, struct certificate *ret,
                                      struct why *why);
-/* Checks that the keys of a verified certificate are among `saved`, and that they are a majority of the cluster's
- * replicas. `saved` is the output of `lethectl key list`, once or many times, and may also have other clusters.
- * Sets *ret_replicas to the number of replicas that the check has assumed.
+/* Checks that a certificate comes from the real cluster. Call it after certificate_verify. Every key in the
+ * certificate must be in `saved`, and for each slot a majority of the replicas must have signed.
  *
- * An error does not mean that the certificate is forged: the keys may be of another time. `why` says what is missing.
+ * `saved` is the text of one or more runs of `lethectl key list`. Lines of other clusters are ignored. The number of
+ * replicas is taken to be the highest one in the saved lines, and is returned in *ret_replicas.
+ *
+ * An error does not mean that the certificate is forged: a node may have joined after the keys were saved.
  *
  * Errors: ERR_NOT_FOUND   a key is missing, or too few have signed
  *         ERR_BAD_FORMAT  a line of this cluster cannot be read */

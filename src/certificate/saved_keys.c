@@ -94,8 +94,8 @@ static void add_line(struct saved_keys *keys, const struct saved_key *line, stru
 static enum err read_keys(struct bytes text, const char *cluster, struct arena *arena, struct saved_keys *keys,
                           struct why *why)
 {
-    /* Windows PowerShell 5 appends in UTF-16, which has zero bytes. Such lines would match no cluster, and be
-     * skipped. */
+    /* If the user has appended keys with >> in Windows PowerShell 5, those lines are in UTF-16. The loop below would
+     * silently skip them, so refuse the file. UTF-16 is recognized by its zero bytes. */
     if (words_have_zero(text))
         return why_set(why, ERR_BAD_FORMAT, "the file of keys has a zero byte: some of it may be in UTF-16");
 
@@ -164,22 +164,23 @@ static uint64_t earlier_parts_of_signer(const struct certificate *certificate, c
     return parts;
 }
 
-/* Counts the different signers of each slot that the certificate has a statement about, and returns the lowest
- * count. Every slot needs a majority, so the one with the fewest signers decides. In a set of parts, bit i stands for
- * certificate->parts[i]. */
+/* Returns the number of signers of the slot that has the fewest. If that slot has a majority, then all slots have
+ * one. Slots that the certificate does not mention are ignored. */
 static uint32_t count_fewest_signers(const struct certificate *certificate, const struct saved_keys *keys)
 {
+    /* stated_by[slot] and same_signer_parts are sets of parts: bit i stands for certificate->parts[i]. */
     static_assert(CERTIFICATE_MEMBERS_MAX <= 64, "a set of parts has one bit for each");
     uint64_t stated_by[SLOTS_MAX] = {0}; /* by slot: the set of parts that have a statement about it */
     uint8_t counts[SLOTS_MAX] = {0};     /* by slot: the number of different signers */
 
-    /* A part counts for a slot unless an earlier part of that slot has the same signer. */
+    /* Count the signers of each slot. One signer can have two parts, because a replaced node has an old and a new
+     * key under the same name. It must count only once. */
     for (uint32_t i = 0; i < certificate->parts_count; i++) {
-        uint64_t same_signer = earlier_parts_of_signer(certificate, keys, i);
+        uint64_t same_signer_parts = earlier_parts_of_signer(certificate, keys, i);
         const struct certificate_statement *statement = &certificate->parts[i].statement;
         for (uint32_t k = 0; k < statement->slots_count; k++) {
             uint32_t slot = statement->slots[k].slot;
-            bool is_new_signer = (stated_by[slot] & same_signer) == 0;
+            bool is_new_signer = (stated_by[slot] & same_signer_parts) == 0;
             if (is_new_signer)
                 counts[slot]++;
             stated_by[slot] |= 1ull << i;
@@ -200,21 +201,21 @@ static enum err check_majority(uint32_t signers, const struct saved_keys *keys, 
     if (signers > keys->replicas / 2)
         return OK;
 
-    /* The check has failed; the rest only chooses the error text. The certificate may really be from a time when the
-     * cluster was smaller: 2 signers are too few for 5 replicas, but were enough for 3. sufficient_for becomes the
-     * largest such number in the saved lines, or stays 0 if there is none. */
-    uint64_t most = keys->replicas, sufficient_for = 0;
+    /* Too few have signed. But the certificate may be genuine, and date from when the cluster was smaller: 2 signers
+     * are too few for 5 replicas, but were enough for 3. To give the user this hint, find the largest saved number
+     * of replicas of which the signers are a majority. */
+    uint64_t most = keys->replicas, smaller_size = 0;
     for (uint32_t i = 0; i < keys->count; i++)
         if (signers > keys->items[i].replicas / 2)
-            sufficient_for = MAX(sufficient_for, keys->items[i].replicas);
+            smaller_size = MAX(smaller_size, keys->items[i].replicas);
 
-    if (sufficient_for == 0)
+    if (smaller_size == 0)
         return why_set(why, ERR_NOT_FOUND, "the cluster has had %" PRIu64 " replicas, and only %u signed", most,
                        signers);
     return why_set(why, ERR_NOT_FOUND,
                    "the cluster has had %" PRIu64 " replicas, and only %u signed. That was enough while it had %" PRIu64
                    ": if you got the certificate at that time, use only the lines with REPLICAS %" PRIu64,
-                   most, signers, sufficient_for, sufficient_for);
+                   most, signers, smaller_size, smaller_size);
 }
 
 enum err certificate_check_keys(const struct certificate *certificate, struct bytes saved, uint64_t *ret_replicas,
@@ -223,6 +224,8 @@ enum err certificate_check_keys(const struct certificate *certificate, struct by
     struct saved_keys keys = {0};
     struct arena arena;
     arena_init(&arena);
+
+    /* All parts name the same cluster, so take it from the first. */
     enum err err = read_keys(saved, certificate->parts[0].statement.cluster, &arena, &keys, why);
 
     /* Every key in the certificate must be a saved one: the issuer's, and that of each part. */

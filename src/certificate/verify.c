@@ -25,7 +25,7 @@ static enum err check_signatures(const struct jvalue *document, const struct cer
     if (!key_verify(certificate->issuer_key, buf_bytes(&text), certificate->issuer_signature))
         err = why_set(why, ERR_BAD_FORMAT, "the signature of the whole document is not valid");
 
-    /* document_read has checked the list, and has made one part for each of its items. */
+    /* certificate->parts was read from the JSON array "members", so both have the same length and order. */
     const struct jvalue *item = jvalue_find(document, "members")->first;
     for (uint32_t i = 0; i < certificate->parts_count && err == OK; i++, item = item->next) {
         const struct certificate_part *part = &certificate->parts[i];
@@ -60,8 +60,9 @@ struct slot_tally {
     uint32_t voters; /* the highest number that they state */
 };
 
-/* Counts a statement for each of its slots in `tallies`, which is indexed by slot. Fails if what it says about a
- * slot (`facts`) differs from the first statement about that slot. */
+/* Adds one member's statement to `tallies`, which counts for each slot how many members have signed for it. All
+ * members must state the same facts about a slot, such as the number of deleted messages. So each is compared with
+ * the first member that has mentioned the slot. */
 static enum err tally_statement(const struct certificate_statement *statement, struct slot_tally tallies[SLOTS_MAX],
                                 struct why *why)
 {
@@ -75,6 +76,9 @@ static enum err tally_statement(const struct certificate_statement *statement, s
                            statement->node, slot->slot);
 
         tally->statements++;
+
+        /* Members may disagree on the number of voters, because each states the number that it knew when it signed.
+         * Keep the highest, which demands the most signatures. */
         tally->voters = MAX(tally->voters, slot->voters);
     }
     return OK;
@@ -89,7 +93,8 @@ static enum err check_majorities(const struct certificate *certificate, struct w
     for (uint32_t i = 0; i < certificate->parts_count && err == OK; i++)
         err = tally_statement(&certificate->parts[i].statement, tallies, why);
 
-    /* A delete concerns one slot, and a job all of them. */
+    /* Find the slots that need a majority: the one slot of a single delete (job == NULL), or all slots for a job.
+     * All statements are about the same delete or job, so look at the first. */
     const struct certificate_statement *first = &certificate->parts[0].statement;
     uint32_t first_slot = first->job == NULL ? first->slots[0].slot : 0;
     uint32_t end_slot = first->job == NULL ? first_slot + 1 : first->job->slots_count;
@@ -121,13 +126,14 @@ static bool is_same_value(const struct jvalue *value, struct bytes json, struct 
     return ret;
 }
 
-/* Checks the field "total" of a job's certificate, which sums up all slots. No member knows all slots, so only the
- * issuer signs it. It must therefore follow from what the members have signed. */
+/* Checks the field "total", in which the certificate of a job sums up all slots. Only the issuer signs this field.
+ * So compute the sums again from the statements that the members have signed, and compare. */
 static enum err check_total(const struct jvalue *document, const struct certificate *certificate, struct arena *arena,
                             struct why *why)
 {
     const struct jvalue *total = jvalue_find(document, "total");
-    if (certificate->parts[0].statement.job == NULL)
+    bool is_single_delete = certificate->parts[0].statement.job == NULL;
+    if (is_single_delete)
         return total == NULL ? OK : why_set(why, ERR_BAD_FORMAT, "the certificate of a delete has no 'total'");
 
     struct buf expected = BUF_INIT;

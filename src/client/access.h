@@ -16,9 +16,10 @@ struct client_access {
     uint64_t timeout_ms;      /* time limit of each request */
 };
 
-/* Completes *access. The caller must have set all its fields except `servers` from the flags. Copies the given
- * servers; if there are none, uses LETHE_SERVER or else loopback. Takes a missing token or ca_file from the
- * environment. Call client_access_done afterwards, also after an error. Errors: ERR_BAD_PARAMETER. */
+/* Decides which servers and credentials a tool uses. The caller first stores the values of its flags in *access,
+ * except for the servers, which it passes in `servers`. This function fills in access->servers, and takes from the
+ * environment what the flags have not given. The default server is on this machine.
+ * Call client_access_done afterwards, also after an error. Errors: ERR_BAD_PARAMETER. */
 MUST_USE enum err client_access_init(struct client_access *access, const struct flag_list *servers, struct why *why);
 void client_access_done(struct client_access *access);
 /* Creates a client for access->servers. The caller frees it with client_free. */

@@ -188,9 +188,9 @@ static size_t on_body(char *data, size_t size, size_t count, void *arg)
     return len;
 }
 
-/* Called each time libcurl has a connection and is about to send the request. Records that the request may reach the
- * server. A second call in one attempt means that the request is being repeated, which is aborted unless it is
- * harmless. */
+/* Called by libcurl just before it sends the request. Sets is_sent, because from now on the server may apply the
+ * request. If a reused connection turns out to be dead, libcurl connects again by itself, and calls this a second
+ * time. The server might then apply a write twice, so abort unless repeating is harmless. */
 static int on_request(void *arg, char *remote_ip, char *local_ip, int remote_port, int local_port)
 {
     struct server_attempt *attempt = arg;
@@ -289,7 +289,7 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
 
     set_method(curl, request);
     CURLcode code = curl_easy_perform(curl);
-    if (code == CURLE_ABORTED_BY_CALLBACK) /* by on_request */
+    if (code == CURLE_ABORTED_BY_CALLBACK) /* on_request has stopped libcurl from resending */
         (void)snprintf(client->error, sizeof(client->error), "the connection was closed without a reply");
 
     /* Collect the results. on_body has already set the status of a streamed reply. */
@@ -355,8 +355,10 @@ static void record_refusal(struct client_reply *reply, struct client_reply *refu
     buf_append_bytes(&refusal->body, buf_bytes(&reply->body));
 }
 
-/* Tries the servers in turn until one answers with a status other than 503. The first 503 reply is saved in *refusal.
- * If none answers, the error tells the caller whether the request may have had an effect:
+/* Tries the servers in turn until one answers with a status other than 503. The first 503 reply is saved in *refusal,
+ * so that client_call can return it if no server does better.
+ *
+ * If no server answers, the error tells the caller whether the request may have had an effect:
  *   ERR_IO               no: each server was unreachable, or replied 503
  *   ERR_TIMEOUT          a GET was sent but got no reply, or a streamed reply broke off
  *   ERR_OUTCOME_UNKNOWN  a write was sent but got no reply, so it may have been applied
@@ -376,16 +378,16 @@ static enum err try_servers(struct client *client, const struct client_request *
         struct why attempt_why = {0};
         CURLcode code = try_server_or_proxy(client, client->servers[index], &attempt);
 
-        /* A 503 is no answer, because another server may do better. If on_data has ended a stream on purpose
-         * (is_ended), libcurl reports an error, but the server has answered. */
+        /* The normal case: a complete reply other than 503. A stream that the caller's on_data has stopped on
+         * purpose (is_ended) is an answer too, although libcurl reports an error for it. */
         bool is_answered = (code == CURLE_OK && reply->status != 503) || reply->is_ended;
         if (is_answered || attempt.has_streamed)
             client->current = index; /* the next request begins at this server */
         if (is_answered)
             return OK;
 
-        /* A stream has broken off. on_data has received a part of it, so only the caller can resume it. Forget any
-         * earlier 503, which client_call would return in place of this error. */
+        /* A streamed reply has broken off. Do not try the next server: on_data would get the beginning twice. Drop
+         * the saved 503, if any, so that client_call reports the broken stream. */
         if (attempt.has_streamed) {
             client_reply_done(refusal);
             return record_fault(client, reply, ERR_TIMEOUT, code, why);
@@ -393,15 +395,14 @@ static enum err try_servers(struct client *client, const struct client_request *
         if (attempt.is_too_large)
             return why_set(why, ERR_TOO_LARGE, "%s: the reply is larger than %d bytes", reply->server, BODY_MAX_BYTES);
 
-        /* The reply is complete, so it is a 503. */
+        /* This server has replied 503. It has not applied the request, so try the next one. */
         if (code == CURLE_OK) {
             record_refusal(reply, refusal);
             continue;
         }
 
-        /* This attempt got no reply. Normally the caller gets the error of the first such attempt. But if the first
-         * server was unreachable (ERR_IO) and this one got the request, ERR_IO would wrongly say that nothing was sent.
-         * Then this error replaces it. */
+        /* This server has not replied. Only one error can be returned, and normally it is the first. But ERR_IO
+         * promises that the request was never sent, so it must give way to the error of an attempt that has sent it. */
         record_fault(client, reply, attempt.is_sent ? err_if_sent : ERR_IO, code, &attempt_why);
         bool is_first_error = reported_why.text[0] == '\0';
         if (is_first_error || (reported_why.err == ERR_IO && attempt.is_sent))
@@ -422,8 +423,9 @@ enum err client_call(struct client *client, const struct client_request *request
     buf_clear(&reply->faults);
     enum err err = try_servers(client, request, reply, &refusal, &call_why);
 
-    /* If a server replied 503 and none has applied the request, that reply tells the caller more than the error
-     * does. ERR_IO means that the other servers did not get the request, and ERR_TIMEOUT that it was only a GET. */
+    /* If one server has replied 503 and the others have failed, return the saved 503, because its body gives a
+     * reason. But a 503 promises that nothing was changed. So it may replace only the errors that promise the same:
+     * ERR_IO (not sent) and ERR_TIMEOUT (a GET without a reply). */
     bool is_refused = refusal.server != NULL && (err == ERR_IO || err == ERR_TIMEOUT);
     if (is_refused) {
         reply_clear(reply);

@@ -16,30 +16,32 @@ struct document {
 
 /* Replaces each string and key in `value`, and in the values below it, with a copy that ends in a NUL, so that
  * callers can use them as C strings. */
-static void terminate_strings(struct jvalue *value, struct arena *arena)
+static void nul_terminate_strings(struct jvalue *value, struct arena *arena)
 {
     if (value->key.data != NULL)
         value->key.data = (const uint8_t *)arena_string(arena, value->key);
     if (value->kind == JVALUE_STRING)
         value->string.data = (const uint8_t *)arena_string(arena, value->string);
     for (struct jvalue *child = value->first; child != NULL; child = child->next)
-        terminate_strings(child, arena);
+        nul_terminate_strings(child, arena);
 }
 
 enum err client_json_read(struct bytes text, struct jvalue **ret_root, struct why *why)
 {
+    /* A document holds the root value and the memory of the whole tree. The caller gets only a pointer to the root,
+     * from which client_json_free finds the document again. */
     struct document *document = alloc_zero(sizeof(*document));
     struct arena *arena = &document->arena;
     const struct jvalue *root = NULL;
     struct why parse_why = {0};
     arena_init(arena);
 
-    /* The values point into the text, so the document needs its own copy. */
+    /* jvalue_parse returns values that point into its input. So parse a copy that lives as long as the document. */
     text = bytes_of(arena_string(arena, text), text.len);
     enum err err = jvalue_parse(text, JVALUE_REPLY_DEPTH, arena, &root, &parse_why);
     if (err == OK) {
         document->root = *root;
-        terminate_strings(&document->root, arena);
+        nul_terminate_strings(&document->root, arena);
         *ret_root = &document->root;
     } else {
         client_json_free(&document->root);

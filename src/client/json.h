@@ -10,7 +10,7 @@
 
 #include "text/jvalue.h"
 
-/* Parses one JSON value. The result has its own copy of `text`.
+/* Parses one JSON value. The result does not point into `text`. Free it with client_json_free.
  * Errors: ERR_BAD_JSON (`why` has the line and column); ERR_TOO_LARGE */
 MUST_USE enum err client_json_read(struct bytes text, struct jvalue **ret_root, struct why *why);
 void client_json_free(struct jvalue *root); /* may be NULL */

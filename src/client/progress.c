@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Shows the progress of a command line tool on stderr (progress.h). On a terminal one line is redrawn; otherwise
- * each update is a new line. A line's state is a word of the caller that is never shown: when it changes, the line
- * is drawn at once. `done` is the number of units of work that are finished. */
+ * each update is a new line. `done` is the number of units of work that are finished. */
 #include "client/progress.h"
 
 #include "client/table.h"
@@ -29,13 +28,13 @@ void client_line_set(struct client_line *line, const char *state, const char *te
 {
     uint64_t now_ms = clock_mono_ms();
 
-    /* A new state is shown at once. Otherwise the line is drawn at most once in each interval. */
+    /* line->state may hold a truncated copy, so compare only as much as fits into it. */
     bool is_new_state = !line->is_drawn || strncmp(line->state, state, sizeof(line->state) - 1) != 0;
     if (line->is_quiet || (!is_new_state && now_ms - line->drawn_ms < interval_ms(line)))
         return;
 
-    /* Replace control characters in the text. On a terminal, "\r\033[K" returns to the start of the line and erases
-     * it. */
+    /* Replace control characters, so that the text cannot send commands to the terminal. Our own command,
+     * "\r\033[K", erases the previous text and returns to the start of the line. */
     struct buf plain = BUF_INIT;
     client_append_plain(bytes_of_string(text), &plain);
     fprintf(stderr, line->is_terminal ? "\r\033[K%s" : "%s\n", buf_string(&plain));

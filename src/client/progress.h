@@ -18,7 +18,9 @@ struct client_line {
 
 /* Initializes the line, and draws nothing yet. With is_quiet it is never drawn. */
 void client_line_start(struct client_line *line, bool is_quiet);
-/* Shows text: at once if `state` differs from that of the line drawn last, and otherwise only if a redraw is due. */
+/* Shows `text` as the current progress. It may be called often: an update that comes too soon after the last one is
+ * dropped. `state` names the phase of the work, such as "waiting", and is not printed. The first update of a new
+ * phase is never dropped. */
 void client_line_set(struct client_line *line, const char *state, const char *text);
 /* Ends the line on a terminal, so that further output begins on a new one. */
 void client_line_end(struct client_line *line);
@@ -41,8 +43,8 @@ void client_progress_start(struct client_progress *progress, const char *label, 
 void client_progress_set(struct client_progress *progress, uint64_t done);
 /* Draws the final state and ends the line. */
 void client_progress_end(struct client_progress *progress, uint64_t done);
-/* Appends the text of the line for `done` finished units: the label, a bar or percentage, the count, the rate and
- * the time left. It is public for the tests. */
+/* Appends the text of a progress line, such as "import 50 %, 1,000 messages, 100/s, 11 s left". A terminal also gets
+ * a bar. If the total is unknown (0), the percentage and the time left are omitted. Public for the tests. */
 void client_progress_print(const struct client_progress *progress, uint64_t done, uint64_t elapsed_ms, struct buf *out);
 
 #endif

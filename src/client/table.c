@@ -15,7 +15,7 @@ enum { COLUMNS_MAX = 32 };
 
 struct client_table {
     size_t columns;
-    bool to_right[COLUMNS_MAX];
+    bool is_right_aligned[COLUMNS_MAX];
     char **cells; /* owned; row by row, heads first */
     size_t cells_count;
 };
@@ -64,7 +64,8 @@ static size_t width_of_character(uint32_t code)
     return is_in_spans(double_width, ARRAY_LEN(double_width), code) ? 2 : 1;
 }
 
-/* Width of text on a terminal. An invalid byte counts as one column. */
+/* Returns how many columns UTF-8 text takes on a terminal, so that cells can be aligned. A character takes 0, 1 or 2
+ * columns. An invalid byte counts as one. */
 static size_t width_of(const char *text)
 {
     size_t ret = 0;
@@ -120,7 +121,7 @@ struct client_table *client_table_new(const char *const *heads, size_t count)
     table->columns = count;
     for (size_t i = 0; i < count; i++) {
         bool has_marker = heads[i][0] == '>';
-        table->to_right[i] = has_marker;
+        table->is_right_aligned[i] = has_marker;
         client_table_add(table, bytes_of_string(has_marker ? heads[i] + 1 : heads[i]));
     }
     return table;
@@ -153,7 +154,7 @@ void client_table_print(const struct client_table *table, struct buf *out)
         size_t column = i % table->columns;
         bool is_last = column + 1 == table->columns;
         int padding = (int)(widths[column] - width_of(table->cells[i]));
-        if (table->to_right[column])
+        if (table->is_right_aligned[column])
             buf_printf(out, "%*s%s", padding, "", table->cells[i]);
         else
             buf_printf(out, "%s%*s", table->cells[i], is_last ? 0 : padding, "");

@@ -20,16 +20,17 @@ void client_table_print(const struct client_table *table, struct buf *out);
 
 /* Appends text with '?' for control characters. */
 void client_append_plain(struct bytes text, struct buf *out);
-/* 1234567 -> "1,234,567" */
 #define CLIENT_COUNT_SIZE 32
+/* Writes a count with thousands separators, such as "1,234,567", to ret_text. Returns ret_text. */
 const char *client_count_text(uint64_t count, char ret_text[CLIENT_COUNT_SIZE]);
-/* A count with its noun, which is given in the singular: "1 entry", "1,500 entries". The text is valid until the end of
- * the calling statement: printf("%s", client_plural(n, "entry").text). */
+/* Wraps a string, so that it can be returned by value. */
 struct client_plural {
     char text[2 * CLIENT_COUNT_SIZE];
 };
+/* Formats a count with its noun, which is given in the singular: "1 entry", "1,500 entries". The text is valid until
+ * the end of the calling statement: printf("%s", client_plural(n, "entry").text). */
 struct client_plural client_plural(uint64_t count, const char *noun);
-/* 1536 -> "1.5 KiB" */
+/* Writes a size for people to read, such as "1.5 KiB", to ret_text. Returns ret_text. */
 const char *client_size_text(uint64_t bytes, char ret_text[CLIENT_COUNT_SIZE]);
 
 #endif

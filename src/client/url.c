@@ -59,15 +59,17 @@ enum err client_url_parse_server(const char *text, struct client_server *ret_ser
     if (at[host_port_len] == '/' && at[host_port_len + 1] != '\0')
         return why_set(why, ERR_BAD_PARAMETER, "server '%.100s' must not have a path", text);
 
-    /* An IPv6 address is in brackets. host_end is the offset in `at` that follows the host and its brackets. */
+    /* `at` now points to "host:port" or "[host]:port". host_end is the offset at which ":port" begins, if it is
+     * there. */
     bool is_v6 = at[0] == '[';
     const char *host = is_v6 ? at + 1 : at;
     size_t host_len = strcspn(host, is_v6 ? "]/" : ":/");
-    size_t host_end = is_v6 ? host_len + 2 : host_len;
+    size_t host_end = is_v6 ? host_len + strlen("[]") : host_len;
     bool lacks_closing_bracket = host_end > host_port_len;
     if (!is_host(host, host_len, is_v6) || lacks_closing_bracket)
         return why_set(why, ERR_BAD_PARAMETER, "server '%.100s' is not host:port", text);
 
+    /* This gives the default port if nothing follows the host, and 0 if the port is invalid. */
     server.port = parse_port_suffix(at + host_end, host_port_len - host_end);
     if (server.port == 0)
         return why_set(why, ERR_BAD_PARAMETER, "the port of server '%.100s' is not a number from 1 to 65535", text);

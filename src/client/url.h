@@ -14,7 +14,8 @@ struct client_server {
     bool is_tls;
 };
 
-/* Parses "host", "host:port", "[v6]:port" or "http(s)://host:port", with an optional final slash. */
+/* Parses the address of a server as the user gives it: "host", "host:port" or "[IPv6]:port". It may begin with
+ * "http://" (the default) or "https://", and end with a slash. The default port is CLIENT_URL_PORT. */
 MUST_USE enum err client_url_parse_server(const char *text, struct client_server *ret_server, struct why *why);
 /* Formats the server as "http://host:port" or "https://host:port". */
 void client_url_print_server(const struct client_server *server, char ret_text[CLIENT_URL_SERVER_MAX_BYTES]);

@@ -58,8 +58,10 @@ enum err config_load(int argc, char *const *argv, char *const *environment, stru
 
     if (err == OK)
         err = config_rules_check(ret_config, why);
+
+    /* Choose the defaults that depend on this machine's processors and memory. */
     if (err == OK)
-        config_fit_machine(ret_config, process_get_limits(/* root: the real /proc and /sys */ ""));
+        config_fit_machine(ret_config, process_get_limits(/* path prefix for /proc and /sys */ ""));
     return err;
 }
 

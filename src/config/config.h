@@ -57,8 +57,8 @@ enum config_action {
 };
 
 /* Loads and checks the configuration. The caller frees *ret_config with config_done, also after an error.
- * argv[0] is ignored; environment ends with NULL. With CONFIG_HELP and CONFIG_VERSION file and environment
- * are not read.
+ * argv[0] is ignored; `environment` ends with NULL. *ret_action is what the flags ask lethed to do, such as to run or
+ * to print its help. For --help and --version, the file and the environment are not read.
  * Errors: ERR_BAD_CONFIG  why names the place (file:line:column, variable or flag), the option and
  *                         the limit
  *         ERR_NOT_FOUND, ERR_IO, ERR_TOO_LARGE  the file cannot be read */
@@ -66,7 +66,8 @@ MUST_USE enum err config_load(int argc, char *const *argv, char *const *environm
                               enum config_action *ret_action, struct why *why);
 void config_done(struct config *config);
 
-/* Appends the effective values as YAML, with their sources. */
+/* Appends the output of --print-config: the value of each option, as YAML. A comment on each line says where the
+ * value comes from, and whether changing it needs a reload or a restart, or is impossible ("fixed"). */
 void config_print(const struct config *config, struct buf *out);
 /* Appends all options with descriptions and defaults, as in conf/lethe.yaml. */
 void config_print_annotated(struct buf *out);

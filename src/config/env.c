@@ -75,16 +75,17 @@ struct seen {
     const char *names[CONFIG_OPTIONS_COUNT]; /* borrowed: the variable that set the option */
 };
 
-/* Applies one LETHE_ variable, given as "NAME=VALUE". */
+/* Sets the option that one LETHE_ variable names. `variable` is "NAME=VALUE". `seen` records which options earlier
+ * variables have set. */
 static enum err load_variable(struct config *config, const char *variable, struct seen *seen, struct why *why)
 {
     size_t name_len = strcspn(variable, "=");
     const char *value = variable[name_len] == '=' ? variable + name_len + 1 : "";
-    if (is_non_option_name(variable, name_len))
+    if (is_non_option_name(variable, name_len)) /* such as LETHE_TOKEN, which is for lethectl */
         return OK;
 
-    /* Try the whole name first, because the name of an option can itself end in _FILE, as LETHE_AUTH_TOKENS_FILE
-     * does. */
+    /* Look up the whole name first, because an option's own name can end in _FILE, as LETHE_AUTH_TOKENS_FILE does.
+     * If there is no such option (CONFIG_OPTIONS_COUNT), look it up without _FILE. The value is then a file's path. */
     bool from_file = false;
     enum config_option option = find_option(variable, name_len);
     size_t suffix_len = strlen("_FILE");
@@ -99,7 +100,7 @@ static enum err load_variable(struct config *config, const char *variable, struc
         return OK;
     }
 
-    /* Both NAME and NAME_FILE can set an option, and neither has priority. */
+    /* If both NAME and NAME_FILE are set, refuse to guess which one is meant. */
     if (seen->names[option] != NULL)
         return why_set(why, ERR_BAD_CONFIG, "'%s' is set by two environment variables", config_table_rows[option].key);
     seen->names[option] = variable;

@@ -54,8 +54,8 @@ static enum err set_key_value(const struct flag *flag, const char *pair, struct 
     return err;
 }
 
-/* Builds the flag for an option, such as --http-listen for http.listen. The help text shows the option's current
- * value as the default. */
+/* Builds the flag for target->option, such as --http-listen for http.listen. When the user gives the flag,
+ * set_option stores its value in target->config. The flag's name and help text are allocated in `texts`. */
 static struct flag build_option_flag(struct option_flag *target, struct arena *texts)
 {
     const struct config_row *row = &config_table_rows[target->option];
@@ -63,6 +63,7 @@ static struct flag build_option_flag(struct option_flag *target, struct arena *t
     for (char *at = name; (at = strpbrk(at, "._")) != NULL;)
         *at = '-';
 
+    /* The current value is the default, because --help uses a configuration in which nothing else has been set. */
     struct buf help = BUF_INIT;
     buf_printf(&help, "%s (default: ", row->help);
     config_value_text(target->config, target->option, &help);
@@ -116,7 +117,8 @@ enum err config_flags_load(struct config *config, int argc, char *const *argv, e
     if (err != OK)
         return why_set(why, ERR_BAD_CONFIG, "%s", parse_why.text);
 
-    /* If several actions were asked for, the last one in enum config_action wins. */
+    /* Flags such as --help and --version have set their element of line.actions. If several are set, the highest
+     * wins. So search down from the highest, CONFIG_VERSION, to CONFIG_RUN, which needs no flag. */
     *ret_action = CONFIG_VERSION;
     while (*ret_action != CONFIG_RUN && !line.actions[*ret_action])
         (*ret_action)--;

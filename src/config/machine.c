@@ -45,14 +45,16 @@ void config_fit_machine(struct config *config, struct process_limits limits)
 {
     uint64_t machine_bytes = limits.memory_bytes;
 
-    /* The HTTP server and the store each get a thread for every second processor, if the memory allows that. */
+    /* The machine affords one thread for every two processors, or fewer if memory is short. The store gets that many
+     * threads here, and the HTTP server gets as many in fit_http_defaults. */
     uint64_t threads = MIN(limits.processors / 2, machine_bytes / THREAD_MEMORY_BYTES);
     config->store_threads = (uint32_t)clamp(threads, STORE_THREADS_LEAST, STORE_THREADS_MOST);
 
     /* A write passes through several buffers, and each of them may grow to this size. */
     config->buffer_bytes = clamp(machine_bytes / 32, 8 * CONFIG_MIB, 64 * CONFIG_MIB);
 
-    /* config->memory_bytes is the memory for caches. It is 0 if the operator has not chosen it. */
+    /* config->memory_bytes is the memory for caches only. If the operator has left it at 0, use a quarter of the
+     * machine's memory. A value above three quarters is obeyed, with a warning. */
     if (config->memory_bytes == 0)
         config->memory_bytes = MAX(machine_bytes / 4, CONFIG_MEMORY_MIN_BYTES);
     else if (config->memory_bytes > machine_bytes / 4 * 3)

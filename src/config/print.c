@@ -50,16 +50,17 @@ static const char *section_help(const char *key, size_t len)
     return NULL;
 }
 
-/* Prints the headings of the sections that contain `key` but not `previous`, the key that was printed before it. If
- * annotated, each heading follows a blank line and the section's description. */
-static void print_new_headings(const char *previous, const char *key, bool annotated, struct buf *out)
+/* Prints the YAML headings that must stand between the option previous_key and the next option, `key`. Between
+ * "http.listen" and "http.tls.key", that is only "tls:", because "http:" is already open. If `annotated`, a blank
+ * line and the section's description come before each heading. */
+static void print_new_headings(const char *previous_key, const char *key, bool annotated, struct buf *out)
 {
     size_t depth = 0;
 
     /* Each dot in the key ends the name of a section: "http.tls.key" is in "http" and in "http.tls". */
     for (const char *name = key, *dot; (dot = strchr(name, '.')) != NULL; name = dot + 1, depth++) {
         size_t section_len = (size_t)(dot - key);
-        bool has_heading_already = strncmp(previous, key, section_len) == 0 && previous[section_len] == '.';
+        bool has_heading_already = strncmp(previous_key, key, section_len) == 0 && previous_key[section_len] == '.';
         if (has_heading_already)
             continue;
 
@@ -86,14 +87,14 @@ void config_print(const struct config *config, struct buf *out)
 {
     static const char *const changes[] = {
         [CONFIG_CHANGE_RELOAD] = "reload", [CONFIG_CHANGE_RESTART] = "restart", [CONFIG_CHANGE_CREATION] = "fixed"};
-    const char *previous = "";
+    const char *previous_key = "";
     buf_append_string(out, "# Comments: source of the value, and what applies a change (reload is SIGHUP).\n");
     if (config->file != NULL)
         buf_printf(out, "# Configuration file: %s\n", config->file);
 
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         const char *key = config_table_rows[i].key;
-        print_new_headings(previous, key, /* annotated */ false, out);
+        print_new_headings(previous_key, key, /* annotated */ false, out);
 
         size_t start = out->len;
         print_indent(depth_of(key), out);
@@ -105,11 +106,12 @@ void config_print(const struct config *config, struct buf *out)
         int padding = column < COMMENT_COLUMN ? (int)(COMMENT_COLUMN - column) : 0;
         buf_printf(out, "%*s # %s, %s\n", padding, "", config_source_name(config->sources[i]),
                    changes[config_table_rows[i].change]);
-        previous = key;
+        previous_key = key;
     }
 }
 
-/* Prints which values an option accepts, and when a new value takes effect. */
+/* Prints which values an option accepts, and when a new value takes effect. For example: "Must be a whole number,
+ * from 1 to 128 threads. Applied by a restart." */
 static void print_allowed_values(const struct config_row *row, struct buf *out)
 {
     static const char *const changes[] = {[CONFIG_CHANGE_RELOAD] = " Applied by a reload (SIGHUP).\n",
@@ -117,12 +119,14 @@ static void print_allowed_values(const struct config_row *row, struct buf *out)
                                           [CONFIG_CHANGE_CREATION] = " Cannot be changed later.\n"};
     const struct config_type_row *type = &config_table_types[row->type];
     buf_printf(out, "Must be %s", type->form);
-    if (type->units[0].name != NULL) { /* only the numeric types have units, and a range */
+    bool is_numeric = type->units[0].name != NULL; /* other types have an empty list of units */
+    if (is_numeric) {
         buf_append_string(out, ", from ");
         config_table_print_range(row, out);
     }
 
-    /* row->unit is what a number counts, or the words of a CHOICE. */
+    /* row->unit ends the sentence: "threads" in the example above, or "text|json" after "Must be one of". It may be
+     * empty. */
     buf_printf(out, "%s%s.", row->unit[0] != '\0' ? " " : "", row->unit);
     buf_append_string(out, changes[row->change]);
 }
@@ -146,10 +150,10 @@ void config_print_annotated(struct buf *out)
     config_table_set_defaults(&config);
     buf_append_string(out, annotated_head);
 
-    const char *previous = "";
+    const char *previous_key = "";
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
         const struct config_row *row = &config_table_rows[i];
-        print_new_headings(previous, row->key, /* annotated */ true, out);
+        print_new_headings(previous_key, row->key, /* annotated */ true, out);
 
         print_indent(depth_of(row->key), out);
         buf_printf(out, "# %s\n", row->help);
@@ -157,11 +161,12 @@ void config_print_annotated(struct buf *out)
         buf_append_string(out, "# ");
         print_allowed_values(row, out);
 
+        /* The option itself is commented out. The operator removes the '#' to set it. */
         print_indent(depth_of(row->key), out);
         buf_printf(out, "#%s: ", last_word(row->key));
         config_value_text(&config, (enum config_option)i, out);
         buf_append_string(out, "\n");
-        previous = row->key;
+        previous_key = row->key;
     }
 
     config_done(&config);

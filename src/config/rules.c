@@ -136,8 +136,10 @@ static int compare_member_names(const void *a, const void *b)
     return name_compare(((const struct config_member *)a)->name, ((const struct config_member *)b)->name);
 }
 
-/* Finds this node among the members: by 'node.name' or, if that is empty, by the first label of the host name. A
- * single member needs neither. Then sets 'node.name' and the addresses that are not configured. */
+/* Finds out which of the members is this node; all nodes can have the same list. It is the member called
+ * 'node.name'. If that option is not set, it is the member named like this host ("db1" for db1.example.com), or the
+ * only member of a list of one.
+ * The node then takes its name from that member, and also the defaults of its own addresses. */
 static enum err find_self(struct config *config, struct why *why)
 {
     char host[256] = "";
@@ -164,13 +166,14 @@ static enum err find_self(struct config *config, struct why *why)
                    "'cluster.members' has no member with the name of this host, '%.63s': set 'node.name'", host);
 }
 
-/* Parses cluster.members into config->members, and finds this node among them. */
+/* Parses the strings of the option 'cluster.members' (config->cluster_members) into config->members, sorted by name.
+ * Then finds this node among them. Also checks the syntax of 'node.name', by which the node is found. */
 static enum err parse_members(struct config *config, struct why *why)
 {
     size_t count = config->cluster_members.count;
     if (config->name[0] != '\0' && !name_is_valid(bytes_of_string(config->name)))
         return why_set(why, ERR_BAD_CONFIG, "'node.name' must have " NAME_RULE ", not '%s'", config->name);
-    if (count == 0)
+    if (count == 0) /* this node runs alone */
         return OK;
 
     config->members = alloc_array(count, sizeof(*config->members));
@@ -276,6 +279,7 @@ static bool is_origin(const char *text)
     static const char letters[] = "abcdefghijklmnopqrstuvwxyz";
     static const char in_scheme[] = "abcdefghijklmnopqrstuvwxyz0123456789+-.";
 
+    /* The scheme begins with a letter, and is followed by "://". */
     size_t scheme_len = strspn(text, in_scheme);
     if (strchr(letters, text[0]) == NULL || !starts_with(text + scheme_len, "://"))
         return false;
@@ -288,6 +292,8 @@ static bool is_origin(const char *text)
     const char *port = host + len;
     if (port[0] == '\0')
         return true;
+
+    /* Browsers omit the default port, so a configured origin that has it would never match. */
     if (starts_with(text, "https:") && strcmp(port, ":443") == 0)
         return false;
     if (starts_with(text, "http:") && strcmp(port, ":80") == 0)
@@ -328,7 +334,7 @@ static enum err check_metrics_prefix(const char *prefix, struct why *why)
                    prefix);
 }
 
-/* Checks that each kind of TLS has all of its files, or none. */
+/* Checks that TLS is configured completely or not at all, both for HTTP clients and between the nodes. */
 static enum err check_tls_options(const struct config *config, struct why *why)
 {
     bool has_http_certificate = config->tls_certificate[0] != '\0', has_http_key = config->tls_key[0] != '\0';
@@ -344,6 +350,8 @@ static enum err check_tls_options(const struct config *config, struct why *why)
         return why_set(why, ERR_BAD_CONFIG,
                        "'cluster.tls.authority', 'cluster.tls.certificate' and 'cluster.tls.key' must "
                        "be set together");
+
+    /* TLS between nodes is off, so a list of revoked certificates would have no effect. */
     if (config->cluster_tls_revoked[0] != '\0')
         return why_set(why, ERR_BAD_CONFIG,
                        "'cluster.tls.revoked' needs 'cluster.tls.authority', 'cluster.tls.certificate' and "
@@ -352,7 +360,7 @@ static enum err check_tls_options(const struct config *config, struct why *why)
 }
 
 /* Warns if tokens may cross the network without TLS. */
-static void warn_of_plain_tokens(struct config *config)
+static void warn_of_unencrypted_tokens(struct config *config)
 {
     bool is_exposed =
         !is_loopback(config->listen) || (config->admin_listen[0] != '\0' && !is_loopback(config->admin_listen));
@@ -373,7 +381,8 @@ enum err config_rules_check(struct config *config, struct why *why)
     if (err == OK)
         err = check_origins(&config->cors_origins, why);
 
-    /* An address that other machines can reach needs authentication: tokens for HTTP, and TLS between nodes. */
+    /* Each listening address that other machines can reach needs authentication: tokens for the two HTTP addresses,
+     * and TLS for the address at which other nodes connect. The quoted option is what the error advises to set. */
     bool has_tokens = config->tokens_file[0] != '\0';
     bool has_cluster_tls = config->cluster_tls_certificate[0] != '\0';
     if (err == OK)
@@ -388,13 +397,14 @@ enum err config_rules_check(struct config *config, struct why *why)
     if (err == OK)
         err = check_tls_options(config, why);
 
-    /* The remaining rules: the sizes, and a warning. */
     if (err == OK && config->memory_bytes != 0 && config->memory_bytes < CONFIG_MEMORY_MIN_BYTES)
         err = why_set(why, ERR_BAD_CONFIG,
                       "'storage.memory_bytes' is %" PRIu64
                       " bytes, but must be at least 8MiB, or 0 for a quarter of the memory",
                       config->memory_bytes);
-    warn_of_plain_tokens(config);
+
+    warn_of_unencrypted_tokens(config);
+
     if (err == OK && config->max_message_bytes > config->max_body_bytes)
         err = why_set(why, ERR_BAD_CONFIG,
                       "'http.max_message_bytes' (%" PRIu64 ") must not exceed 'http.max_body_bytes' (%" PRIu64 ")",

@@ -61,14 +61,16 @@ static size_t key_distance(const char *mistyped, const char *key)
     return distance;
 }
 
-/* Returns the key that is most similar to a mistyped one, or NULL if none is similar. */
+/* Returns the real key that is most similar to a mistyped one, so that the error message can suggest it. Returns
+ * NULL if none is similar. */
 static const char *nearest_key(const char *key)
 {
     if (strlen(key) > KEY_MAX_BYTES)
         return NULL;
 
-    /* A key is similar if it differs in at most a third of the characters, or in SIMILAR_DISTANCE of them. The first
-     * of equally similar keys wins. */
+    /* The distance of two keys is the number of characters to edit. best_distance begins as the largest distance
+     * that is still worth a suggestion, which is higher for a long key. The first candidate may equal it; a later
+     * one must be closer. */
     const char *ret = NULL;
     size_t best_distance = MAX(strlen(key) / 3, SIMILAR_DISTANCE);
     for (int i = 0; i < CONFIG_OPTIONS_COUNT; i++) {
@@ -121,15 +123,17 @@ static bool parse_with_unit(enum config_type type, const char *text, uint64_t *r
     return false;
 }
 
-/* Prints a value in the largest unit that divides it, or 0 in the smallest unit. */
+/* Prints a number in the largest unit that expresses it exactly: a size of 2048 as "2KiB", a time of 1500 as
+ * "1500ms". Zero is printed in the smallest unit. */
 static void print_with_unit(enum config_type type, uint64_t value, struct buf *out)
 {
-    /* The units are in ascending order, so the largest one that fits wins. */
+    /* Begin with the smallest unit, and go through the list in ascending order. */
     const struct config_unit *best = config_table_types[type].units;
     for (const struct config_unit *unit = best; unit->name != NULL; unit++) {
         bool is_exact = value != 0 && value % unit->factor == 0; /* 0 would otherwise be printed as "0TiB" */
 
-        /* Sizes have two units with the factor 1: "B", and then "". Take the later, to print "100" and not "100B". */
+        /* A number of bytes can be written as "100B" or "100", so the list has both "B" and "" with the factor 1. We
+         * want "100". "" comes second, so let a unit with the factor 1 always replace the one before it. */
         bool is_base_unit = unit->factor == 1;
         if (is_base_unit || (is_exact && unit->factor > best->factor))
             best = unit;
@@ -294,7 +298,7 @@ enum err config_table_set(struct config *config, enum config_option option, cons
     case CONFIG_IS_BOOL:
         err = set_bool(config, option, text, why);
         break;
-    case CONFIG_IS_LIST:
+    case CONFIG_IS_LIST: /* this call records the source itself */
         return config_table_set_list_take(config, option, split_list(text), source, why);
     }
 

@@ -76,7 +76,8 @@ void config_table_warn(struct config *config, const char *format, ...) PRINTF_LI
 MUST_USE enum err config_yaml_load(struct config *config, const char *path, struct bytes text, struct why *why);
 /* Sets the options that the LETHE_ variables name. `environment` has "NAME=VALUE" strings, and ends with NULL. */
 MUST_USE enum err config_env_load(struct config *config, char *const *environment, struct why *why);
-/* Applies the flags. *ret_file is the value of --config, borrowed from argv, or NULL. */
+/* Parses the command line, and sets the options that it gives. *ret_action is what lethed is asked to do. *ret_file
+ * is the value of --config, borrowed from argv, or NULL. */
 MUST_USE enum err config_flags_load(struct config *config, int argc, char *const *argv, enum config_action *ret_action,
                                     const char **ret_file, struct why *why);
 /* Checks the rules that the table of options cannot express, after all sources are read. Also completes the

@@ -152,19 +152,21 @@ const size_t ctl_groups_count = ARRAY_LEN(ctl_groups);
 
 const struct ctl_command *ctl_find_command(int count, char *const *words, int *ret_name_words)
 {
-    for (size_t i = ctl_commands_count; i-- > 0;) { /* backwards, to find "backup verify" before "backup" */
+    /* The words "backup verify" also match the command "backup". The longer name is later in the table, so search
+     * backwards. */
+    for (size_t i = ctl_commands_count; i-- > 0;) {
         const char *name = ctl_commands[i].name;
         size_t first_word_len = strcspn(name, " ");
-        bool has_first_word =
+        bool first_word_matches =
             count > 0 && strlen(words[0]) == first_word_len && memcmp(name, words[0], first_word_len) == 0;
-        if (!has_first_word)
+        if (!first_word_matches)
             continue;
 
-        bool has_second_word = name[first_word_len] == ' ';
-        if (has_second_word && (count < 2 || strcmp(name + first_word_len + 1, words[1]) != 0))
+        bool name_has_two_words = name[first_word_len] == ' ';
+        if (name_has_two_words && (count < 2 || strcmp(name + first_word_len + 1, words[1]) != 0))
             continue;
 
-        *ret_name_words = has_second_word ? 2 : 1;
+        *ret_name_words = name_has_two_words ? 2 : 1;
         return &ctl_commands[i];
     }
     return NULL;

@@ -29,6 +29,7 @@ static int show_alarms(const json_t *alarms)
     return ctl_write_table_take(table);
 }
 
+/* Runs `alarm list`, which prints the alarms of all nodes. */
 int ctl_run_alarm_list(struct ctl *ctl)
 {
     json_t *root = NULL;
@@ -40,7 +41,8 @@ int ctl_run_alarm_list(struct ctl *ctl)
     int unreachable_code = ctl_report_unreachable(root);
     bool have_all_answered = unreachable_code == CTL_OK;
 
-    /* For an empty list, show_alarms prints "no alarms". That may be false if a node has not answered. */
+    /* If the list is empty but a node has not answered, do not call show_alarms. It would print "no alarms",
+     * although that node may have some. */
     const json_t *alarms = json_object_get(root, "alarms");
     bool has_alarms = json_array_size(alarms) > 0;
     if (ctl->is_json)
@@ -55,6 +57,7 @@ int ctl_run_alarm_list(struct ctl *ctl)
     return has_alarms ? CTL_REFUSED : unreachable_code;
 }
 
+/* Runs `alarm clear`, which asks the server to clear one alarm. The argument is the alarm's id. */
 int ctl_run_alarm_clear(struct ctl *ctl)
 {
     struct buf path = BUF_INIT, text = BUF_INIT;

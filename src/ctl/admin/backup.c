@@ -90,9 +90,9 @@ static int write_frame(struct download *download, struct bytes frame)
     return file_output_write(&download->output, frame, &why) == OK ? CTL_OK : ctl_fail(CTL_LOCAL, "%s", why.text);
 }
 
-/* The callback of the HTTP client for each piece of a slot's stream: checks and writes the frames that `data`
- * completes. Returns true if it needs more data. Returns false, which ends the transfer, after a damaged frame or a
- * fatal error. */
+/* Called by the HTTP client for each piece of a slot's download. The reader collects the pieces into frames, and
+ * each complete frame is written to the output. Returns true to get more data. Returns false to end the transfer,
+ * after a damaged frame (download->fault) or a fatal error (download->code). */
 static bool on_data(struct bytes data, void *arg)
 {
     struct download *download = arg;
@@ -100,9 +100,11 @@ static bool on_data(struct bytes data, void *arg)
     backup_feed(download->reader, data);
 
     while (download->code == CTL_OK && backup_next(download->reader, &frame, &download->fault) == OK) {
-        if (frame.kind == BACKUP_NO_FRAME)
+        if (frame.kind == BACKUP_NO_FRAME) /* the next frame is not complete yet */
             return true;
 
+        /* Slots can come from different servers, so check for each slot that it is from the right cluster. The
+         * reader has just stored the content of this BEGIN frame in state->head. */
         if (frame.kind == BACKUP_BEGIN && !is_of_cluster(&download->state->head, download->identity))
             download->code = ctl_fail(CTL_REFUSED, "the servers belong to different clusters");
         else
@@ -153,11 +155,12 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
     struct client_reply reply;
     client_reply_init(&reply);
 
-    /* This reason stays if the stream ends early without any other error. */
+    /* Set a default reason for failure, for a reply that is valid HTTP but ends before the slot does. client_call
+     * and on_data overwrite it if they meet an error. It is ignored if the slot arrives completely. */
     why_set(&download->fault, ERR_IO, "the reply is incomplete");
     enum err err = client_call(download->client, &request, &reply, &download->fault);
 
-    bool is_done = download->state->slots_done > slot;
+    bool is_done = download->state->slots_done > slot; /* the reader counts the slot at its END frame */
     bool is_refused = err == OK && reply.status >= 300;
     if (is_refused)
         handle_error_reply(download, &reply);
@@ -169,7 +172,7 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
     if (!is_done && !is_refused)
         download->failures[server]++;
 
-    /* The rest of a broken stream must not be taken for the start of the next one. */
+    /* A broken stream can leave half a frame in the reader. Drop it before the next request. */
     backup_discard(download->reader);
     client_reply_done(&reply);
     *ret_is_refused = is_refused;
@@ -208,8 +211,9 @@ static size_t next_server(const struct download *download, const bool *was_asked
     return best;
 }
 
-/* Asks the servers in turn until one has sent the current slot completely. Gives up if no data has arrived for
- * --timeout, or after BREAKS_MAX incomplete downloads. */
+/* Downloads the next slot. Not every node holds it, and some may be down, so the servers are asked in rounds, each
+ * once per round, until one has sent the whole slot. Gives up at the end of a round if no data has arrived for
+ * --timeout, or if BREAKS_MAX downloads have broken off. */
 static int fetch_slot(struct download *download)
 {
     uint32_t slot = download->state->slots_done, broken_downloads = 0;
@@ -222,7 +226,8 @@ static int fetch_slot(struct download *download)
         size_t server = next_server(download, was_asked);
         uint64_t bytes_before = download->state->bytes;
 
-        /* Ask the next server. When all have been asked, pause and begin a new round, unless a limit is reached. */
+        /* next_server returns server_count when all have been asked. Then begin a new round after a pause, or give
+         * up. */
         if (server < server_count) {
             was_asked[server] = true;
             is_done = fetch_with_retries(download, server, deadline_ms);
@@ -254,8 +259,8 @@ static bool is_regular_file(const char *path)
     return path != NULL && stat(path, &status) == 0 && S_ISREG(status.st_mode);
 }
 
-/* Reads the head of the backup that is at path now, before a new file replaces it. ret->slot_count is 0 if path is
- * NULL, or has no backup. */
+/* Finds out whether the file at `path` is a backup, so that the caller does not overwrite one by mistake. If it is,
+ * sets *ret to its head. Otherwise, and if path is NULL, *ret is all zero: callers test for slot_count == 0. */
 static int read_existing_head(const char *path, struct backup_head *ret)
 {
     *ret = (struct backup_head){0};
@@ -275,17 +280,16 @@ static int read_existing_head(const char *path, struct backup_head *ret)
     return CTL_OK;
 }
 
-/* Checks that the new backup may overwrite the file at path. If that file is a backup, it must be of the same cluster
- * and the same kind (full or differential). *ret_known_ms gets the time of that backup, or 0 if there is none.
- *
- * A restored cluster counts as another one, because it has a new identity. So a scheduled command cannot overwrite the
- * last differential backup from before the restore. */
-static int check_may_replace(const struct download *download, const char *path, uint64_t *ret_known_ms)
+/* Checks that the new backup may overwrite the file at `path`. An old backup may be overwritten only by one that can
+ * take its place in a restore: one of the same cluster and the same kind (full or differential). Any other file may
+ * be overwritten.
+ * Sets *ret_old_backup_ms to the time of the old backup, or to 0 if there is none. */
+static int check_may_replace(const struct download *download, const char *path, uint64_t *ret_old_backup_ms)
 {
     struct backup_head head;
     int code = read_existing_head(path, &head);
-    *ret_known_ms = head.known_ms;
-    if (code != CTL_OK || head.slot_count == 0)
+    *ret_old_backup_ms = head.known_ms;
+    if (code != CTL_OK || head.slot_count == 0) /* 0: there is no backup at path */
         return code;
 
     bool is_of_this_cluster = is_of_cluster(&head, download->identity);
@@ -347,6 +351,9 @@ static int fetch_to_file(struct download *download, const char *path)
         return ctl_fail(CTL_LOCAL, "%s", why.text);
 
     code = fetch_all(download);
+
+    /* Another `lethectl backup` may have written to the same path during the download. That shows in the time of the
+     * backup there, which was initial_backup_ms when we began. */
     if (code == CTL_OK)
         code = check_no_newer_backup(download, path, initial_backup_ms);
     if (code == CTL_OK && file_output_commit(&download->output, &why) != OK)
@@ -366,14 +373,14 @@ static int write_files(struct download *download)
 
     json_t *manifest = manifest_new(download->state, download->indexes);
 
-    /* --manifest and --file may name the same file in two ways, such as "b" and "./b". The manifest would then
-     * overwrite the new backup. The check at the start could not see that if the file did not exist, so check again. */
+    /* Do not let the manifest overwrite the backup that was just written. That would happen if --manifest and --file
+     * name the same file in two ways, such as "b" and "./b". */
     code = check_manifest_path(flags->manifest);
     if (code == CTL_OK && flags->manifest != NULL)
         code = manifest_write(manifest, flags->manifest);
 
-    /* The summary goes to stdout, and would corrupt a backup or manifest that goes there too. Any path that is not a
-     * regular file, such as /dev/stdout, may lead there. */
+    /* The summary is printed to stdout, so omit it if the backup or the manifest may have gone there. Only a regular
+     * file rules that out: the path could be /dev/stdout. */
     bool has_summary = is_regular_file(flags->file) && (flags->manifest == NULL || is_regular_file(flags->manifest));
     if (code == CTL_OK && has_summary && !flags->is_quiet)
         code = manifest_show(download->ctl, manifest);
@@ -391,8 +398,8 @@ static void add_server(struct flag_list *servers, const char *url)
         servers->items[servers->count++] = alloc_string(url);
 }
 
-/* Creates download->client with the given servers, and the addresses that `nodes` announce. An announced address
- * begins with one failure, so that the given ones are asked first. */
+/* Creates download->client, which can reach the given servers and the address that each node announces. `nodes` is
+ * the list of nodes from /v1/cluster. */
 static void create_client(struct download *download, const json_t *nodes)
 {
     const struct client_access *access = &download->ctl->access;
@@ -410,12 +417,14 @@ static void create_client(struct download *download, const json_t *nodes)
         if (strcmp(server.host, "0.0.0.0") == 0 || strcmp(server.host, "::") == 0) /* a wildcard names no host */
             continue;
 
-        /* An announced address gets the scheme of the first given server. */
+        /* Use HTTPS for this node if the user has chosen it for the first given server. */
         server.is_tls = strncmp(servers.items[0], "https:", 6) == 0;
         client_url_print_server(&server, url);
         add_server(&servers, url);
     }
 
+    /* The given servers are to be asked first. next_server prefers the servers with the fewest failures, so pretend
+     * that each announced address has failed once. */
     for (size_t i = given_count; i < servers.count; i++)
         download->failures[i] = 1;
 
@@ -424,8 +433,9 @@ static void create_client(struct download *download, const json_t *nodes)
     flag_list_done(&servers);
 }
 
-/* Tells the cluster with this identity that a backup of it is saved, so that it can report the age of its last
- * backup. After a failure, prints it and returns failure_code. */
+/* Tells the cluster that a backup of it is saved, so that it can report the age of its last backup. If the request
+ * fails, prints the reason and returns failure_code. `backup` passes CTL_OK for it, because the backup itself is
+ * good. */
 static int record_backup(struct client *client, const char *identity, bool is_full, int failure_code)
 {
     char body[64];
@@ -487,6 +497,8 @@ static int run_download(struct ctl *ctl, const json_t *base, const json_t *clust
     struct download download = {.ctl = ctl, .base = base, .began_ms = clock_mono_ms()};
     download.identity = jtree_get_text(cluster, "cluster_id", "");
     download.slot_count = (uint32_t)MAX(jtree_get_u64(cluster, "slot_count", 1), 1);
+
+    /* A differential backup must be of the same cluster as its base. */
     if (base != NULL && strcmp(jtree_get_text(base, "cluster_id", ""), download.identity) != 0)
         return ctl_fail(CTL_REFUSED, "'%s' is from another cluster, or from before a restore: make a new full backup",
                         ctl->flags.base);
@@ -506,6 +518,8 @@ static int run_download(struct ctl *ctl, const json_t *base, const json_t *clust
     return code;
 }
 
+/* Runs `backup`, which downloads a backup of the cluster to --file or stdout. With --base, which names a full backup
+ * or its manifest, the new backup is differential. */
 int ctl_run_backup(struct ctl *ctl)
 {
     json_t *base = NULL, *cluster = NULL;

@@ -52,6 +52,8 @@ int manifest_show(const struct ctl *ctl, const json_t *manifest)
     client_append_plain(bytes_of_string(jtree_get_text(manifest, "cluster_name", "")), &out);
     buf_printf(&out, "' (%s)\n%s up to ", jtree_get_text(manifest, "cluster_id", ""),
                manifest_is_full(manifest) ? "complete" : "together with its full backup, complete");
+
+    /* The backup has every write that was acknowledged before it began. */
     ctl_append_time(jtree_get_u64(manifest, "began_at", 0), &out);
     buf_printf(&out, "\n%s, %s, %s, %s\n", client_plural(jtree_get_u64(manifest, "slot_count", 0), "slot").text,
                client_plural(jtree_get_u64(manifest, "channel_count", 0), "channel").text,
@@ -81,22 +83,27 @@ uint64_t manifest_index(const json_t *manifest, uint32_t slot)
 
 /* ---- reading a backup ------------------------------------------------------------------------------ */
 
-/* Checks the content of a frame. A BEGIN frame must be of a format that this build can read, and starts a new
- * *row_checker for its slot. That checks and counts the rows of the following frames. The END frame must state the same
- * counts. */
+/* Checks the content of one frame, for `backup verify`. It is called for all frames in order. *row_checker validates
+ * and counts the rows of the current slot. It is NULL before the first frame, and the caller frees it after the
+ * last. */
 static enum err check_frame(struct backup_reader *reader, const struct backup_frame *frame,
                             struct msg_catalog **row_checker, struct why *why)
 {
     const struct backup_head *head = &backup_reader_state(reader)->head;
     struct bytes rows;
+
+    /* A slot ends. The counts in its END frame must match the rows that were seen. */
     if (frame->kind == BACKUP_END)
         return msg_catalog_end(*row_checker, frame->counts, why);
+
+    /* A slot begins. Give it a new checker, and make sure that its format is not too new for this build. */
     if (frame->kind == BACKUP_BEGIN) {
         msg_catalog_free(*row_checker);
         *row_checker = msg_catalog_new(backup_scope_of(head));
         return backup_check_level(head, wire_feature_level(), why);
     }
 
+    /* Any other frame has rows. Decompress and check them. */
     enum err err = backup_rows(reader, frame, &rows, why);
     return err == OK ? msg_catalog_add(*row_checker, rows, why) : err;
 }
@@ -119,12 +126,12 @@ static int read_backup(const char *path, bool checks_rows, json_t **ret)
 
     while (err == OK) {
         err = backup_read(reader, fd, &frame, &why);
-        if (err != OK || frame.kind == BACKUP_NO_FRAME)
+        if (err != OK || frame.kind == BACKUP_NO_FRAME) /* an error, or the end of the file */
             break;
 
         if (checks_rows)
             err = check_frame(reader, &frame, &row_checker, &why);
-        if (frame.kind == BACKUP_END)
+        if (frame.kind == BACKUP_END) /* a slot is complete: keep its log index for the manifest */
             json_array_append_new(indexes, jtree_u64(state->head.index));
     }
     if (err == OK)

@@ -15,9 +15,14 @@ const char *backup_kind(const struct backup_head *head); /* "full" or "different
  * is a JSON array with the log index of each slot, and is borrowed. */
 json_t *manifest_new(const struct backup_state *state, json_t *indexes);
 bool manifest_is_full(const json_t *manifest);
+
+/* Prints a summary of the backup to stdout: its kind, cluster, time and size. With -o json, prints the manifest. */
 int manifest_show(const struct ctl *ctl, const json_t *manifest);
-int manifest_write(const json_t *manifest, const char *path); /* path may be "-" */
-/* Reads the manifest of a backup from its own file, or from that backup. The caller owns *ret, also after an error. */
+
+/* Writes the manifest as JSON to the file at `path`, or to stdout if path is "-". */
+int manifest_write(const json_t *manifest, const char *path);
+/* Gets the manifest of a backup. The file at `path` is either a saved manifest, or the backup itself, from which the
+ * manifest is then built. The caller owns *ret, also after an error. */
 int manifest_read(const char *path, json_t **ret);
 int manifest_read_full(const char *path, json_t **ret); /* the same, but refuses a differential backup */
 

@@ -47,6 +47,7 @@ int ctl_run_slot_list(struct ctl *ctl)
     return show_list(ctl, "/v1/slots", "slots", columns, ARRAY_LEN(columns));
 }
 
+/* Runs `leader transfer SLOT`, which makes another node the leader of the slot. */
 int ctl_run_leader_transfer(struct ctl *ctl)
 {
     uint64_t slot = 0;
@@ -57,14 +58,16 @@ int ctl_run_leader_transfer(struct ctl *ctl)
     json_t *root = NULL;
     buf_printf(&path, "/v1/admin/slots/%" PRIu64 ":transfer-leader", slot);
 
-    /* ctl->node is the id of the node that --to names. Without it, the server chooses the new leader. */
+    /* ctl->node is the id of the node that --to names, or 0 without that flag. Then NULL leaves "to" out of the
+     * body, and the server chooses the new leader. */
     json_t *body = JTREE_OBJECT({"to", ctl->node != 0 ? jtree_u64(ctl->node) : NULL});
     int code = ctl_send(ctl, CLIENT_POST, buf_string(&path), body, /* ret_location */ NULL, &root);
 
     if (code == CTL_OK && ctl->is_json) {
         code = ctl_write_tree(ctl, root, /* list */ NULL);
     } else if (code == CTL_OK) {
-        /* If the node that answered does not know the new leader yet, show the requested one. */
+        /* The transfer has succeeded, but the node that answered may not know the new leader yet (0). Then name the
+         * node from --to, if there is one. */
         uint64_t leader = jtree_get_u64(root, "leader", 0);
         leader = leader == 0 ? ctl->node : leader;
         buf_printf(&out, "slot %" PRIu64 ": ", slot);

@@ -46,6 +46,8 @@ static int show_compacted_totals(const json_t *items)
         entries += count_removed(item);
         if (count_removed(item) > 0)
             map_put_u64(nodes, node, nodes); /* the map is a set: any value but NULL will do */
+
+        /* Tell the user why a node has skipped a log, unless there was simply nothing to remove. */
         if (reason != NULL && strcmp(reason, "nothing_to_do") != 0)
             ctl_append_node_reason(node, reason, &skipped);
     }
@@ -86,13 +88,15 @@ static int show_compacted(struct ctl *ctl, const json_t *root)
     return ctl_write_take(&out);
 }
 
-/* Posts and frees body, and shows the reply: as JSON, or else by calling show. Then reports the slots that have
- * failed. */
+/* Sends a command's POST request, and frees `body`. Prints the reply as JSON if -o asks for that, and otherwise with
+ * `show`. A successful reply can still list slots in which the command has failed; these are reported as errors. */
 static int post_and_show(struct ctl *ctl, const char *path, json_t *body,
                          int (*show)(struct ctl *ctl, const json_t *root))
 {
     json_t *root = NULL;
     int code = ctl_send(ctl, CLIENT_POST, path, body, /* ret_location */ NULL, &root);
+
+    /* If the reply has an array "items", -o ndjson prints one line for each item. */
     const char *list = json_object_get(root, "items") != NULL ? "items" : NULL;
 
     if (code == CTL_OK)
@@ -112,6 +116,8 @@ static int check_slot_or_all(const struct ctl *ctl)
     return CTL_OK;
 }
 
+/* Runs `raft-log compact`, which removes entries that are already applied from the Raft logs of one slot or of all.
+ * --keep spares the newest N of them, and --through-index spares those after an index. */
 int ctl_run_raft_log_compact(struct ctl *ctl)
 {
     const struct ctl_flags *flags = &ctl->flags;
@@ -134,8 +140,8 @@ int ctl_run_raft_log_compact(struct ctl *ctl)
     return code;
 }
 
-/* Prints the reply to `delete-log collect`: a table of the slots, and their totals. Unchanged slots get a row only
- * with --wide or --slot. */
+/* Prints the reply to `delete-log collect`: a table that says for each slot how many records were removed, and a
+ * line of totals. A slot with nothing to report gets a row only with --wide or --slot. */
 static int show_collected(struct ctl *ctl, const json_t *root)
 {
     static const char *const headings[] = {">SLOT", ">REMOVED", ">UP TO INDEX", "KEPT FOR NODES"};
@@ -145,10 +151,12 @@ static int show_collected(struct ctl *ctl, const json_t *root)
     size_t unchanged_count = 0, held_back_count = 0;
 
     JTREE_EACH (item, items) {
-        /* "held_by" lists the nodes that have not applied the slot's old deletes, whose records are therefore kept. The
-         * floor is the log index up to which records may have been removed; a collection raises it. */
+        /* The record of a delete is kept while some node has not applied that delete. Such a node "holds back" the
+         * collection, and is listed in "held_by". */
         const json_t *held_by = json_object_get(item, "held_by");
         bool is_held_back = json_array_size(held_by) > 0;
+
+        /* Records are removed from the oldest up to a log index, the floor. If it has not moved, none were removed. */
         bool is_unchanged =
             !is_held_back && jtree_get_u64(item, "floor_before", 0) == jtree_get_u64(item, "floor_after", 0);
         held_back_count += is_held_back;
@@ -203,6 +211,7 @@ static int show_full_sync(struct ctl *ctl, const json_t *root)
     return ctl_write_take(&out);
 }
 
+/* Runs `full-sync SLOT NODE`, which replaces that node's replica of the slot with a copy from the slot's leader. */
 int ctl_run_full_sync(struct ctl *ctl)
 {
     uint64_t slot = 0, node = 0;

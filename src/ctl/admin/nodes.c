@@ -98,15 +98,16 @@ static uint64_t count_nodes_in_use(const json_t *placement)
     return count;
 }
 
-/* Appends how many of the nodes that are up may fail without an outage, and whether more replicas would raise that
- * number. */
+/* Appends a sentence on how many nodes may fail, such as "with 3 replicas of each slot, the cluster survives the
+ * loss of 1 node". Also advises more replicas if the cluster has enough nodes for them. */
 static void append_fault_tolerance(const json_t *placement, struct buf *out)
 {
     uint64_t replicas = count_replicas_per_slot(placement), majority = replicas / 2 + 1;
-    if (replicas == 0)
+    if (replicas == 0) /* the server's reply lists no slots */
         return;
 
-    /* The slot with the fewest replicas on nodes that are up decides how many more nodes may fail. */
+    /* Some nodes may be down already. "up_replica_count" is the lowest number of working replicas that any slot has.
+     * That slot would be the first to lose its majority. */
     uint64_t fewest_up = jtree_get_u64(placement, "up_replica_count", 0);
     buf_printf(out, "with %s of each slot, ", client_plural(replicas, "replica").text);
     if (fewest_up < majority) {
@@ -120,7 +121,8 @@ static void append_fault_tolerance(const json_t *placement, struct buf *out)
     buf_printf(out, "the cluster survives the loss of %s",
                tolerated_losses == 0 ? "no node" : client_plural(tolerated_losses, "node").text);
 
-    /* Surviving n losses takes 2n + 1 replicas. Suggest the next step if all are up, and there are enough nodes. */
+    /* Surviving n losses takes 2n + 1 replicas. Suggest the number that survives one more loss than now, if all
+     * replicas are up, and each could have a node of its own. */
     uint64_t next_replicas = 2 * (tolerated_losses + 1) + 1;
     if (fewest_up == replicas && next_replicas <= MIN(count_nodes_in_use(placement), REPLICAS_MAX))
         buf_printf(out, "; to survive %" PRIu64 ", run 'lethectl replica set-count %" PRIu64 "'", tolerated_losses + 1,
@@ -191,13 +193,15 @@ static int send_change(struct ctl *ctl, struct change *change, bool is_dry_run, 
     else if (is_dry_run)
         client_url_append_query(&path, "dry_run", "true");
 
+    /* ctl_send drops a reference to the body, which the real request still needs after the dry run. */
     int code = ctl_send(ctl, change->method, buf_string(&path), json_incref(change->body), ret_job_path, ret_root);
     buf_done(&path);
     return code;
 }
 
-/* Waits for the job of the change, if one is running, and shows what it did. `plan` is the server's reply to the
- * request for the change. */
+/* Waits until the server has carried out a change that it has accepted, and prints the result. `plan` is the reply
+ * with which it has accepted the change. job_path is the URL path of the job, or empty if there is nothing to wait
+ * for. */
 static int follow_change(struct ctl *ctl, struct buf *job_path, const json_t *plan)
 {
     json_t *job = NULL;
@@ -211,7 +215,7 @@ static int follow_change(struct ctl *ctl, struct buf *job_path, const json_t *pl
     if (code == CTL_OK && ctl->is_json) {
         code = ctl_write_tree(ctl, job != NULL ? job : plan, /* list */ NULL);
     } else if (code == CTL_OK) {
-        uint64_t started_ms = jtree_get_u64(job, "started_at", 0);
+        uint64_t started_ms = jtree_get_u64(job, "started_at", 0); /* 0 if there was no job */
         buf_printf(&out, "done: %s moved", client_plural(moves, "slot").text);
         if (jtree_get_u64(job, "ended_at", 0) >= started_ms && started_ms != 0) {
             buf_append_string(&out, " in ");
@@ -220,7 +224,6 @@ static int follow_change(struct ctl *ctl, struct buf *job_path, const json_t *pl
         buf_append_string(&out, "\n");
         code = ctl_write(buf_bytes(&out));
 
-        /* The note on how many nodes may now fail goes to stderr. */
         buf_clear(&out);
         append_fault_tolerance(plan, &out);
         ctl_print_stderr("%s", buf_string(&out));
@@ -239,6 +242,8 @@ static int preview_and_confirm(struct ctl *ctl, struct change *change)
     int code = send_change(ctl, change, /* is_dry_run */ true, &job_path, &plan);
     buf_done(&job_path);
 
+    /* With --dry-run, the plan is the command's output, and goes to stdout. Otherwise it only explains the question,
+     * and goes to stderr. */
     if (code == CTL_OK && ctl->flags.is_dry_run) {
         code = show_placement(ctl, plan);
     } else if (code == CTL_OK) {
@@ -253,7 +258,8 @@ static int preview_and_confirm(struct ctl *ctl, struct change *change)
     return code;
 }
 
-/* Shows the plan and asks for confirmation (unless --yes is given), sends the change and follows its job. Frees
+/* Carries out a change of the cluster in three steps: shows the plan and asks for confirmation, requests the change,
+ * and waits for its job. --yes skips the first step, and --no-wait the last. --dry-run only shows the plan. Frees
  * change->path and change->body. */
 static int run_change(struct ctl *ctl, struct change *change)
 {
@@ -322,7 +328,8 @@ int ctl_run_node_replace(struct ctl *ctl)
     return code;
 }
 
-/* Changes the node that the first argument names. verb is the action in the API's path, or NULL to remove the node. */
+/* Runs `node drain`, `node undrain` or `node remove` for the node that ctl->words[0] names. `verb` is "drain" or
+ * "undrain", or NULL to remove the node. `warning` and `question` are shown when the user is asked to confirm. */
 static int change_node(struct ctl *ctl, const char *verb, const char *warning, const char *question)
 {
     uint64_t id = 0;
@@ -363,6 +370,7 @@ int ctl_run_node_remove(struct ctl *ctl)
     return code;
 }
 
+/* Runs `replica set-count N`, which changes the number of replicas of each slot. */
 int ctl_run_replica_set_count(struct ctl *ctl)
 {
     uint64_t count = 0;
@@ -377,6 +385,9 @@ int ctl_run_replica_set_count(struct ctl *ctl)
     buf_append_string(&change.path, "/v1/admin/placement");
     int code = run_change(ctl, &change);
 
+    /* Two files of the operator still have the old number. One is the configuration. The other is the saved output
+     * of `key list`, from which `certificate verify` learns how many nodes must have signed a certificate of
+     * erasure. */
     if (code == CTL_OK && !ctl->flags.is_dry_run)
         ctl_print_stderr(
             "Set cluster.replica_count to %" PRIu64 " on all nodes, because a restore uses it.\n"
@@ -398,6 +409,8 @@ static int finalize_upgrade(struct ctl *ctl, bool is_dry_run, json_t **ret_root)
     return ctl_send(ctl, CLIENT_POST, "/v1/admin/upgrade:finalize", body, /* ret_location */ NULL, ret_root);
 }
 
+/* Runs `upgrade finalize`, the last step after all nodes have got a new version. It raises the cluster's feature
+ * level, which allows the nodes to use commands and formats that the old version cannot read. */
 int ctl_run_upgrade_finalize(struct ctl *ctl)
 {
     json_t *root = NULL;

@@ -102,8 +102,8 @@ int ctl_call(struct ctl *ctl, const struct client_request *request, struct clien
     enum err err = client_call(ctl->client, request, reply, &why);
     int code = err != OK ? ctl_code_of_error(err) : ctl_code_of_status(reply->status);
 
-    /* client_call tries one server after another while they are unreachable or reply 503. So in these cases there
-     * may be an error of each server to show. */
+    /* If there was no reply, or only a 503, client_call may have tried several servers. Print what went wrong with
+     * each. Any other error status is the answer of one server, whose body has the reason. */
     if (err != OK || reply->status == 503) {
         print_server_errors(reply, &why);
     } else if (code != CTL_OK) {
@@ -120,8 +120,9 @@ int ctl_call(struct ctl *ctl, const struct client_request *request, struct clien
     return code;
 }
 
-/* Gets a JSON document, and parses it into *ret_tree. If ret_tree is NULL, parses it into *ret_messages instead,
- * with the parser that keeps the bytes of payloads. Prints errors. */
+/* Implements ctl_get and ctl_get_messages, which differ only in their JSON parser. Gets the document at `path`, and
+ * prints any error. Exactly one of the two results is not NULL: ret_tree for an ordinary reply, or ret_messages for
+ * a reply with messages, whose payloads must be kept byte for byte. */
 static int get_and_parse(struct ctl *ctl, const char *path, json_t **ret_tree, struct jvalue **ret_messages)
 {
     struct client_reply reply;
@@ -284,8 +285,9 @@ int ctl_write_tree(const struct ctl *ctl, const json_t *tree, const char *list)
     return code;
 }
 
-/* Writes a page of CSV to stdout, and leaves out its heading line unless it is the first page. Returns the number of
- * rows, without the heading. *ret_code gets the exit code of the write. */
+/* Writes one page of a CSV list to stdout. The server begins every page with a heading line, but the output needs it
+ * only once, so it is dropped unless is_first. Returns the number of data rows. *ret_code gets the exit code of the
+ * write. */
 static uint64_t write_csv_page(struct bytes page, bool is_first, int *ret_code)
 {
     uint64_t lines = 0;

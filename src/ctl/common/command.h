@@ -79,8 +79,8 @@ struct ctl_group {
 extern const struct ctl_group ctl_groups[];
 extern const size_t ctl_groups_count;
 
-/* Returns the command whose name the words begin with, or NULL. *ret_name_words gets the length of that name, in
- * words. */
+/* Finds the command that the user has typed at the start of `words`, or returns NULL. A command's name has one word
+ * ("backup") or two ("backup verify"). *ret_name_words is set to that number; the arguments follow the name. */
 const struct ctl_command *ctl_find_command(int count, char *const *words, int *ret_name_words);
 
 /* Each of these runs the command of the same name, after its flags and the number of its arguments have been
@@ -161,7 +161,8 @@ int ctl_get_messages(struct ctl *ctl, const char *path, struct jvalue **ret_json
 /* Like ctl_get, but prints no errors. Returns the HTTP status, or 0 if there was no valid reply. *ret_json is set
  * only with status 200. */
 int ctl_get_quietly(struct ctl *ctl, const char *path, json_t **ret_json);
-/* Like ctl_get_quietly, but waits timeout_ms for each server. 0 means --timeout. */
+/* Gets a JSON document without printing errors, and waits at most timeout_ms for each server (0: --timeout). Returns
+ * the HTTP status, not an exit code, or 0 if there was no valid reply. *ret_json is set only with status 200. */
 int ctl_get_quietly_within(struct ctl *ctl, const char *path, uint32_t timeout_ms, json_t **ret_json);
 /* Prints a line for each node that a reply lists as `unreachable`, and whose data it therefore lacks. Returns
  * CTL_UNREACHABLE if there is one. */
@@ -179,8 +180,9 @@ int ctl_send(struct ctl *ctl, enum client_method method, const char *path, json_
  * fails, prints an error and returns CTL_LOCAL. */
 int ctl_write(struct bytes bytes);
 int ctl_write_take(struct buf *text); /* like ctl_write, and frees text */
-/* Appends a JSON document in the format that -o selects. For json, it is indented. For ndjson, each item of its
- * member `list` becomes a line; if list is NULL, the whole document is one line. */
+/* Appends a JSON document in the output format that the user has chosen. With `-o json`, it is indented. With `-o
+ * ndjson` (one JSON value per line), `list` names an array in the document, such as "jobs", and only its items are
+ * appended, one per line. If `list` is NULL, the whole document becomes one line. */
 void ctl_append_json(const struct ctl *ctl, struct bytes json, const char *list, struct buf *out);
 /* Like ctl_append_json, but writes to stdout. */
 int ctl_write_json(const struct ctl *ctl, struct bytes json, const char *list);

@@ -154,12 +154,14 @@ int ctl_job_run(struct ctl *ctl, enum client_method method, const char *path, js
     struct buf job_path = BUF_INIT;
     int code = ctl_send(ctl, method, path, body, &job_path, &start_reply);
 
+    /* A job that deletes a user's messages must not leave the user's name behind, so the server keeps only a salted
+     * hash of it. The operator needs the salt to prove later whom the job was for, and only this first reply has it.
+     * Other kinds of jobs have no salt. */
     const char *salt = code == CTL_OK ? jtree_get_text(start_reply, "salt", NULL) : NULL;
 
-    /* Only the reply to the start of a delete job has a salt (random bytes). The server keeps the user and channel
-     * names of that job only as a hash with this salt, so the user needs it to prove later whose messages were
-     * deleted. Print it now, because the wait may be interrupted. */
-    bool prints_reply = ctl->is_json && ctl->flags.is_no_wait; /* show_started then prints the salt with the reply */
+    /* Print the salt now, because the operator may interrupt the wait. That is not needed if show_started is about
+     * to print the whole reply as JSON. */
+    bool prints_reply = ctl->is_json && ctl->flags.is_no_wait;
     if (salt != NULL && !prints_reply)
         ctl_notice("keep the salt %s: only with it can you show whom the job was for", salt);
 
@@ -227,7 +229,8 @@ static void add_slot_row(struct client_table *table, const json_t *item)
     buf_done(&reason);
 }
 
-/* Appends a table of the items of a check or a delete job, if there are any to show. */
+/* Appends the results of a check or a delete job as a table with one row per slot. A long list is reduced to the
+ * slots whose result is not "ok", unless is_wide (--wide). If no row remains, nothing is appended. */
 static void append_slots(const json_t *items, bool is_wide, struct buf *out)
 {
     static const char *const headings[] = {">SLOT", "RESULT", "NODES", "REASON"};
@@ -247,7 +250,8 @@ static void append_slots(const json_t *items, bool is_wide, struct buf *out)
     client_table_free(table);
 }
 
-/* Appends a table of the items of a compaction job. Each item is a family, one kind of stored data, with its sizes. */
+/* Appends the results of a compaction, a job that rewrites a node's data files to free space. The table has a row
+ * for each kind of stored data ("family"), with its size before and after. */
 static void append_compaction(const json_t *items, struct buf *out)
 {
     static const char *const headings[] = {"DATA", ">SIZE BEFORE", ">AFTER", "RESULT"};
@@ -258,6 +262,8 @@ static void append_compaction(const json_t *items, struct buf *out)
         ctl_add_text(table, item, "family");
         client_table_addf(table, "%s", client_size_text(jtree_get_u64(item, "bytes_before", 0), size));
         client_table_addf(table, "%s", client_size_text(jtree_get_u64(item, "bytes_after", 0), size));
+
+        /* If the server gives a reason, show that in place of the bare result. */
         client_table_addf(table, "%s", jtree_get_text(item, "reason", jtree_get_text(item, "result", "-")));
     }
 
@@ -311,7 +317,8 @@ static int show_check(struct ctl *ctl, const json_t *job)
     if (verdicts.diverged > 0)
         return ctl_fail(CTL_REFUSED, "%s diverged", client_plural(verdicts.diverged, "slot").text);
 
-    /* The server may have left some results out of the job's items. These slots are not known to be equal. */
+    /* The server limits the number of results in a job, and only counts the rest. Those slots are not known to be
+     * equal. */
     uint64_t left_out = jtree_get_u64(job, "left_out_count", 0);
     if (left_out > 0)
         ctl_notice("the list lacks %s: check these slots with --slot", client_plural(left_out, "result").text);
@@ -319,13 +326,15 @@ static int show_check(struct ctl *ctl, const json_t *job)
     return is_all_compared ? CTL_OK : CTL_UNPROVEN;
 }
 
+/* Runs `check`, which has the server compare the replicas of each slot, or only of --slot, and prints the results. */
 int ctl_run_check(struct ctl *ctl)
 {
     json_t *job = NULL;
     json_t *body = JTREE_OBJECT({"slot", ctl->flags.has_slot ? jtree_u64(ctl->flags.slot) : NULL});
     int code = ctl_job_run(ctl, CLIENT_POST, "/v1/admin/checks", body, &job);
 
-    /* A job that has failed can still have the results of some slots. */
+    /* job is NULL if we have not seen it end, as with --no-wait. A job that has failed can still have the results of
+     * some slots. Show them, but exit with the job's error. */
     bool has_results = json_array_size(json_object_get(job, "items")) > 0;
     if (job != NULL && (code == CTL_OK || has_results)) {
         int show_code = show_check(ctl, job);
@@ -354,6 +363,8 @@ static int show_job(struct ctl *ctl, const json_t *job)
 
     append_job(job, /* has_bar */ false, &out);
     buf_append_string(&out, "\n");
+
+    /* For a delete job, say which consumers (programs that follow the cluster's changes) have confirmed its deletes. */
     ctl_append_consumers(job, &out);
 
     const json_t *items = json_object_get(job, "items");
@@ -397,8 +408,8 @@ static void add_job_row(struct client_table *table, const json_t *job)
     buf_done(&started);
 }
 
-/* Appends the jobs of the list at path to `jobs`, page by page, until it has at least `limit`. Returns
- * CTL_UNREACHABLE if the list may lack jobs, for example because a node did not answer. */
+/* Fetches the list of jobs at `path` page by page, and appends them to `jobs`, until there are at least `limit` or
+ * the list ends. Returns CTL_UNREACHABLE if the list may be incomplete. */
 static int get_job_pages(struct ctl *ctl, const char *path, uint64_t limit, json_t *jobs)
 {
     struct buf page_path = BUF_INIT;
@@ -409,7 +420,9 @@ static int get_job_pages(struct ctl *ctl, const char *path, uint64_t limit, json
         json_t *page = NULL;
         code = ctl_get(ctl, buf_string(&page_path), &page);
         json_array_extend(jobs, json_object_get(page, "jobs"));
-        if (ctl_report_unreachable(page) != CTL_OK) /* go on: the later pages do not depend on that node */
+
+        /* The server collects the jobs from all nodes. If one has not answered, say so, and go on without its jobs. */
+        if (ctl_report_unreachable(page) != CTL_OK)
             unreachable_code = CTL_UNREACHABLE;
 
         /* page_path stays empty after the last page, which ends the loop. */
@@ -419,7 +432,7 @@ static int get_job_pages(struct ctl *ctl, const char *path, uint64_t limit, json
             client_url_append_query(&page_path, "cursor", jtree_get_text(page, "next_cursor", ""));
         }
 
-        /* The member "unknown" says why the server could not list all jobs. */
+        /* If the server could not list all jobs for another reason, the field "unknown" has that reason. Stop then. */
         if (jtree_get_text(page, "unknown", NULL) != NULL)
             code = ctl_fail(CTL_UNREACHABLE, "the list may be incomplete: %s", jtree_get_text(page, "unknown", ""));
         json_decref(page);
@@ -429,14 +442,14 @@ static int get_job_pages(struct ctl *ctl, const char *path, uint64_t limit, json
     return code != CTL_OK ? code : unreachable_code;
 }
 
-/* Sets *ret_root to {"jobs": [...]}, with the jobs that the flags select. After an error, it is set only if some jobs
- * were read. */
+/* Fetches the jobs for `job list`, as selected by --state and --limit, and sets *ret_root to {"jobs": [...]}. If an
+ * error occurs after some jobs have arrived, *ret_root is set all the same, so that they can be shown. */
 static int read_jobs(struct ctl *ctl, json_t **ret_root)
 {
     enum { DEFAULT_LIMIT = 100 };
     const struct ctl_flags *flags = &ctl->flags;
 
-    /* By default, a list of the jobs in one state is complete, and a list of all jobs has only the newest. */
+    /* Without --limit, fetch only the newest jobs; but with --state, fetch all that are in that state. */
     uint64_t limit = flags->state != NULL ? UINT64_MAX : DEFAULT_LIMIT;
     if (flags->has_limit)
         limit = flags->limit;
@@ -449,7 +462,7 @@ static int read_jobs(struct ctl *ctl, json_t **ret_root)
     json_t *jobs = json_array();
     int code = get_job_pages(ctl, buf_string(&path), limit, jobs);
 
-    /* The last page may have brought more jobs than --limit allows. */
+    /* Jobs arrive in whole pages, so there may be too many. Only an explicit --limit is applied exactly. */
     while (flags->has_limit && json_array_size(jobs) > limit)
         json_array_remove(jobs, json_array_size(jobs) - 1);
     buf_done(&path);
@@ -466,6 +479,7 @@ int ctl_run_job_list(struct ctl *ctl)
     json_t *root = NULL;
     int code = read_jobs(ctl, &root), write_code = CTL_OK;
 
+    /* read_jobs can fail and still return some jobs. Show them, but exit with its error. */
     if (root != NULL && ctl->is_json) {
         write_code = ctl_write_tree(ctl, root, "jobs");
     } else if (root != NULL) {

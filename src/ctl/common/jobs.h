@@ -5,9 +5,10 @@
 
 #include "ctl/common/command.h"
 
-/* Sends a request that starts a job, and frees its JSON body, which may be NULL. With --no-wait, prints the job's id
- * and leaves *ret_job NULL; otherwise follows the job like ctl_job_follow. If the job has started and then no server
- * answers, prints an error and returns CTL_NOT_YET. */
+/* Starts a job by sending a request, and shows its progress until it ends. Frees `body`, which may be NULL. *ret_job
+ * must be NULL at first. It is set to the ended job, which the caller frees. With --no-wait, only prints the job's
+ * id, and *ret_job stays NULL.
+ * Returns the exit codes of ctl_job_follow, or CTL_NOT_YET if the servers stop answering after the job has started. */
 int ctl_job_run(struct ctl *ctl, enum client_method method, const char *path, json_t *body, json_t **ret_job);
 /* Shows the progress of the job at path until it ends, and sets *ret_job to the ended job, which the caller frees.
  * Returns CTL_NOT_YET if --wait runs out first. Prints an error and returns CTL_REFUSED if the job failed or was
@@ -17,9 +18,16 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job);
  * shows no progress while a node is down, although the other nodes delete the messages. */
 int ctl_job_percent(const json_t *job);
 
+/* Runs `job list`, which prints a table of the jobs. */
 int ctl_run_job_list(struct ctl *ctl);
+
+/* Runs `job show ID`, which prints the job's current state and results. */
 int ctl_run_job_show(struct ctl *ctl);
+
+/* Runs `job cancel ID`, which cancels the job after the user has confirmed that. */
 int ctl_run_job_cancel(struct ctl *ctl);
+
+/* Runs `job wait ID`, which shows the job's progress until it ends, and then its results. */
 int ctl_run_job_wait(struct ctl *ctl);
 
 #endif
