@@ -13,7 +13,9 @@ $(PLAIN)/gen/openapi_json.h: api/openapi.yaml $(PLAIN)/tools/openapi-json
 	$(say) GEN $@
 	$(Q)$(PLAIN)/tools/openapi-json < $< > $@
 
-$(addsuffix /src/http/cluster/health.o,$(BUILD) $(PLAIN)) $(PLAIN)/tests/unit/http/test_routes.o: $(PLAIN)/gen/openapi_json.h
+# A source that has a mutant is compiled from its copy in `mutated`, and needs the generated headers there too.
+OBJECT_FOLDERS := $(BUILD) $(BUILD)/mutated $(PLAIN)
+$(addsuffix /src/http/cluster/health.o,$(OBJECT_FOLDERS)) $(PLAIN)/tests/unit/http/test_routes.o: $(PLAIN)/gen/openapi_json.h
 
 # Embeds the status page.
 UI_FILES := $(addprefix src/http/ui/,index.html app.css app.js icon.svg)
@@ -22,4 +24,4 @@ $(PLAIN)/gen/ui_files.h: $(UI_FILES) scripts/tools/embed
 	$(say) GEN $@
 	$(Q)scripts/tools/embed ui $(UI_FILES) > $@
 
-$(addsuffix /src/http/cluster/status_page.o,$(BUILD) $(PLAIN)): $(PLAIN)/gen/ui_files.h
+$(addsuffix /src/http/cluster/status_page.o,$(OBJECT_FOLDERS)): $(PLAIN)/gen/ui_files.h
