@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Makes calls wait until the rows that they need are in memory (disk/reads.h).
  *
- * The only voter of a slot checks the rows of each command before it proposes the command, and refuses the command
- * if a row is damaged. Once in the log, such a command would halt the slot. Later commands of the slot wait behind a
- * command that is being checked, so that they keep their order.
+ * If a slot has only one voter (a replica that votes in Raft), a command that needs a damaged row would halt it.
+ * So that voter checks each command before proposing it, and refuses it if a row is damaged. Later commands of the
+ * slot wait behind a command that is being checked, so that they keep their order.
  *
  * Other calls wait here so that the loop does not block on the disk. They need not keep their order.
  *
@@ -41,11 +41,10 @@ bool checked_allows(struct group *group, struct node_call *call)
 {
     struct group_calls *calls = group->calls;
 
-    /* Two kinds of commands pass at once. One has already waited here for its check (is_checked). The other is for a
-     * slot with several voters: a damaged row does not halt such a slot, because another voter can take over. But that
-     * command must not overtake any that still wait from the time when this node was the only voter. */
-    bool is_first = list_is_empty(&calls->unchecked);
-    if (call->priv.is_checked || (is_first && !group_is_only_voter(group)))
+    /* A command that returns from its check passes. A slot with several voters needs no check, because another voter
+     * can take over. Its commands pass too, unless they would overtake some that were queued while it had one voter. */
+    bool is_queue_empty = list_is_empty(&calls->unchecked);
+    if (call->priv.is_checked || (is_queue_empty && !group_is_only_voter(group)))
         return true;
 
     /* Check the rows. If they are all in memory, reads_check returns NULL, and err has the result. Otherwise it starts
@@ -57,7 +56,7 @@ bool checked_allows(struct group *group, struct node_call *call)
         refuse(group, call, err, &why);
         return false;
     }
-    if (call->priv.prefetch == NULL && is_first)
+    if (call->priv.prefetch == NULL && is_queue_empty)
         return true;
 
     /* The command must wait: for its prefetch, or behind earlier commands. resume_commands continues it. */
@@ -128,7 +127,8 @@ static void restart_call(struct group *group, struct node_call *call)
     route_again(group, call);
 }
 
-/* Starts or refuses the waiting commands of a slot in their order, up to the first whose prefetch still runs. */
+/* Starts or refuses the waiting commands of a slot in their order, up to the first whose prefetch still runs. Both
+ * remove the command from calls->unchecked. */
 static void resume_commands(struct group_calls *calls)
 {
     for (struct list *item = list_first(&calls->unchecked); item != NULL; item = list_first(&calls->unchecked)) {

@@ -20,12 +20,14 @@
  *     algorithm.
  *   - row: a key and its value in the store. A *batch* is a set of changes that is written at once.
  *   - full install, delta: the leader sends all rows of the slot, or only those that have changed.
+ *   - chunk: one message of an install. Chunks of rows are numbered. The node's log calls an install a *catch-up*.
  *   - session: the id of one install.
  *   - install marker: a stored value that says that an install has begun and not ended.
  *   - digest: a hash of all rows of the slot.
  *   - sink: the object that writes the received rows to the store (msg/install.h). Only the disk thread uses it. The
  *     event loop queues an *op* (struct sink_op) for each step, in the next *disk job*, and gets the result later.
- *   - credits: how many chunks the sender may send without waiting for another request (FETCH).
+ *   - credits: how many chunks the sender may send without waiting for another request (FETCH). Only one slot at a
+ *     time gets *extra credits*, that is more than one. It releases them when it stops fetching.
  *   - quarantine: the state of a replica whose rows were found to be wrong. It serves no reads until a full install. */
 #include <stdlib.h>
 #include <string.h>
@@ -461,30 +463,31 @@ static void prefetch_for_delta(struct sink_op *op, uint32_t rows_count)
 }
 
 /* Queues a chunk of rows for the disk thread, if it is the next one. */
-static void receive_rows_chunk(struct group *group, const struct chunk *chunk, node_id from, struct bytes body)
+static void receive_rows_chunk(struct group *group, const struct chunk *chunk, node_id from, struct bytes encoded_chunk)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
     uint64_t number = chunk->rows.number;
     if (number < receiver->next_to_receive)
         return; /* a duplicate */
 
-    /* Accept only the next chunk. Also limit how many chunks wait in memory for the disk thread. */
+    /* Accept only the next chunk. To limit memory, drop even that one if too many wait for the disk thread. */
     if (number > receiver->next_to_receive || receiver->pending_ops > NODE_CATCHUP_CREDITS) {
         drop_chunk(group, chunk, from, "an earlier chunk is missing");
         return; /* receiver_tick fetches the missing one */
     }
 
     struct sink_op *op = queue_sink_op(group, SINK_ROWS);
-    op->body = blob_copy(body);
+    op->body = blob_copy(encoded_chunk);
     if (receiver->install.kind == RAFT_DELTA)
         prefetch_for_delta(op, chunk->rows.count);
 
     receiver->next_to_receive++;
     receiver->progress_ms = group->node->now_ms;
-    STAT_ADD(group->node, catchup_received_bytes_total, body.len);
+    STAT_ADD(group->node, catchup_received_bytes_total, encoded_chunk.len);
 }
 
-/* Handles the sender's END chunk, which says how many chunks of rows it has sent, and what their result must be. */
+/* Handles the sender's END chunk, which says what the result of the install must be. Its number follows that of the
+ * last chunk of rows. */
 static void receive_end_chunk(struct group *group, const struct chunk *chunk, node_id from)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
@@ -519,7 +522,7 @@ static bool is_expected(struct group *group, const struct chunk *chunk, node_id 
            chunk->term == raft_current_term(group->raft) && from == receiver->from;
 }
 
-void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, struct bytes body)
+void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, struct bytes encoded_chunk)
 {
     struct group *group = node_group(node, chunk->slot);
     struct receiver *receiver = &catchup_of(group)->receiver;
@@ -533,7 +536,7 @@ void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, 
         return;
 
     if (chunk->kind == CHUNK_ROWS) {
-        receive_rows_chunk(group, chunk, from, body);
+        receive_rows_chunk(group, chunk, from, encoded_chunk);
     } else if (chunk->kind == CHUNK_END) {
         receive_end_chunk(group, chunk, from);
     } else { /* CHUNK_STOP */
@@ -587,9 +590,8 @@ static void handle_rows_result(struct group *group, struct sink_op *op)
          * repeats it after the rows. */
         receiver->has_end = false;
 
-        /* Go back to the first chunk that is not written. If later chunks still wait for the disk thread, it is too
-         * early for that. In both cases receiver_tick notices that the install has stalled, and fetches from the failed
-         * chunk on. */
+        /* Expect the failed chunk next, unless later chunks still wait for the disk thread. Nothing is fetched here:
+         * receiver_tick does that when the install has stalled. */
         if (receiver->pending_ops == 0)
             receiver->next_to_receive = receiver->next_to_write;
 
@@ -653,7 +655,7 @@ static void handle_op_result(struct group *group, struct sink_op *op)
     }
 
     if (group->state != REPLICA_INSTALLING || receiver->install.session != op->session)
-        return; /* another install has started meanwhile */
+        return; /* another install has started meanwhile, and has reset pending_ops */
 
     receiver->pending_ops--;
     switch (op->kind) {
@@ -722,7 +724,7 @@ static void receiver_reset_log(struct group *group, struct store_batch *batch)
     struct raft_status status;
     raft_status(group->raft, &status);
     bool keeps_log = status.last.index > target.index;
-    assert(status.base.index == target.index);
+    assert(status.base.index == target.index); /* the core's log begins after `base` */
 
     if (keeps_log)
         store_compact_prefix(batch, group->slot, target.index, target.term);
@@ -780,7 +782,7 @@ void receiver_installed(struct group *group, const struct raft_update *update)
     receiver->has_marker = false;
     replica_enter(group, REPLICA_FINISHING);
     release_extra_credits(group);
-    notifications_installed(group);
+    notifications_installed(group); /* reports the slot's changes again, from the new rows */
 }
 
 void receiver_wrote_last(struct group *group)
@@ -800,8 +802,8 @@ void receiver_is_durable(struct group *group, struct raft_pos target)
     STAT_ADD(node, recoveries_total, 1);
     STAT_ADD(node, full_syncs_total, is_full);
 
-    /* is_diverged tells other threads that the rows are wrong. A full install has ended any quarantine, so the flag is
-     * cleared. After a delta, a quarantined replica keeps it. */
+    /* is_diverged tells other threads that the rows are wrong. That is still so only if the replica remains in
+     * quarantine, which a full install ends, but a delta does not. */
     atomic_store(&group->is_diverged, group_is_quarantined(group));
 
     log_info("node", "catch-up done: this replica equals the leader",

@@ -82,9 +82,11 @@ void sender_run(struct node *node);
 void sender_tick(struct node *node);
 void sender_free(struct node *node);
 
-/* Handles a chunk from the sender: ROWS, END or STOP. */
-void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, struct bytes body);
-/* Asks the sender again when nothing has arrived for a while, because chunks were lost or refused. */
+/* Handles a chunk from the sender: ROWS, END, or STOP with the error that has ended the install. `chunk` was decoded
+ * from encoded_chunk, which is copied for the disk thread. */
+void receiver_chunk(struct node *node, node_id from, const struct chunk *chunk, struct bytes encoded_chunk);
+/* Asks the sender again when nothing has arrived for a while, because chunks were lost or refused. Stops an install
+ * whose sender is no longer the leader. */
 void receiver_tick(struct node *node);
 void receiver_free(struct slot_catchup *catchup);
 

@@ -3,7 +3,7 @@
  * data. The operator may have restored a backup on one node by mistake, while the others serve. Or the old nodes were
  * without power during the restore, and would now serve messages that the new cluster has erased.
  *
- * The later date proves nothing, so a restored cluster may do only as much as its stage shows (wire/identity.h):
+ * So the newer cluster does not always win. The *stage* of the restored cluster decides (wire/identity.h):
  *
  *   - An *unused* node has nothing that the sources of the restore lack. It stops no one. It exits as soon as it meets
  *     a relative, and it asks all listed nodes before it serves (grow.c). It starts again when the operator has stopped
@@ -19,7 +19,7 @@
  * it stops itself for every relative that is alone or established. That ends when an operator chooses this node, by
  * letting another node join it or by clearing its alarm.
  *
- * No node stops another one directly. A node stops itself, when it connects to the address of a member and reads the
+ * "A stops B" always means that B stops itself. B does so when it connects to the address of a member and reads the
  * standing of the node there. It stores that, keeps all its data, and raises the alarm cluster_replaced. It serves
  * again only when an operator clears the alarm, which is refused while the other cluster serves.
  *
@@ -100,11 +100,9 @@ struct cluster_standing node_standing(const struct node *node)
     return (struct cluster_standing){.stage = (uint8_t)find_stage(node), .is_living = is_living(node)};
 }
 
-/* Whether this node's cluster is serving, which decides whether the node counts as living. Two things must hold.
- *
- * A majority of the members is connected. That is not enough, because stopped nodes stay connected.
- *
- * Some slot has a leader. That is not enough either, because a few nodes of a large cluster can elect one. */
+/* Whether this node serves with a majority, which makes it living. Three things must hold: this node does not refuse
+ * all requests, a majority of the members is connected, and some slot has a leader. Connections alone prove nothing,
+ * because stopped nodes stay connected. Nor does a leader, because a few nodes of a large cluster can elect one. */
 static bool serves_with_majority(const struct node *node)
 {
     uint32_t up = 0; /* the peers include this node */
@@ -120,7 +118,7 @@ static bool serves_with_majority(const struct node *node)
 }
 
 /* Extends the current period of service, for is_living. After a gap of LIVING_MS, a new period begins. */
-static void note_service(struct node *node)
+static void extend_service_period(struct node *node)
 {
     struct restored *restored = &node->membership->restored;
     if (!serves_with_majority(node))
@@ -220,7 +218,7 @@ static void stop_serving(struct node *node, const char *address)
 {
     char text[NODE_ALARM_DETAIL_BYTES];
     node->membership->restored.is_stopped = true;
-    rejection_update(node);
+    rejection_update(node);                /* recomputes whether the node refuses all requests */
     alarm_end(node, NODE_ALARM_OLD_NODES); /* these two alarms give advice for a node that serves */
     alarm_end(node, NODE_ALARM_MISSING_NODES);
 
@@ -271,7 +269,7 @@ static void resume_if_alarm_cleared(struct node *node)
     /* Remove the mark that would stop the node again after a restart. */
     store_put_slot_value(disk_batch(node), /* slot */ 0, STORE_SLOT_SUCCESSOR, BYTES_NONE);
     disk_want_sync(node);
-    rejection_update(node);
+    rejection_update(node); /* recomputes whether the node refuses all requests */
 
     log_warn("node", "an operator has chosen this cluster over the other one, serving again", "identity=%s",
              LOG_QUOTED(cluster_identity_text(node_identity(node)).text));
@@ -344,12 +342,13 @@ void restored_called_by_relative(struct node *node, const char *name)
         remember_relative(node, name);
 }
 
-/* Keeps the alarm old_nodes raised while nodes of a relative were met within GONE_MS, and ends it otherwise. */
+/* Keeps the alarm old_nodes raised while nodes of a relative were met within GONE_MS, and ends it otherwise. A stopped
+ * node ends it too, because it has the alarm cluster_replaced. */
 static void report_relatives(struct node *node)
 {
     const struct restored *restored = &node->membership->restored;
     struct buf names = BUF_INIT;
-    for (size_t i = 0; i < RELATIVES_MAX && !restored->is_stopped; i++) { /* a stopped node has its own alarm */
+    for (size_t i = 0; i < RELATIVES_MAX && !restored->is_stopped; i++) {
         const struct met_node *met = &restored->relatives[i];
         if (met->name[0] != 0 && node->now_ms - met->met_ms < GONE_MS)
             buf_printf(&names, "%s%s", names.len == 0 ? "" : ", ", met->name);
@@ -382,8 +381,7 @@ static enum err read_unused_mark(struct node *node, struct store_value *value)
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err;
 
-    /* The mark has three values: unused, turned away, or both (MARK_UNUSED_TURNED_AWAY). So each flag is set unless the
-     * mark names only the other state. */
+    /* MARK_UNUSED sets only is_unused, MARK_TURNED_AWAY only was_turned_away, and MARK_UNUSED_TURNED_AWAY both. */
     bool is_only_unused = bytes_is_equal(mark, bytes_of_string(MARK_UNUSED));
     bool is_only_turned_away = bytes_is_equal(mark, bytes_of_string(MARK_TURNED_AWAY));
     node->membership->restored.is_unused = !is_only_turned_away;
@@ -443,7 +441,7 @@ void restored_tick(struct node *node)
     }
 
     /* Track for how long this node has been serving with a majority, which decides whether it is living. */
-    note_service(node);
+    extend_service_period(node);
 
     /* meets_rival keeps an operator from ending this node's stop while the other cluster serves. Clear it when that
      * cluster has not answered for GONE_MS. */

@@ -287,14 +287,15 @@ bool grow_found(struct node *node, uint64_t number, const struct node_found *fou
 uint32_t grow_count_missing(const struct node *node);
 
 /* ---- restored.c ------------------------------------------------------------------------------ */
-/* Reads the marks that say whether this node is unused, was turned away, or has stopped for a relative. */
+/* At startup, reads whether this node is unused or was turned away. If it had stopped for a relative, stops it
+ * again. */
 enum err restored_boot(struct node *node, struct why *why);
 /* Sets whether an unused node must still ask the listed nodes before it serves (node_is_asking). Called at startup. */
 void restored_start(struct node *node);
 /* Called at each tick. Updates this node's standing and the alarm old_nodes, and ends a stop if an operator says so. */
 void restored_tick(struct node *node);
 /* Called when this node has connected to `member`, which it has from its member table or its configuration, and a
- * relative of its cluster has answered. May end the node. */
+ * relative of its cluster has answered with its `identity` and `standing`. This node may then stop serving, or exit. */
 void restored_found_relative(struct node *node, const struct node_member *member,
                              const struct cluster_identity *identity, struct cluster_standing standing);
 /* Called when a relative of this cluster connects to this node as to a member. May end the node. */

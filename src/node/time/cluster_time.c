@@ -21,7 +21,9 @@
  * Terms:
  *   offset     a Unix time minus the boot clock of this node. All wall clocks are kept and compared as offsets
  *   poll       a summary of the clocks that the members have reported recently
- *   confirmed  said of the time while a majority agrees with it, and no step is pending */
+ *   confirmed  said of the time while a majority agrees with it, and no step is pending
+ *   known      said of the time while the node may timestamp writes: it has been confirmed at least once, and no
+ *              forward step is pending */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -43,12 +45,12 @@ enum {
     TIME_LACK_MS = 2000,     /* rule 5; a start or a pause must not move leaders */
     TIME_STORE_MS = 60000    /* the trusted time is stored when it has changed by this much */
 };
-#define TIME_LAST_MS 253402300799999ull /* end of the year 9999 */
+#define TIME_MAX_MS 253402300799999ull /* end of the year 9999 */
 
 /* The state of the rules. Their result is node->clock. All offsets are a Unix time minus the boot clock of this
  * node. */
 struct cluster_time {
-    bool has_time;                  /* rule 1: a majority has agreed at least once since the start */
+    bool was_ever_confirmed;        /* rule 1: a majority has agreed at least once since the start */
     int64_t step_offset_ms;         /* rule 2: the offset that the majority reported last */
     uint64_t step_since_ms;         /* rule 2: boot clock when the pending step began; 0: none is pending */
     uint64_t trusted_ms, stored_ms; /* rule 4: the trusted time, and its value on disk; 0: none */
@@ -73,11 +75,11 @@ static uint64_t boot_now(const struct node *node)
     return node->world.boot_ms(node->world.arg);
 }
 
-/* Returns the offset of a wall clock that showed wall_ms when the boot clock showed boot_ms. The limit TIME_LAST_MS
+/* Returns the offset of a wall clock that showed wall_ms when the boot clock showed boot_ms. The limit TIME_MAX_MS
  * keeps a wrong clock from causing an overflow. */
 static int64_t offset_of(uint64_t wall_ms, uint64_t boot_ms)
 {
-    return (int64_t)(MIN(wall_ms, TIME_LAST_MS)) - (int64_t)boot_ms;
+    return (int64_t)(MIN(wall_ms, TIME_MAX_MS)) - (int64_t)boot_ms;
 }
 
 static int64_t own_offset(const struct node *node)
@@ -86,7 +88,7 @@ static int64_t own_offset(const struct node *node)
 }
 
 /* Whether two offsets count as the same time. */
-static bool is_near(int64_t a, int64_t b)
+static bool is_same_time(int64_t a, int64_t b)
 {
     return llabs(a - b) <= TIME_STEP_MS;
 }
@@ -125,24 +127,24 @@ static void send_clock(struct node *node, const struct peer *peer, uint64_t answ
 void time_receive(struct node *node, node_id from, const struct frame_clock *clock)
 {
     struct peer *peer = node_find_peer(node, from);
-    uint64_t boot_ms = boot_now(node), trip_ms = boot_ms - clock->answered_ms;
+    uint64_t boot_ms = boot_now(node), round_trip_ms = boot_ms - clock->answered_ms;
     if (peer == NULL || from == node->options.id)
         return;
 
     /* A frame can be a request, an answer, or both. In an answer, answered_ms is this node's own boot clock at the time
-     * when it sent the request. So trip_ms is the round trip. */
+     * when it sent the request. */
     bool is_answer = clock->answered_ms != 0;
-    bool is_timely = clock->answered_ms <= boot_ms && trip_ms <= TIME_TRIP_MAX_MS;
+    bool is_timely = clock->answered_ms <= boot_ms && round_trip_ms <= TIME_TRIP_MAX_MS;
 
-    /* A late answer is too imprecise to use. If the frame is also a request, do not reply: the reply would ask for the
-     * peer's clock again, and two nodes with a slow link would go on forever. */
+    /* A late answer is too imprecise to use. Ignore a request in the same frame too. A node that lacks the peer's clock
+     * asks for it in each reply, so two nodes with a slow link would reply to each other forever. */
     if (is_answer && !is_timely)
         return;
 
     /* Store the peer's clock as an offset, assuming that the peer read it halfway through the round trip. */
     if (is_answer) {
-        peer->clock_ms = offset_of(clock->wall_ms, boot_ms - trip_ms / 2);
-        peer->trusted_ms = MIN(clock->trusted_ms, TIME_LAST_MS);
+        peer->clock_ms = offset_of(clock->wall_ms, boot_ms - round_trip_ms / 2);
+        peer->trusted_ms = MIN(clock->trusted_ms, TIME_MAX_MS);
         peer->clock_heard_ms = boot_ms;
     }
 
@@ -164,8 +166,8 @@ static bool is_full_member(const struct peer *peer)
     return !peer->is_awaited && peer->state != MEMBERS_LEAVING;
 }
 
-/* Finds out whether the clocks of a majority of the members agree with the median of all recent clocks, including this
- * node's (rule 1). If they do not, the result has this node's own clock in place of the median. */
+/* Summarizes the recent clocks, beginning with this node's own: their median, whether a majority of the members agrees
+ * with it (rule 1), and the latest trusted time. If no majority agrees, this node's clock replaces the median. */
 static struct poll take_poll(const struct node *node)
 {
     int64_t clocks[NODE_MEMBERS_MAX + 1] = {own_offset(node)};
@@ -190,7 +192,7 @@ static struct poll take_poll(const struct node *node)
     ret.median_offset_ms = clocks[ret.heard / 2];
     uint32_t agreeing = 0;
     for (uint32_t i = 0; i < ret.heard; i++)
-        agreeing += is_near(clocks[i], ret.median_offset_ms);
+        agreeing += is_same_time(clocks[i], ret.median_offset_ms);
 
     ret.is_agreed = agreeing * 2 > ret.members;
     if (!ret.is_agreed)
@@ -200,7 +202,7 @@ static struct poll take_poll(const struct node *node)
 
 /* ---- the rules ------------------------------------------------------------------------------- */
 
-/* Adjusts the offset by rules 1 and 2. Returns whether a majority confirms the time. */
+/* Adjusts the offset by rules 1 and 2, and decides whether the time is known. Returns whether it is confirmed. */
 static bool follow_majority(struct node *node, const struct poll *poll)
 {
     struct cluster_time *time = node->time;
@@ -208,16 +210,16 @@ static bool follow_majority(struct node *node, const struct poll *poll)
     int64_t ahead_ms = poll->median_offset_ms - offset_ms; /* how far the poll is ahead of this node's time */
 
     /* Rule 2: measure how long the majority has reported the same step. A different step begins the wait again. */
-    bool is_step = poll->is_agreed && time->has_time && !is_near(ahead_ms, 0);
+    bool is_step = poll->is_agreed && time->was_ever_confirmed && !is_same_time(ahead_ms, 0);
     if (!is_step)
         time->step_since_ms = 0;
-    else if (time->step_since_ms == 0 || !is_near(poll->median_offset_ms, time->step_offset_ms))
+    else if (time->step_since_ms == 0 || !is_same_time(poll->median_offset_ms, time->step_offset_ms))
         time->step_since_ms = boot_now(node);
     time->step_offset_ms = poll->median_offset_ms;
     bool must_wait = is_step && boot_now(node) - time->step_since_ms < TIME_FRESH_MS;
     bool is_confirmed = poll->is_agreed && !must_wait;
 
-    if (!time->has_time) {
+    if (!time->was_ever_confirmed) {
         /* No majority has agreed since this node started, so the node has not used its time yet, and may change it
          * freely. */
         atomic_store(&node->clock.offset_ms, poll->median_offset_ms);
@@ -228,11 +230,11 @@ static bool follow_majority(struct node *node, const struct poll *poll)
         /* Correct only half of a small difference, to smooth errors of measurement. */
         atomic_store(&node->clock.offset_ms, offset_ms + ahead_ms / 2);
     }
-    time->has_time |= is_confirmed;
+    time->was_ever_confirmed |= is_confirmed;
 
     /* While a forward step is pending, this node's time may be behind, so it must not timestamp commands. */
     bool is_behind = must_wait && ahead_ms > 0;
-    atomic_store(&node->clock.is_known, time->has_time && !is_behind);
+    atomic_store(&node->clock.is_known, time->was_ever_confirmed && !is_behind);
     return is_confirmed;
 }
 
@@ -242,6 +244,7 @@ static void update_brake(struct node *node, const struct poll *poll)
 {
     struct cluster_time *time = node->time;
     uint64_t now_ms = node_time_ms(node);
+    /* A trusted time of 0 means that there is none yet, and so no brake. */
     bool has_jumped = poll->trusted_ms != 0 && now_ms > poll->trusted_ms + TIME_JUMP_MS;
 
     if (has_jumped && !time->is_braked) {
@@ -257,7 +260,7 @@ static void update_brake(struct node *node, const struct poll *poll)
         alarm_end(node, NODE_ALARM_CLOCK_JUMPED);
     }
 
-    /* The trusted time follows the current time, but stands still while the brake is set. */
+    /* The trusted time follows the current time. While the brake is set, it stays at the latest one in the poll. */
     time->is_braked = has_jumped;
     time->trusted_ms = has_jumped ? poll->trusted_ms : now_ms;
 }
@@ -322,7 +325,7 @@ static void update_alarms(struct node *node, const struct poll *poll, bool is_co
     /* Compare this node's own clock with the majority, or without a majority with the time that it uses. */
     int64_t reference_offset_ms = poll->is_agreed ? poll->median_offset_ms : atomic_load(&node->clock.offset_ms);
     int64_t error_ms = own_offset(node) - reference_offset_ms;
-    if (is_near(error_ms, 0)) {
+    if (is_same_time(error_ms, 0)) {
         alarm_end(node, NODE_ALARM_CLOCK_WRONG);
     } else {
         int64_t error_s = llabs(error_ms) / 1000;
@@ -370,7 +373,8 @@ bool time_turn(struct node *node)
     uint64_t boot_ms = boot_now(node);
     bool was_known = time_is_known(node);
 
-    uint64_t interval_ms = time->has_time ? TIME_ASK_MS : TIME_ASK_FIRST_MS;
+    /* Ask the other members for their clocks. These frames answer no request, so answered_ms is 0. */
+    uint64_t interval_ms = time->was_ever_confirmed ? TIME_ASK_MS : TIME_ASK_FIRST_MS;
     bool is_due = time->asked_ms == 0 || boot_ms - time->asked_ms >= interval_ms;
     if (is_due) {
         time->asked_ms = boot_ms;
@@ -386,12 +390,12 @@ bool time_turn(struct node *node)
         time->trusted_ms = node_time_ms(node);
     }
 
-    /* Apply the rules only once this node belongs to a cluster, which a nonzero `history` shows. Before that, the node
-     * would be a majority by itself, and would make its own, possibly wrong clock the trusted time. joined_ms advances
-     * until then, and so stops at the time of joining. */
+    /* node->history is 0 until this node belongs to a cluster. The rules must wait for that: the node would be a
+     * majority by itself, and would trust its own, possibly wrong clock. Meanwhile joined_ms advances, so that it ends
+     * up as the time of joining. */
     if (atomic_load(&node->history) == 0)
         time->joined_ms = boot_ms;
-    else if (is_due || is_cleared || !time->has_time)
+    else if (is_due || is_cleared || !time->was_ever_confirmed)
         apply_rules(node);
 
     return time_is_known(node) && !was_known;
@@ -414,11 +418,12 @@ enum err time_boot(struct node *node, struct why *why)
     struct store_value value;
     struct bytes bytes;
     store_value_init(&value);
-    enum err err = store_get_slot_value(node->store, NULL, /* slot */ 0, STORE_SLOT_TIME, &value, &bytes);
+    enum err err =
+        store_get_slot_value(node->store, /* snapshot */ NULL, /* slot */ 0, STORE_SLOT_TIME, &value, &bytes);
     if (err == OK) {
         struct reader reader = reader_of(bytes);
         uint64_t stored_ms = reader_le64(&reader);
-        node->time->trusted_ms = node->time->stored_ms = MIN(stored_ms, TIME_LAST_MS);
+        node->time->trusted_ms = node->time->stored_ms = MIN(stored_ms, TIME_MAX_MS);
     }
     store_value_done(&value);
 
