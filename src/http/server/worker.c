@@ -29,131 +29,131 @@ static uint64_t sort_key(const struct exchange *ex)
 
 /* Keeps the pool from taking all processors. Returns true if fewer than runnable_max of its threads are runnable. A
  * thread counts only during its turn, so that long handlers cannot block the queue. The caller holds the lock. */
-static bool may_begin_handler(const struct worker_pool *worker)
+static bool may_begin_handler(const struct worker_pool *pool)
 {
     uint64_t now_ms = clock_mono_ms();
 
     /* Count the handlers that began less than WORKER_TURN_MS ago. */
-    uint32_t threads_count = atomic_load(&worker->started), maybe_runnable_count = 0;
+    uint32_t threads_count = atomic_load(&pool->started_count), maybe_runnable_count = 0;
     for (uint32_t i = 0; i < threads_count; i++)
-        maybe_runnable_count += worker->turns[i].ends_ms > now_ms;
+        maybe_runnable_count += pool->turns[i].ends_ms > now_ms;
 
     /* Some of them may be blocked, for example on the disk. Only the kernel knows which, and asking it is slow. The
      * true number lies between runnable_count and maybe_runnable_count, and each answer narrows that range. Stop when
      * both are on the same side of the limit. */
     uint32_t runnable_count = 0;
     for (uint32_t i = 0; i < threads_count; i++) {
-        bool is_decided = maybe_runnable_count < worker->runnable_max || runnable_count >= worker->runnable_max;
+        bool is_decided = maybe_runnable_count < pool->runnable_max || runnable_count >= pool->runnable_max;
         if (is_decided)
             break;
-        if (worker->turns[i].ends_ms <= now_ms)
+        if (pool->turns[i].ends_ms <= now_ms)
             continue;
-        if (thread_is_runnable(worker->turns[i].thread_id))
+        if (thread_is_runnable(pool->turns[i].thread_id))
             runnable_count++;
         else
             maybe_runnable_count--;
     }
-    return maybe_runnable_count < worker->runnable_max;
+    return maybe_runnable_count < pool->runnable_max;
 }
 
 /* Waits until the first request may begin, and returns it. Returns NULL when the thread must end. The caller holds the
  * lock. */
-static struct list *wait_for_first(struct worker_pool *worker)
+static struct list *wait_for_first(struct worker_pool *pool)
 {
     for (;;) {
-        struct list *first = list_first(&worker->requests);
-        if (first == NULL && worker->must_end)
+        struct list *first = list_first(&pool->requests);
+        if (first == NULL && pool->must_end)
             return NULL;
-        if (first != NULL && may_begin_handler(worker))
+        if (first != NULL && may_begin_handler(pool))
             return first;
 
         /* The queue is empty, or too many handlers are runnable. A new request is signalled, but nothing signals that a
          * handler has begun to wait for the disk. So in the second case, one thread checks again every POLL_MS. The
          * others sleep until they are signalled. */
-        if (first == NULL || worker->is_polled) {
-            cond_wait(&worker->changed, &worker->lock);
+        if (first == NULL || pool->is_polled) {
+            cond_wait(&pool->changed, &pool->lock);
         } else {
-            worker->is_polled = true;
-            cond_wait_for(&worker->changed, &worker->lock, POLL_MS);
-            worker->is_polled = false;
+            pool->is_polled = true;
+            cond_wait_for(&pool->changed, &pool->lock, POLL_MS);
+            pool->is_polled = false;
         }
     }
 }
 
 /* A thread of the pool calls this to get its next request. Waits until the first one in the queue may begin, and
- * removes it. Returns NULL when the pool stops. number is the thread's index in the pool, and id its thread id in the
- * kernel. */
-static struct exchange *take_next_request(struct worker_pool *worker, uint32_t number, int id)
+ * removes it. Returns NULL when the pool stops. */
+static struct exchange *take_next_request(struct worker_pool *pool, uint32_t thread_index, int kernel_thread_id)
 {
-    mutex_lock(&worker->lock);
+    mutex_lock(&pool->lock);
     /* The thread's previous turn is over. A new one begins when it gets a request. */
-    worker->turns[number].ends_ms = 0;
-    struct list *first = wait_for_first(worker);
+    pool->turns[thread_index].ends_ms = 0;
+    struct list *first = wait_for_first(pool);
     if (first != NULL) {
         list_remove(first);
-        worker->turns[number] = (struct worker_turn){id, clock_mono_ms() + WORKER_TURN_MS};
+        pool->turns[thread_index] =
+            (struct worker_turn){.thread_id = kernel_thread_id, .ends_ms = clock_mono_ms() + WORKER_TURN_MS};
     }
 
     /* This thread no longer watches the queue. If requests remain, wake another thread to take over, unless one already
      * checks the queue periodically (is_polled). If the pool stops and the queue is empty, wake another thread so that
      * it ends too. */
-    bool has_requests = !list_is_empty(&worker->requests);
-    bool needs_thread = has_requests && !worker->is_polled;
-    bool is_finished = !has_requests && worker->must_end;
+    bool has_requests = !list_is_empty(&pool->requests);
+    bool needs_thread = has_requests && !pool->is_polled;
+    bool is_finished = !has_requests && pool->must_end;
     if (needs_thread || is_finished)
-        cond_signal(&worker->changed);
-    mutex_unlock(&worker->lock);
+        cond_signal(&pool->changed);
+    mutex_unlock(&pool->lock);
     return first == NULL ? NULL : request_at(first);
 }
 
 /* A thread of the pool: runs queued requests until the pool stops. */
 static void thread_main(void *arg)
 {
-    struct worker_pool *worker = arg;
+    struct worker_pool *pool = arg;
     struct exchange *ex;
-    uint32_t number = atomic_fetch_add(&worker->started, 1);
+    uint32_t number = atomic_fetch_add(&pool->started_count, 1);
     int id = thread_id();
 
     /* When this thread wakes up, it must not take the processor from an event loop, which serves short requests. */
     thread_never_preempt();
-    while ((ex = take_next_request(worker, number, id)) != NULL)
-        worker->run(ex, number);
+    while ((ex = take_next_request(pool, number, id)) != NULL)
+        pool->run(ex, number);
 }
 
-void worker_init(struct worker_pool *worker, worker_function *run, uint32_t runnable_max)
+void worker_init(struct worker_pool *pool, worker_function *run, uint32_t runnable_max)
 {
     assert(runnable_max > 0);
-    mutex_init(&worker->lock);
-    cond_init(&worker->changed);
-    list_init(&worker->requests);
-    worker->run = run;
-    worker->runnable_max = runnable_max;
+    mutex_init(&pool->lock);
+    cond_init(&pool->changed);
+    list_init(&pool->requests);
+    pool->run = run;
+    pool->runnable_max = runnable_max;
 }
 
-enum err worker_start(struct worker_pool *worker, const char *kind, uint32_t count)
+enum err worker_start(struct worker_pool *pool, const char *kind, uint32_t count)
 {
     assert(count <= WORKER_THREADS_MAX);
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < count; i++) {
         char name[THREAD_NAME_SIZE];
         snprintf(name, sizeof(name), "%s-%u", kind, i);
-        err = thread_start(&worker->threads[i], name, thread_main, worker);
+        err = thread_start(&pool->threads[i], name, thread_main, pool);
     }
     return err;
 }
 
-void worker_stop(struct worker_pool *worker)
+void worker_stop(struct worker_pool *pool)
 {
-    mutex_lock(&worker->lock);
-    worker->must_end = true;
-    cond_broadcast(&worker->changed);
-    mutex_unlock(&worker->lock);
+    mutex_lock(&pool->lock);
+    pool->must_end = true;
+    cond_broadcast(&pool->changed);
+    mutex_unlock(&pool->lock);
 
-    for (uint32_t i = 0; i < ARRAY_LEN(worker->threads); i++)
-        thread_join(&worker->threads[i]);
-    assert(list_is_empty(&worker->requests));
-    cond_done(&worker->changed);
-    mutex_done(&worker->lock);
+    for (uint32_t i = 0; i < ARRAY_LEN(pool->threads); i++)
+        thread_join(&pool->threads[i]); /* skips a thread that was never started */
+    assert(list_is_empty(&pool->requests));
+    cond_done(&pool->changed);
+    mutex_done(&pool->lock);
 }
 
 /* Returns whether ex, which is being queued, may go before a request that is already in the queue. */
@@ -164,39 +164,39 @@ static bool may_overtake(const struct exchange *ex, const struct exchange *queue
     return sort_key(queued) > sort_key(ex) && waited_ms < OVERTAKE_MAX_MS;
 }
 
-void worker_push(struct worker_pool *worker, struct exchange *ex)
+void worker_push(struct worker_pool *pool, struct exchange *ex)
 {
-    mutex_lock(&worker->lock);
+    mutex_lock(&pool->lock);
     ex->worker_since_ms = clock_mono_ms();
 
     /* Small requests go first, so ex moves forward from the end of the queue, past each request that it may
      * overtake. */
-    struct list *before = worker->requests.previous;
-    while (before != &worker->requests && may_overtake(ex, request_at(before)))
+    struct list *before = pool->requests.previous;
+    while (before != &pool->requests && may_overtake(ex, request_at(before)))
         before = before->previous;
 
-    /* Appending to a link of a circular list inserts in front of it, so this puts ex right after `before`. */
+    /* Insert ex after `before`: list_append inserts in front of its first argument. */
     list_append(before->next, &ex->wake_link);
 
-    cond_signal(&worker->changed);
-    mutex_unlock(&worker->lock);
+    cond_signal(&pool->changed);
+    mutex_unlock(&pool->lock);
 }
 
-void worker_take_late(struct worker_pool *worker, uint64_t ms, struct list *ret)
+void worker_take_late(struct worker_pool *pool, uint64_t late_ms, struct list *ret)
 {
     list_init(ret);
-    mutex_lock(&worker->lock);
+    mutex_lock(&pool->lock);
     uint64_t now_ms = clock_mono_ms();
-    LIST_EACH (item, &worker->requests) {
+    LIST_EACH (item, &pool->requests) {
         const struct exchange *ex = request_at(item);
 
-        /* A 503 promises that nothing was done, so skip a request that may have written. Skip a stream too: it has
+        /* A 503 promises that nothing was done, so skip a request that may have changed data. Skip a stream too: it has
          * already sent its status. In this queue, only streams have another stage than REQUEST_ON_WORKER. */
         bool is_stream = ex->stage != REQUEST_ON_WORKER;
-        if (!is_stream && !ex->has_written && now_ms >= ex->worker_since_ms + ms) {
+        if (!is_stream && !ex->has_written && now_ms >= ex->worker_since_ms + late_ms) {
             list_remove(item);
             list_append(ret, item);
         }
     }
-    mutex_unlock(&worker->lock);
+    mutex_unlock(&pool->lock);
 }

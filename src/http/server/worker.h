@@ -37,20 +37,22 @@ struct worker_pool {
     struct worker_turn turns[WORKER_THREADS_MAX];
     uint32_t runnable_max;
     worker_function *run;
-    atomic_uint started; /* number of started threads; gives each thread its number */
+    atomic_uint started_count; /* of threads; gives each thread its number */
     struct thread threads[WORKER_THREADS_MAX];
 };
 
 /* No request begins while the handlers of runnable_max others are running or wait for a processor. */
-void worker_init(struct worker_pool *worker, worker_function *run, uint32_t runnable_max);
-/* Starts count threads, named after kind. Errors: ERR_IO  as thread_start; call worker_stop */
-MUST_USE enum err worker_start(struct worker_pool *worker, const char *kind, uint32_t count);
-/* Waits until the threads have ended. No request may be left. */
-void worker_stop(struct worker_pool *worker);
-/* Queues the request for worker->run. The caller must not use ex until it is back in the loop's mailbox. Thread: any */
-void worker_push(struct worker_pool *worker, struct exchange *ex);
-/* Moves the requests that have been queued for at least ms to the list *ret, so that the caller can refuse them with
+void worker_init(struct worker_pool *pool, worker_function *run, uint32_t runnable_max);
+/* Starts `count` threads, named "KIND-0" and so on. Returns ERR_IO if the system refuses a thread. The caller must call
+ * worker_stop even then. */
+MUST_USE enum err worker_start(struct worker_pool *pool, const char *kind, uint32_t count);
+/* Tells the threads to end, and waits for them. No request may be left. */
+void worker_stop(struct worker_pool *pool);
+/* Queues the request for pool->run. The caller must not use ex until the pool returns it to its event loop.
+ * Thread: any */
+void worker_push(struct worker_pool *pool, struct exchange *ex);
+/* Moves the requests that have waited for at least late_ms to the list *ret, so that the caller can refuse them with
  * 503. Streams, and requests that may have changed data, stay queued. The list is linked by wake_link. Thread: any */
-void worker_take_late(struct worker_pool *worker, uint64_t ms, struct list *ret);
+void worker_take_late(struct worker_pool *pool, uint64_t late_ms, struct list *ret);
 
 #endif
