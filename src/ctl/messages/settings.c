@@ -21,7 +21,7 @@
 #define LIMIT_PREFIX "max_"
 
 /* Returns a new object with the members whose names begin with prefix. Members that are null are left out. */
-static json_t *copy_members(const json_t *object, const char *prefix)
+static json_t *copy_non_null_members(const json_t *object, const char *prefix)
 {
     json_t *ret = json_object(), *value;
     const char *name;
@@ -36,14 +36,14 @@ static json_t *copy_members(const json_t *object, const char *prefix)
 /* Returns a new object with the retention limits in a reply. */
 static json_t *limits_of(const json_t *reply)
 {
-    return copy_members(reply, LIMIT_PREFIX);
+    return copy_non_null_members(reply, LIMIT_PREFIX);
 }
 
 /* Converts a rule or a hold from the form of a reply to that of a request. In a request, one that applies to all
  * channels needs "all": true. */
 static json_t *rule_of(const json_t *reply)
 {
-    json_t *ret = copy_members(reply, /* prefix */ "");
+    json_t *ret = copy_non_null_members(reply, /* prefix */ "");
     if (json_object_get(ret, "channel_type") == NULL && json_object_get(ret, "channel_prefix") == NULL &&
         json_object_get(ret, "channel_id") == NULL)
         json_object_set_new(ret, "all", json_true());
@@ -78,6 +78,7 @@ int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, const 
     if (ctl->flags.consistency != NULL)
         client_url_append_query(&path, "consistency", ctl->flags.consistency);
 
+    /* Take the limits from `listed`, or else fetch them from `path`. */
     int code = listed != NULL ? CTL_OK : ctl_get(ctl, buf_string(&path), &reply);
     json_t *limits = limits_of(listed != NULL ? json_object_get(listed, "retention") : reply);
     if (json_object_size(limits) > 0)
@@ -93,7 +94,7 @@ int ctl_export_limits(struct ctl *ctl, const struct ctl_channel *channel, const 
 
 /* Steps through the pages of the list of blocked users. Sets path to that of the page after *page, or of the first
  * page if *page is NULL. Frees *page, and sets it to NULL. Returns false after the last page. */
-static bool next_blocks_page(json_t **page, struct buf *path)
+static bool free_page_and_find_next(json_t **page, struct buf *path)
 {
     bool has_next = *page == NULL || jtree_get_bool(*page, "more", false);
     buf_clear(path);
@@ -129,7 +130,7 @@ int ctl_export_settings(struct ctl *ctl, struct buf *out)
     json_t *reply = NULL, *rules = NULL;
     int code = CTL_OK;
 
-    while (code == CTL_OK && next_blocks_page(&reply, &path)) {
+    while (code == CTL_OK && free_page_and_find_next(&reply, &path)) {
         code = ctl_get(ctl, buf_string(&path), &reply);
         JTREE_EACH (item, json_object_get(reply, "blocks"))
             append_line_take(out, JTREE_OBJECT({"block", json_deep_copy(item)}));
@@ -209,12 +210,12 @@ static bool is_same_value(const char *name, const json_t *a, const json_t *b)
 /* Decides whether the limits or the rule of an input line (`wanted`) may be set. `present` is what the cluster has now,
  * and is empty or NULL if it has nothing. Frees `present`.
  *
- * If the result is CTL_OK, setting->is_known says whether the cluster already has the same values. If not, the caller
- * goes on to set them. */
-static int compare_with_cluster(struct ctl_setting *setting, json_t *present, const json_t *wanted)
+ * If the cluster has the setting, this sets setting->is_known, and refuses the line unless the values are equal.
+ * Otherwise CTL_OK means that the caller may create the setting. */
+static int compare_with_cluster_take(struct ctl_setting *setting, json_t *present, const json_t *wanted)
 {
     /* Compare the two member by member. In the input, null means "not set", so use a copy without such members. */
-    json_t *given = copy_members(wanted, /* prefix */ ""), *value;
+    json_t *given = copy_non_null_members(wanted, /* prefix */ ""), *value;
     const char *name;
     bool is_same = json_object_size(present) == json_object_size(given);
     json_object_foreach(given, name, value)
@@ -229,7 +230,8 @@ static int compare_with_cluster(struct ctl_setting *setting, json_t *present, co
     if (setting->is_known)
         return is_same ? CTL_OK : refuse(setting, "the cluster has a different setting, which stays");
 
-    /* The setting is new. It must wait until the failed lines are imported, because it could delete their messages. */
+    /* The setting is new. If other lines of the input have failed, the user will import them again, and the setting
+     * could delete their messages. So refuse it for now. A dry run sets nothing, and may go on. */
     if (setting->has_failed_lines && !setting->is_dry_run)
         return refuse(setting, OTHER_LINES_FAILED);
     return CTL_OK;
@@ -241,7 +243,7 @@ static int check_no_later_messages(struct ctl_setting *setting)
 {
     struct buf path = BUF_INIT;
     json_t *reply = NULL;
-    ctl_channel_path(setting->channel, "", &path);
+    ctl_channel_path(setting->channel, /* suffix */ "", &path);
     int code = send_request(setting, CLIENT_GET, buf_string(&path), /* body */ NULL, &reply);
     if (code == CTL_OK && jtree_get_u64(reply, "last_seq", 0) > setting->last_seq)
         code = refuse(setting, "the channel has later messages, which these limits could delete; --yes sets them");
@@ -250,7 +252,8 @@ static int check_no_later_messages(struct ctl_setting *setting)
     return code;
 }
 
-/* Sets the limits of setting->channel, unless it already has some. */
+/* Sets the limits of setting->channel, unless the comparison with the cluster finds that it has some. Without --yes
+ * (setting->may_delete), refuses limits that could delete messages that are not from the imported file. */
 static int import_limits(struct ctl_setting *setting, const json_t *wanted)
 {
     struct buf path = BUF_INIT;
@@ -258,7 +261,7 @@ static int import_limits(struct ctl_setting *setting, const json_t *wanted)
     ctl_channel_path(setting->channel, "/retention", &path);
     int code = send_request(setting, CLIENT_GET, buf_string(&path), /* body */ NULL, &reply);
     if (code == CTL_OK)
-        code = compare_with_cluster(setting, limits_of(reply), wanted);
+        code = compare_with_cluster_take(setting, limits_of(reply), wanted);
 
     if (code == CTL_OK && !setting->is_known && !setting->may_delete)
         code = check_no_later_messages(setting);
@@ -299,7 +302,7 @@ static int import_rule(struct ctl_setting *setting, const json_t *rule)
 
     /* The request has the name in its path, and the other members in its body. */
     struct buf path = BUF_INIT;
-    json_t *reply = NULL, *present = NULL, *body = copy_members(rule, /* prefix */ "");
+    json_t *reply = NULL, *present = NULL, *body = copy_non_null_members(rule, /* prefix */ "");
     json_object_del(body, "name");
     buf_append_string(&path, "/v1/retention/");
     client_url_append_encoded(&path, bytes_of_string(name));
@@ -309,7 +312,7 @@ static int import_rule(struct ctl_setting *setting, const json_t *rule)
         if (present == NULL && strcmp(jtree_get_text(item, "name", ""), name) == 0)
             present = rule_of(item);
     if (code == CTL_OK)
-        code = compare_with_cluster(setting, present, rule);
+        code = compare_with_cluster_take(setting, present, rule);
 
     if (code == CTL_OK && !setting->is_known && !setting->may_delete)
         code = check_rule_deletes_nothing(setting, buf_string(&path), body);
@@ -333,7 +336,7 @@ static int import_hold(struct ctl_setting *setting, const json_t *hold)
         return refuse(setting, "'hold' must be an object with a 'name', and without 'dry_run'");
 
     struct buf path = BUF_INIT;
-    json_t *reply = NULL, *body = copy_members(hold, /* prefix */ "");
+    json_t *reply = NULL, *body = copy_non_null_members(hold, /* prefix */ "");
     json_object_del(body, "name");
     buf_printf(&path, "%s/", holds_path);
     client_url_append_encoded(&path, bytes_of_string(name));
@@ -354,8 +357,7 @@ static int import_hold(struct ctl_setting *setting, const json_t *hold)
     return code;
 }
 
-/* Reads the blocked users into setting->blocked_users. Only the keys of that map matter; each value is just some
- * pointer that is not NULL. */
+/* Reads the blocked users into the keys of the map setting->blocked_users. */
 static int read_blocks(struct ctl_setting *setting)
 {
     struct buf path = BUF_INIT;
@@ -363,17 +365,17 @@ static int read_blocks(struct ctl_setting *setting)
     json_t *reply = NULL;
     int code = CTL_OK;
 
-    while (code == CTL_OK && next_blocks_page(&reply, &path)) {
+    while (code == CTL_OK && free_page_and_find_next(&reply, &path)) {
         code = send_request(setting, CLIENT_GET, buf_string(&path), /* body */ NULL, &reply);
         JTREE_EACH (item, json_object_get(reply, "blocks"))
-            map_put(blocks, bytes_of_string(jtree_get_text(item, "from_uid", "")), setting->client);
+            map_put(blocks, bytes_of_string(jtree_get_text(item, "from_uid", "")), /* any pointer */ setting->client);
     }
     buf_done(&path);
 
     if (code == CTL_OK)
         setting->blocked_users = blocks;
     else
-        map_free(blocks, NULL);
+        map_free(blocks, /* free_value */ NULL);
     return code;
 }
 
@@ -400,7 +402,8 @@ static int import_block(struct ctl_setting *setting, const json_t *block)
     if (code != CTL_OK || setting->is_known)
         return code;
 
-    /* Failed lines of the import will be imported again, and the block could make the server refuse them. */
+    /* The user will import failed lines again, and the block could make the server refuse them. A dry run blocks no
+     * one, and may go on. */
     if (setting->has_failed_lines && !setting->is_dry_run)
         return refuse(setting, OTHER_LINES_FAILED);
 
