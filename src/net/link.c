@@ -45,7 +45,7 @@ enum { LINK_MAGIC = 0x4c494e4b, WRITE_ROUNDS_MAX = 16 };
 enum { LIBRARY_READ_BYTES = 4096 }; /* libevent 2.1 reads at most this much for one event */
 enum { DIRECT_READ_BYTES = 64 * 1024 };
 
-/* Frees the link now. No callback of the link may be running; net_link_free takes care of that case. */
+/* Frees the link now. While a callback of the link may be running, use net_link_free instead. */
 static void link_destroy(struct net_link *link)
 {
     /* An accepted link counts as pending until its handshake has succeeded. */
@@ -158,8 +158,8 @@ static void handle_frames(struct net_link *link)
             return;
 
         if (err == OK) {
-            bool is_ping = frame.kind == FRAME_PING || frame.kind == FRAME_PONG;
-            err = is_ping ? handle_ping_or_pong(link, &frame, &why) : link->owner->on_frame(link, &frame, &why);
+            bool is_ping_or_pong = frame.kind == FRAME_PING || frame.kind == FRAME_PONG;
+            err = is_ping_or_pong ? handle_ping_or_pong(link, &frame, &why) : link->owner->on_frame(link, &frame, &why);
         }
         if (err != OK) {
             COUNT(link->net->garbage, 1);
@@ -190,7 +190,8 @@ static void close_after_socket_error(struct net_link *link, int error)
  * for each event, at the cost of three system calls. So this function reads the socket itself. */
 static void read_more(struct net_link *link)
 {
-    /* With TLS, only libevent can decrypt the data. Just make the loop poll the sockets again. */
+    /* With TLS, only libevent can decrypt the data. Make the loop poll again, so that libevent reads more before the
+     * loop turns to other work. */
     if (link->session != NULL) {
         net_loop_poll_again(link->net->loop);
         return;
@@ -232,7 +233,7 @@ static void on_read(struct bufferevent *bev, void *arg)
     /* libevent keeps the data in several pieces of memory. Take one piece at a time. */
     while (!link->is_closed && evbuffer_get_length(input) > 0) {
         struct evbuffer_iovec part;
-        (void)evbuffer_peek(input, -1, NULL, &part, 1);
+        (void)evbuffer_peek(input, /* len: all */ -1, /* start_at */ NULL, &part, /* n_vec */ 1);
         assert(part.iov_len > 0);
         frame_reader_feed(&link->reader, bytes_of(part.iov_base, part.iov_len));
         (void)evbuffer_drain(input, part.iov_len);
@@ -316,8 +317,8 @@ static void on_event(struct bufferevent *bev, short what, void *arg)
 {
     struct net_link *link;
     CAST_OBJ(link, arg, LINK_MAGIC);
-    if (link->is_connecting_now)
-        return; /* net_link_connect returns this failure to its caller */
+    if (link->is_in_connect_call)
+        return; /* net_link_connect has failed at once, and reports that itself */
 
     /* Take the error of the socket first, because later calls may overwrite errno. */
     int error = EVUTIL_SOCKET_ERROR();
@@ -381,7 +382,7 @@ static struct net_link *link_new_take(struct net *net, const struct net_link_own
     link->net = net;
     link->owner = owner;
     link->is_outgoing = is_outgoing;
-    link->opened_ms = link->heard_ms = link->pinged_ms = clock_mono_ms();
+    link->wait_began_ms = link->heard_ms = link->pinged_ms = clock_mono_ms();
     link->direct_output = evbuffer_new();
     frame_reader_init(&link->reader);
 
@@ -395,7 +396,7 @@ static struct net_link *link_new_take(struct net *net, const struct net_link_own
 
     /* on_write asks for more frames when the output buffer is half empty. Reads stay small until the handshake has
      * succeeded (net_link_open). */
-    bufferevent_setwatermark(link->bev, EV_WRITE, NET_AHEAD_BYTES / 2, 0);
+    bufferevent_setwatermark(link->bev, EV_WRITE, NET_AHEAD_BYTES / 2, /* highmark */ 0);
     (void)bufferevent_set_max_single_read(link->bev, NET_PENDING_READ_BYTES);
     (void)bufferevent_set_max_single_write(link->bev, NET_AHEAD_BYTES);
     return link;
@@ -415,10 +416,10 @@ enum err net_link_connect(struct net *net, const struct net_link_owner *owner, c
 
     /* If the attempt fails at once, libevent may call on_event from within this call, before the owner has the link.
      * The flag makes on_event ignore that failure, which is returned below instead. */
-    link->is_connecting_now = true;
+    link->is_in_connect_call = true;
     errno = 0;
     int failed = bufferevent_socket_connect(link->bev, raw, (int)address->len);
-    link->is_connecting_now = false;
+    link->is_in_connect_call = false;
 
     if (failed != 0) {
         (void)why_set(why, ERR_IO, "cannot connect: %s", strerror(errno));
@@ -455,8 +456,8 @@ void net_link_open(struct net_link *link)
     /* The other side is known, so it may send all kinds of frames, and more bytes at a time. */
     frame_reader_trust(&link->reader);
 
-    /* A peer that is missing from this node's member table (is_newer) is admitted only to deliver a newer table. So
-     * make the reader discard its frames if they are too large to be a table. 0 turns the discarding off. */
+    /* A peer may have joined the cluster so recently that this node's member table lacks it. Such a peer is admitted
+     * only to deliver the newer table, so the reader discards frames that are too large to be one. 0 means no limit. */
     link->reader.skip_above = link->peer->is_newer ? NET_NEWER_MAX_BYTES : 0;
     (void)bufferevent_set_max_single_read(link->bev, NET_READ_BYTES);
 }
@@ -488,7 +489,7 @@ static bool write_direct_output(struct net_link *link)
 static size_t pump_into(struct net_link *link, struct net_sendq *sendq, struct evbuffer *out)
 {
     size_t given = net_sendq_move(sendq, out, NET_AHEAD_BYTES);
-    link->given_bytes += given;
+    link->submitted_bytes += given;
     COUNT(link->peer->sent_bytes, given);
     return given;
 }
@@ -522,15 +523,16 @@ void net_link_write(struct net_link *link, struct bytes bytes)
     if (link->is_closed)
         return;
 
+    link->submitted_bytes += bytes.len;
+
     /* If the bufferevent has data, the frame must go behind it. */
-    link->given_bytes += bytes.len;
     if (net_link_waiting_bytes(link) > 0) {
         (void)bufferevent_write(link->bev, bytes.data, bytes.len);
         return;
     }
 
-    /* Nothing waits, so write straight to the socket, through the staging buffer direct_output. What the socket does
-     * not take moves to the output buffer. */
+    /* Nothing waits, so try to write straight to the socket, through the staging buffer direct_output. What the socket
+     * does not take, or with TLS everything, moves to the output buffer. */
     int failed = evbuffer_add(link->direct_output, bytes.data, bytes.len);
     assert(failed == 0);
     (void)write_direct_output(link);
@@ -542,9 +544,9 @@ void net_link_write_last(struct net_link *link, struct bytes bytes)
     bufferevent_setwatermark(link->bev, EV_WRITE, 0, 0);
     net_link_write(link, bytes);
 
-    /* net_link_check closes an ENDING link NET_GOODBYE_MS after opened_ms, so restart that clock. */
+    /* net_link_check closes an ENDING link NET_GOODBYE_MS after wait_began_ms, so restart that clock. */
     link->state = NET_LINK_ENDING;
-    link->opened_ms = clock_mono_ms();
+    link->wait_began_ms = clock_mono_ms();
 
     /* If the socket took the whole frame, on_write will not run, so end the stream here. */
     if (net_link_waiting_bytes(link) == 0)
@@ -572,7 +574,7 @@ static void check_open_link(struct net_link *link, uint64_t now_ms)
      * the data, and no pong comes back. So there is a second sign of life: the socket is full (bytes are waiting), and
      * yet it has taken more bytes since the last check. The peer must have read some. */
     size_t waiting_bytes = net_link_waiting_bytes(link);
-    uint64_t written_bytes = link->given_bytes - waiting_bytes; /* all that the socket has taken so far */
+    uint64_t written_bytes = link->submitted_bytes - waiting_bytes; /* all that the socket has taken so far */
     bool has_written_since_last_check = written_bytes > link->written_bytes;
     if (waiting_bytes > 0 && has_written_since_last_check)
         link->heard_ms = now_ms;
@@ -608,12 +610,12 @@ void net_link_check(struct net_link *link, uint64_t now_ms, uint64_t pause_ms)
 {
     /* Move the start of each timeout forward, so that the time of the suspension does not count. */
     link->heard_ms += pause_ms;
-    link->opened_ms += pause_ms;
+    link->wait_began_ms += pause_ms;
 
     switch (link->state) {
     case NET_LINK_CONNECTING:
     case NET_LINK_GREETING:
-        if (now_ms >= link->opened_ms + link->net->handshake_ms) {
+        if (now_ms >= link->wait_began_ms + link->net->handshake_ms) {
             COUNT(link->net->timeouts, 1);
             close_with_reason(link, NET_CLOSE_SILENT, ERR_TIMEOUT, "the handshake took too long");
         }
@@ -622,9 +624,9 @@ void net_link_check(struct net_link *link, uint64_t now_ms, uint64_t pause_ms)
         check_open_link(link, now_ms);
         return;
     case NET_LINK_ENDING:
-        /* This node has sent a refusal, and has reset opened_ms to that time. The other side gets NET_GOODBYE_MS to
+        /* This node has sent a refusal, and has reset wait_began_ms to that time. The other side gets NET_GOODBYE_MS to
          * read the refusal and hang up. */
-        if (now_ms >= link->opened_ms + NET_GOODBYE_MS)
+        if (now_ms >= link->wait_began_ms + NET_GOODBYE_MS)
             close_with_reason(link, NET_CLOSE_REFUSED, ERR_CLOSED, "the handshake was refused");
         return;
     }

@@ -46,15 +46,15 @@ struct net_link {
     bool is_outgoing;          /* this node made the connection, so it sends the frames and pings */
     bool is_busy, is_closed;   /* is_busy: a callback is running. is_closed: free the link when it returns */
     bool was_opened;           /* the handshake has succeeded: the link is or was NET_LINK_OPEN */
-    bool is_connecting_now;    /* bufferevent_socket_connect is running */
+    bool is_in_connect_call;   /* bufferevent_socket_connect is running */
     enum hello_lane lane;      /* on an accepted link, set after the HELLO */
     struct net_peer *peer;     /* borrowed; NULL: unknown */
     struct net_outlet *outlet; /* borrowed; if is_outgoing */
     void *arg;                 /* for the owner */
-    /* When the link was created, last showed activity, and last sent a ping. */
-    uint64_t opened_ms, heard_ms, pinged_ms;
+    /* When the link was created (if ENDING: refused), last showed activity, and last sent a ping. */
+    uint64_t wait_began_ms, heard_ms, pinged_ms;
     /* Bytes passed to the socket or its buffer, and how many of them had been written at the last net_link_check. */
-    uint64_t given_bytes, written_bytes;
+    uint64_t submitted_bytes, written_bytes;
     char remote[NET_ADDRESS_TEXT_SIZE];
 };
 
@@ -67,7 +67,8 @@ struct net_link_owner {
     void (*on_closed)(struct net_link *link, enum net_close cause, const struct why *why);
 };
 
-/* Starts to connect. Errors: ERR_IO */
+/* Creates a link, and starts to connect it. The owner's on_connected or on_closed reports the result later.
+ * Errors: ERR_IO if the attempt fails at once */
 MUST_USE enum err net_link_connect(struct net *net, const struct net_link_owner *owner,
                                    const struct net_address *address, struct net_link **ret_link, struct why *why);
 /* Creates a link from an accepted socket, and takes ownership of fd. */
@@ -75,7 +76,7 @@ struct net_link *net_link_accept_take(struct net *net, const struct net_link_own
                                       const struct sockaddr *remote, socklen_t remote_len);
 /* Closes the link without on_closed. May be called from the owner's callbacks. link may be NULL. */
 void net_link_free(struct net_link *link);
-/* Closes the link and calls on_closed. */
+/* Closes the link, calls on_closed, and frees the link as soon as none of its callbacks is running. */
 void net_link_close(struct net_link *link, enum net_close cause, const struct why *why);
 /* Closes the link if the certificate of the other side is revoked. Returns true if it closed the link. */
 bool net_link_close_revoked(struct net_link *link);
@@ -87,7 +88,7 @@ void net_link_write(struct net_link *link, struct bytes bytes);
 /* Writes a last frame, such as a refusal, and makes the link ENDING. The link is closed when the other side closes
  * it, or after NET_GOODBYE_MS. */
 void net_link_write_last(struct net_link *link, struct bytes bytes);
-/* Moves complete ("sealed", see sendq.h) frames from the send queue to the socket, as far as the socket and the
+/* Moves complete frames from the send queue to the socket, as far as the socket and the
  * output buffer have room. The owner calls it again from on_writable for the rest. */
 void net_link_pump(struct net_link *link, struct net_sendq *sendq);
 size_t net_link_waiting_bytes(const struct net_link *link); /* in the output buffer, not yet in the kernel */
