@@ -23,9 +23,9 @@ MUST_USE enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t l
  * (RUNNING_NAMES_MAX_BYTES), and slots that run the same job share its names. That is enough only while all slots
  * run the same jobs. If they have drifted apart, this limit applies. */
 enum { MSG_JOB_USERS_MAX_BYTES = 4 << 20 };
-/* Returns whether the leader must refuse a command to save memory. That is so if the command begins a job for several
- * users, and the user names of the running jobs already take MSG_JOB_USERS_MAX_BYTES on this node. Ask before proposing
- * the command: nodes can differ in their answers, but must all apply it alike. */
+/* Returns whether the leader must refuse the `encoded` command to save memory. That is so if the command begins a job
+ * for several users, and the user names of the running jobs already take MSG_JOB_USERS_MAX_BYTES on this node. Ask
+ * before proposing the command: nodes can differ in their answers, but must all apply it alike. */
 bool msg_lacks_memory_for(struct msg *msg, struct bytes encoded);
 
 /* Returns whether a job with `erase` is running in some slot of this node. */

@@ -11,10 +11,9 @@
  * because a later job finds the held messages through them. Someone must begin that job after the hold, which can take
  * years. So the slot keeps the row of the held job that long: see jobs_renew.
  *
- * In place of the names that it loses, an ended job keeps the numbers of the channels that they selected, and of the
- * rows that it leaves in the index of users. A number does not reveal a name, but lets an undo see which messages the
- * job had asked for. It also keeps the numbers of the channels in which its users had written, so that its purge need
- * take no others.
+ * An ended job loses its names, and keeps up to three lists of numbers, which reveal no name. Two tell an undo what the
+ * job had selected: its channels, and its rows that remain in the index of users. The third has the channels in which
+ * its users had written, so that the purge can skip all others.
  *
  * Only running jobs and blocked users take memory. Everything else is found through the indexes of store/jobs.h.
  *
@@ -33,6 +32,7 @@
  *   STORE_SLOT_REMAINS for bytes in the Raft log, another kind for bytes in RocksDB's tables.
  * - An *erasure* is a delete whose bytes must be purged at once.
  * - An *undo* is a restore from a backup that takes back chosen deletes.
+ * - `source` says from which store, snapshot and slot to read, and has the arena for the results.
  * - `reader` is a temporary struct msg that makes the reads of a command without applying it (needed.c).
  */
 #include "msg/apply/jobs.h"
@@ -79,7 +79,7 @@ static bool add_found(void *arg, const struct job_entry *entry)
     struct search *search = arg;
     struct job_rows *found = &search->found;
 
-    /* The index is sorted by entry->number, so the first entry above the search's upper bound ends the search. */
+    /* entry->number is the sort key of the index, such as the log index of the job's last change. */
     if (entry->number > search->last_number)
         return false;
 
@@ -87,7 +87,7 @@ static bool add_found(void *arg, const struct job_entry *entry)
         found->rows =
             arena_grow(search->source.arena, found->rows, found->count, &found->capacity, sizeof(*found->rows));
 
-    search->err = jobs_read_one(search->source, entry->log_index, &found->rows[found->count], NULL);
+    search->err = jobs_read_one(search->source, entry->log_index, &found->rows[found->count], /* why */ NULL);
     if (search->err != OK)
         return false;
     found->count++;
@@ -131,18 +131,18 @@ enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_
 {
     /* This index is ordered by the log index of a job's last change, so the search ends at the new floor. */
     struct search search = {source, jobs_changed_after(old_floor), .last_number = floor};
-    struct job_rows passed;
-    enum err err = search_index(&search, &passed, why);
+    struct job_rows expired;
+    enum err err = search_index(&search, &expired, why);
 
     /* A job that blocks a user stays as it is. One that waits for the end of a legal hold is renewed (jobs_renew). */
     *ret = (struct expired_jobs){0};
-    for (uint32_t i = 0; i < passed.count; i++) {
-        if (passed.rows[i].blocks)
+    for (uint32_t i = 0; i < expired.count; i++) {
+        if (expired.rows[i].blocks)
             continue;
-        struct job_rows *list = passed.rows[i].awaits_lift ? &ret->renewed : &ret->removed;
+        struct job_rows *list = expired.rows[i].awaits_lift ? &ret->renewed : &ret->removed;
         if (list->count == list->capacity)
             list->rows = arena_grow(source.arena, list->rows, list->count, &list->capacity, sizeof(*list->rows));
-        list->rows[list->count++] = passed.rows[i];
+        list->rows[list->count++] = expired.rows[i];
     }
     return err;
 }
@@ -182,7 +182,7 @@ static void remove_running(struct msg *msg, struct slot *slot, const struct row_
     slot->running_names_bytes -= counted_names_bytes(row);
     slot->running_erasures -= row->erases;
     atomic_fetch_sub(&msg->running_erasures, row->erases);
-    users_end_job(msg, slot, row->log_index);
+    users_end_job(msg, slot, row->log_index); /* users.c has the list */
 }
 
 bool msg_has_running_erasure(struct msg *msg)
@@ -267,14 +267,14 @@ bool msg_lacks_memory_for(struct msg *msg, struct bytes encoded)
     struct arena arena;
     struct command command;
     arena_init(&arena);
-    bool has_several_users = command_decode(encoded, &arena, &command, NULL) == OK &&
+    bool has_several_users = command_decode(encoded, &arena, &command, /* why */ NULL) == OK &&
                              selection_count_users(&command.delete_job.selection) > 1;
     arena_done(&arena);
     return has_several_users;
 }
 
-/* Applies BEGIN. `known` has the stored job with the command's id, if there is one. The command is then a repetition,
- * and changes nothing. */
+/* Applies BEGIN. Returns when the job began, or is_busy if there is no room for another job. `known` has the stored job
+ * with the command's id, if there is one. The command is then a repetition, and changes nothing. */
 static struct msg_job_result begin_job(struct msg *msg, struct slot *slot, const struct entry *entry,
                                        const struct job_rows *known)
 {
@@ -289,16 +289,16 @@ static struct msg_job_result begin_job(struct msg *msg, struct slot *slot, const
                                  .job = command->job,
                                  .selection = command->selection,
                                  .blocks = command->blocks,
-                                 .has_blocked = command->blocks,
+                                 .has_blocked = command->blocks, /* stays set when the block is lifted */
                                  .erases = command->erases,
                                  .is_partial = slot->id == 0, /* until the step SPREAD says that all slots have it */
                                  .origin = command->origin,
                                  .began_ms = command->began_ms != 0 ? command->began_ms : entry->command->time_ms};
 
-    put_job(msg, slot, entry, NULL, &row);
+    put_job(msg, slot, entry, /* old */ NULL, &row);
     add_running(msg, slot, &row);
     if (row.blocks)
-        blocks_set(msg->blocks, slot->id, row.selection.from_uid, true);
+        blocks_set(msg->blocks, slot->id, row.selection.from_uid, /* is_blocked */ true);
     return (struct msg_job_result){.began_ms = row.began_ms};
 }
 
@@ -326,7 +326,7 @@ static enum delete_job_state next_state(enum delete_job_state state, enum delete
     return DELETE_JOB_RUNNING;
 }
 
-/* Appends the number (row_channel.number) of each channel that has the selection's id. There is at most one for each
+/* Appends the number (row_channel.number) of each channel that has selection->channel_id. There is at most one for each
  * channel type. */
 static enum err list_channels_with_id(struct job_source source, const struct selection *selection, struct buf *numbers)
 {
@@ -368,14 +368,15 @@ static enum err list_channels_with_prefix(struct job_source source, const struct
 static enum err list_channels(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     const struct selection *selection = &row->selection;
-    if (!selection_loses_channels(selection)) /* the selection itself will still tell the channels */
+    if (!selection_loses_channels(selection)) /* it has no channel id or prefix that will be cleared */
         return OK;
 
     bool has_id = selection->channel_id.len > 0;
     uint32_t slot_count = store_identity(source.store)->slot_count;
 
     /* Every slot runs the job, but a channel id belongs to only one of them. In the other slots the job selects
-     * nothing. There it also needs no foreign_consumers, which only says who need not be told of its deletes. */
+     * nothing. There it also drops foreign_consumers, the list of the change feed's readers that follow none of its
+     * channels. */
     if (has_id && channel_slot((struct channel){.id = selection->channel_id}, slot_count) != source.slot) {
         row->channels = JOB_CHANNELS_NONE;
         row->selection.foreign_consumers = BYTES_NONE;
@@ -396,10 +397,10 @@ static enum err list_channels(struct job_source source, struct row_delete_job *r
     return err == OK ? OK : why_set(why, err, "cannot read the channels of a job in slot %u", source.slot);
 }
 
-/* Records whose messages an ending job has selected, because an undo needs to know. The job's user names are about to
- * be cleared. So row->left_rows gets the ids of the selected user rows that remain in the index of users. row->state
+/* Sets row->left_rows to the ids of the user rows that an ending job has selected, but leaves in the index of users.
+ * The job is about to lose its user names, so only these ids can tell an undo whose messages it selected. row->state
  * must already say how the job ends. */
-static enum err list_left_rows(struct job_source source, struct row_delete_job *row, struct why *why)
+static enum err list_remaining_user_rows(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     struct buf ids = BUF_INIT;
 
@@ -425,8 +426,8 @@ static enum err add_channels_of_user(struct job_source source, const struct sele
 {
     struct store_value value;
     store_value_init(&value);
-    struct store_iter *iter =
-        store_iter_user_channels(source.store, source.snapshot, source.slot, user, (struct channel){0});
+    struct store_iter *iter = store_iter_user_channels(source.store, source.snapshot, source.slot, user,
+                                                       /* after: none */ (struct channel){0});
 
     enum err err = OK;
     while (map_count(listed) <= JOB_USER_CHANNELS_MAX && store_iter_next(iter)) {
@@ -456,6 +457,7 @@ static enum err add_channels_of_user(struct job_source source, const struct sele
  * row->state must already say how the job ends. */
 static enum err list_user_channels(struct job_source source, struct row_delete_job *row, struct why *why)
 {
+    /* Only the purge after an erasure of users needs the list. That erasure may be this job or a later one. */
     if (!job_has_users(row) || !job_concerns_erasures(row))
         return OK;
 
@@ -469,7 +471,7 @@ static enum err list_user_channels(struct job_source source, struct row_delete_j
         row->lists_user_channels = true;
         row->user_channels = arena_copy(source.arena, buf_bytes(&numbers));
     }
-    map_free(listed, NULL);
+    map_free(listed, /* free_value */ NULL);
     buf_done(&numbers);
 
     /* ERR_NOT_FOUND means that a user row names a channel that does not exist. The job can still end: it has no list,
@@ -484,7 +486,7 @@ static enum err record_what_names_selected(struct job_source source, struct row_
 {
     enum err err = list_channels(source, row, why);
     if (err == OK)
-        err = list_left_rows(source, row, why);
+        err = list_remaining_user_rows(source, row, why);
     return err == OK ? list_user_channels(source, row, why) : err;
 }
 
@@ -505,7 +507,7 @@ static enum err end_job(struct msg *msg, struct slot *slot, const struct entry *
         struct hash128 removed_hash;
         err = user_channels_remove(msg->store, msg->batch, slot->id, row, &removed_hash, why);
         if (err != OK) {
-            entry_discard(msg);
+            entry_discard(msg); /* takes back the removals that are already in the batch */
             return err;
         }
         slot_digest_sub(slot, removed_hash);
@@ -517,6 +519,7 @@ static enum err end_job(struct msg *msg, struct slot *slot, const struct entry *
                                    (struct row_purge_marker){entry->index, entry->command->time_ms});
     }
 
+    /* END and END_HELD carry the final counts of the job. */
     row->ended_index = entry->index;
     row->ended_ms = entry->command->time_ms;
     row->deletes = command->deletes;
@@ -530,7 +533,7 @@ static enum err end_job(struct msg *msg, struct slot *slot, const struct entry *
 
 /* Applies a command to the existing job `old`, and writes the job's row if it changes. By the command's step:
  * - END and END_HELD end a running job.
- * - CANCEL ends a running job too. It also clears the three flags below, even if the job has ended before.
+ * - CANCEL ends a running job too. It also clears blocks, is_partial and awaits_lift, even in an ended job.
  * - UNBLOCK clears `blocks`: the job no longer blocks its user.
  * - SPREAD clears is_partial: the job has now begun in all slots. */
 static enum err change_job(struct msg *msg, struct slot *slot, const struct entry *entry,
@@ -627,13 +630,13 @@ enum err job_apply(struct msg *msg, struct slot *slot, const struct entry *entry
         return err;
 
     if (concerned.unblocked.len > 0)
-        blocks_set(msg->blocks, slot->id, concerned.unblocked, false);
+        blocks_set(msg->blocks, slot->id, concerned.unblocked, /* is_blocked */ false);
 
     /* Request a purge, because names remain in the command in the Raft log, or in old versions of the job's row. */
     store_put_purge_marker(msg->batch, slot->id, STORE_SLOT_REMAINS,
                            (struct row_purge_marker){entry->index, entry->command->time_ms});
 
-    /* If the command has ended a job, it may have removed user rows, so clear their caches. The removals are only in
+    /* The command may have ended a job and removed its user rows, so clear their caches. The removals are only in
      * the open batch so far. users_removed_batch_no makes the next lookup of a user row write that batch first. */
     users_clear_caches(msg);
     msg->users_removed_batch_no = msg->batch_no;
@@ -647,8 +650,8 @@ enum err job_check(struct msg *reader, uint32_t slot, const struct command_delet
     if (err != OK || concerned.jobs.count == 0)
         return err;
 
-    /* If the command ends the job, its state changes, and end_job reads more rows. Make the same reads here. Only
-     * UNBLOCK can concern more than one job, and it ends none. */
+    /* A command that ends the job reads more rows (end_job). Make the same reads here, with a copy of the job that is
+     * never stored. The first job is enough: only UNBLOCK concerns several, and it ends none. */
     struct row_delete_job *job = &concerned.jobs.rows[0];
     enum delete_job_state state = next_state(job->state, command->step);
     if (state == job->state)
@@ -660,7 +663,8 @@ enum err job_check(struct msg *reader, uint32_t slot, const struct command_delet
 
     /* A finished job also reads its user rows, in order to remove them. */
     struct store_batch *batch = store_batch_new(reader->store); /* this batch is never written */
-    err = user_channels_remove(reader->store, batch, slot, job, &(struct hash128){0}, why);
+    err =
+        user_channels_remove(reader->store, batch, slot, job, /* ret_removed_hash, unused */ &(struct hash128){0}, why);
     store_batch_free(batch);
     return err;
 }
@@ -708,10 +712,10 @@ void jobs_count_record(struct msg *msg, const struct job_rows *running, const st
     /* The jobs are in the order in which they began, and most records are older than all of them. */
     if (running->count == 0 || record->log_index < running->rows[0].log_index)
         return;
-    if (record->trace.is_last) /* the record of a FORGET, not of a delete */
+    if (record->trace.is_last) /* it records the removal of an empty channel, not of messages */
         return;
 
-    /* A job's deletes have its id as their request id. Skip those that its row already counts. */
+    /* A job's deletes have its id as their request id. Its row already counts those up to job_counted_index. */
     const struct row_delete_job *old = find_by_id(running, record->origin.request_id);
     if (old == NULL || record->log_index <= job_counted_index(old->log_index, old->last_index))
         return;

@@ -38,15 +38,18 @@ MUST_USE enum err jobs_read_one(struct job_source source, uint64_t log_index, st
                                 struct why *why);
 /* Reads the jobs that a part of an index lists, in its order. */
 MUST_USE enum err jobs_find(struct job_source source, struct job_range range, struct job_rows *ret, struct why *why);
-/* Reads the job with this id, if there is one. Rows from another node or a backup may repeat an id: the first wins. */
+/* Sets *ret to a list with the one job that has this id, or to an empty list. Rows from another node or a backup may
+ * repeat an id: the first wins. */
 MUST_USE enum err jobs_find_id(struct job_source source, struct bytes id, struct job_rows *ret, struct why *why);
 /* Ended jobs expire together with the old records of the delete log. When the floor rises from old_floor to `floor`,
  * this finds the ended jobs whose rows last changed between these two log indexes. It divides them into those that the
- * caller must remove (ret->removed), and those that it must keep longer (ret->renewed). */
+ * caller must remove (ret->removed), and those that it must keep longer (ret->renewed). A job that still blocks a
+ * user is in neither list. */
 MUST_USE enum err jobs_find_expired(struct job_source source, uint64_t old_floor, uint64_t floor,
                                     struct expired_jobs *ret, struct why *why);
 /* Postpones the expiry of `jobs`, which a legal hold kept from finishing. Their rows must stay as a reminder to repeat
- * them after the hold is lifted. A job expires by the age of its row's last change, so this writes each row again. */
+ * them after the hold is lifted. A job expires by the age of its row's last change, so this writes each row again,
+ * with the index and time of `entry`, the log entry that is being applied. */
 void jobs_renew(struct msg *msg, struct slot *slot, const struct job_rows *jobs, const struct entry *entry);
 /* Removes the rows of these jobs, and returns the sum of their hashes. */
 struct hash128 jobs_remove(struct store_batch *batch, uint32_t slot, const struct job_rows *jobs);
