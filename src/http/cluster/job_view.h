@@ -36,7 +36,8 @@ struct job_view {
 struct job_list {
     enum { JOB_FILTER_NONE, JOB_FILTER_STATE, JOB_FILTER_OPEN } filter;
     enum node_job_state state; /* for JOB_FILTER_STATE */
-    uint32_t next, end;        /* the providers from `next` to end - 1 have not run yet */
+    uint32_t next_provider;    /* the first that has not run yet */
+    uint32_t providers_count;  /* how many providers are asked, from the first on */
     const char *unknown;       /* why some jobs could not be listed; NULL: all could */
     /* The reports of all nodes, with their own jobs; NULL: the page has no such jobs */
     const struct reports *reports;

@@ -5,8 +5,8 @@
  * Terms: A provider is the code that shows, cancels and lists the jobs of one kind: deletes, changes of the
  * cluster's members, or work on one node. An item is one result within a job: that of a slot (a shard of the
  * channels), of one node in a slot, or of a family (a kind of rows in the store). A job is open while it is queued
- * or running, and a delete job also until it is purged and confirmed. In JTREE_OBJECT, a value of NULL omits its
- * member. */
+ * or running, and a delete job also until it is purged from all files, and the consumers (programs that follow the
+ * deletes) have confirmed it. In JTREE_OBJECT, a value of NULL omits its member. */
 #include "http/cluster/jobs.h"
 
 #include <string.h>
@@ -76,7 +76,8 @@ static const struct provider *provider_of_id(struct bytes id, uint64_t *ret_numb
  * in job->details. Frees job->details. */
 static json_t *summary_json(const struct job_view *job)
 {
-    uint64_t thousandths = job->done * 1000 / job->total; /* rounded down: an unfinished job never shows 1.000 */
+    /* The progress is rounded down, so an unfinished job never shows 1.000. total is never 0. */
+    uint64_t thousandths = job->done * 1000 / job->total;
     bool has_detail = job->detail != NULL && job->detail[0] != '\0';
     bool has_ended = job->state != NODE_JOB_QUEUED && job->state != NODE_JOB_RUNNING;
     bool is_cancellable = job->cancel == JOB_CANCEL_ALLOWED || (job->cancel == JOB_CANCEL_UNTIL_ENDED && !has_ended);
@@ -102,8 +103,8 @@ static json_t *summary_json(const struct job_view *job)
 static json_t *item_json(const struct job_view *job, uint32_t *at)
 {
     const struct node_job_item *item = &job->items[*at];
-    bool has_result = item->node == 0, is_family = item->family != NULL;
-    if (has_result)
+    bool has_own_result = item->node == 0, is_family = item->family != NULL;
+    if (has_own_result)
         ++*at;
 
     json_t *nodes = json_array();
@@ -118,8 +119,8 @@ static json_t *item_json(const struct job_view *job, uint32_t *at)
 
     return JTREE_OBJECT({"slot", jtree_known(!is_family, item->slot)},
                         {"family", is_family ? jtree_text(item->family) : NULL},
-                        {"result", has_result ? jtree_text(item->result) : NULL},
-                        {"reason", has_result ? jtree_nonempty(item->reason) : NULL},
+                        {"result", has_own_result ? jtree_text(item->result) : NULL},
+                        {"reason", has_own_result ? jtree_nonempty(item->reason) : NULL},
                         {"bytes_before", is_family ? jtree_u64(item->before_bytes) : NULL},
                         {"bytes_after", is_family ? jtree_u64(item->after_bytes) : NULL}, {"nodes", nodes});
 }
@@ -128,13 +129,13 @@ static json_t *item_json(const struct job_view *job, uint32_t *at)
 void job_reply(struct request *req, const struct job_view *job)
 {
     json_t *json = summary_json(job);
-    json_object_set_new(json, "left_out_count", jtree_u64(job->items_left_out));
+    json_object_set_new(json, "left_out_count", jtree_u64(job->items_left_out)); /* omitted for lack of space */
     jtree_append_take(&req->out, json);
     req->out.len--; /* removes the closing brace, so that "items" can be added to the object */
 
     buf_append_string(&req->out, ",\"items\":[");
     for (uint32_t at = 0; at < job->items_len;)
-        jtree_append_take(&req->out, item_json(job, &at));
+        jtree_append_take(&req->out, item_json(job, &at)); /* also writes the comma between items */
     buf_append_string(&req->out, "]}");
     reply_send(req, 200, MEDIA_JSON);
 }
@@ -161,12 +162,13 @@ bool job_list_add(struct request *req, const struct job_list *list, const struct
 void job_list_continue(struct request *req, struct job_list *list)
 {
     /* The next provider adds its jobs, and then calls this function again. */
-    if (list->next < list->end) {
-        providers[list->next++].list(req, list);
+    if (list->next_provider < list->providers_count) {
+        providers[list->next_provider++].list(req, list);
         return;
     }
 
-    /* All providers have run. Close the array of jobs, and say where the next page begins. */
+    /* All providers have run, so close the array of jobs. If there are more delete jobs, their provider has set
+     * list->below to the sort key at which the next page begins. */
     buf_printf(&req->out, "],\"more\":%s,\"next_cursor\":", list->has_more ? "true" : "false");
     if (list->has_more) {
         buf_put_u8(&req->out, '"');
@@ -215,21 +217,22 @@ static enum err parse_list_query(struct request *req, struct job_list *list, str
     if (err != OK)
         return err;
     list->limit = (uint32_t)limit;
-    list->scope = cursor_scope("jobs", (struct channel){0}, state); /* a cursor is valid only for the same `state` */
+
+    /* A cursor is valid only for the same `state`. */
+    list->scope = cursor_scope("jobs", /* no channel */ (struct channel){0}, state);
 
     /* The jobs are listed newest first, and a page has those that sort below list->below. The first page begins at the
      * top; a cursor replaces this value. */
     list->below = (struct msg_job_place){UINT64_MAX, UINT64_MAX};
 
-    /* The providers before index list->end are asked. Every caller gets the delete jobs, whose provider is the
-     * first. */
-    list->end = PROVIDER_DELETES + 1;
+    /* Every caller gets the delete jobs, whose provider is the first. */
+    list->providers_count = PROVIDER_DELETES + 1;
 
     /* Without a cursor, this is the first page. There an admin also gets all jobs of the other providers, which are too
      * few to need pages. */
     if (!query_find(&req->query, "cursor", &cursor_text)) {
         if (access_check_role(req, ROLE_ADMIN, /* why */ NULL) == OK)
-            list->end = PROVIDERS;
+            list->providers_count = PROVIDERS;
         return OK;
     }
 
@@ -261,8 +264,10 @@ static void show_or_cancel(struct request *req, bool cancels)
 {
     struct why why = {.err = OK};
     const struct jvalue *body = NULL; /* must be an object or absent; no members are defined */
-    uint64_t number = 0;
-    const struct provider *provider = provider_of_id(req->name, &number);
+
+    /* Even an invalid id has a provider, which replies that there is no such job. */
+    uint64_t number_in_id = 0; /* a node id, or a revision of the member table */
+    const struct provider *provider = provider_of_id(req->name, &number_in_id);
 
     enum err err = cancels ? json_fields_parse(req, &body, &why) : OK;
     if (err == OK && provider->needs_admin)
@@ -276,9 +281,9 @@ static void show_or_cancel(struct request *req, bool cancels)
     if (err != OK)
         reply_problem(req, err, &why);
     else if (cancels)
-        provider->cancel(req, number);
+        provider->cancel(req, number_in_id);
     else
-        provider->show(req, number);
+        provider->show(req, number_in_id);
 }
 
 /* GET /v1/jobs/{job_id} */

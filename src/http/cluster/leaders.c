@@ -83,8 +83,7 @@ static void on_batch_done(struct request *req)
         uint32_t at = balance->started_count - req->calls_count + i;
         balance->results[at] = (struct result){req->calls[i].err, req->calls[i].why};
 
-        /* The reply says how many slots each node leads afterwards. The plan's numbers assume that all moves
-         * succeed. */
+        /* The plan's numbers of leaders per node assume that all moves succeed. Correct them for the reply. */
         if (req->calls[i].err != OK)
             uncount_failed_move(&balance->plan, &balance->plan.moves[at]);
     }
@@ -95,7 +94,7 @@ static void on_batch_done(struct request *req)
         start_batch(req);
 }
 
-/* Starts the next batch of moves. */
+/* Starts the next moves of the plan, all at once. on_batch_done runs when they have ended. */
 static void start_batch(struct request *req)
 {
     struct balance *balance = req->state;

@@ -35,7 +35,7 @@ struct pair {
 };
 
 struct tls {
-    char *certificate, *key; /* owned; paths of the files */
+    char *certificate_path, *key_path; /* owned */
     struct mutex lock;
     struct pair *current; /* owned, protected by lock */
     struct list retired;  /* used only by the main thread */
@@ -83,7 +83,7 @@ static enum err read_expiry(struct pair *pair, const char *path, struct why *why
 
     if (code != 0)
         return refuse_file(why, path, "no certificate found", code);
-    pair->expiry_s = end > 0 ? (uint64_t)end : 0;
+    pair->expiry_s = end > 0 ? (uint64_t)end : 0; /* GnuTLS returns -1 after an error */
     return OK;
 }
 
@@ -94,9 +94,9 @@ static int get_key_id(gnutls_pubkey_t key, uint8_t ret_id[KEY_ID_BYTES])
     return gnutls_pubkey_get_key_id(key, GNUTLS_KEYID_USE_SHA256, ret_id, &size);
 }
 
-/* Checks that the private key belongs to the first certificate, by comparing the ids of their public keys.
- * certificate and key are the paths, for errors. */
-static enum err check_key_matches(struct pair *pair, const char *certificate, const char *key, struct why *why)
+/* Checks that the private key belongs to the first certificate, by comparing the ids of their public keys. */
+static enum err check_key_matches(struct pair *pair, const char *certificate_path, const char *key_path,
+                                  struct why *why)
 {
     /* The two ids begin different, so that they are equal only if GnuTLS has filled them in. */
     uint8_t id_in_certificate[KEY_ID_BYTES] = {0}, id_of_key[KEY_ID_BYTES] = {1};
@@ -104,7 +104,7 @@ static enum err check_key_matches(struct pair *pair, const char *certificate, co
 
     int code = gnutls_pubkey_init(&public);
     if (code == 0)
-        code = gnutls_pubkey_import_privkey(public, pair->key, 0, 0);
+        code = gnutls_pubkey_import_privkey(public, pair->key, /* usage */ 0, /* flags */ 0);
     if (code == 0)
         code = get_key_id(public, id_of_key);
     if (code == 0)
@@ -113,14 +113,14 @@ static enum err check_key_matches(struct pair *pair, const char *certificate, co
         gnutls_pubkey_deinit(public);
 
     if (code != 0)
-        return refuse_file(why, key, "the key cannot be used", code);
+        return refuse_file(why, key_path, "the key cannot be used", code);
     if (memcmp(id_of_key, id_in_certificate, sizeof(id_of_key)) != 0)
-        return why_set(why, ERR_BAD_CONFIG, "%s is not the key of the certificate in %s", key, certificate);
+        return why_set(why, ERR_BAD_CONFIG, "%s is not the key of the certificate in %s", key_path, certificate_path);
     return OK;
 }
 
-/* Parses the PEM texts in pair into its chain, key and expiry. certificate and key are the paths, for errors. */
-static enum err parse_pair(struct pair *pair, const char *certificate, const char *key, struct why *why)
+/* Parses the PEM texts in pair into its chain, key and expiry. */
+static enum err parse_pair(struct pair *pair, const char *certificate_path, const char *key_path, struct why *why)
 {
     gnutls_datum_t certificate_pem = datum_of(&pair->certificate_pem);
     gnutls_datum_t key_pem = datum_of(&pair->key_pem);
@@ -128,36 +128,37 @@ static enum err parse_pair(struct pair *pair, const char *certificate, const cha
     unsigned count = CHAIN_MAX;
     int code = gnutls_pcert_list_import_x509_raw(pair->chain, &count, &certificate_pem, GNUTLS_X509_FMT_PEM, 0);
     if (code != 0)
-        return refuse_file(why, certificate, "no PEM certificate found, or more than 8", code);
+        return refuse_file(why, certificate_path, "no PEM certificate found, or more than 8", code);
     pair->chain_len = count;
 
     code = gnutls_privkey_init(&pair->key);
     if (code == 0)
-        code = gnutls_privkey_import_x509_raw(pair->key, &key_pem, GNUTLS_X509_FMT_PEM, NULL, 0);
+        code = gnutls_privkey_import_x509_raw(pair->key, &key_pem, GNUTLS_X509_FMT_PEM, /* password */ NULL,
+                                              /* flags */ 0);
     if (code != 0)
-        return refuse_file(why, key, "no PEM key without a password found", code);
+        return refuse_file(why, key_path, "no PEM key without a password found", code);
 
-    enum err err = check_key_matches(pair, certificate, key, why);
-    return err == OK ? read_expiry(pair, certificate, why) : err;
+    enum err err = check_key_matches(pair, certificate_path, key_path, why);
+    return err == OK ? read_expiry(pair, certificate_path, why) : err;
 }
 
 /* Reads a certificate and its key. Refuses to replace a valid certificate (in_use) with an expired one. At startup
  * (in_use is NULL), or if in_use has expired too, an expired certificate only causes a warning. */
-static enum err load_pair(const char *certificate, const char *key, const struct pair *in_use, struct pair **ret_pair,
-                          struct why *why)
+static enum err load_pair(const char *certificate_path, const char *key_path, const struct pair *in_use,
+                          struct pair **ret_pair, struct why *why)
 {
     uint64_t now_s = clock_wall_ms() / 1000;
     struct pair *pair = alloc_zero(sizeof(*pair));
     list_init(&pair->item);
 
-    enum err err = file_read(certificate, FILE_MAX_BYTES, &pair->certificate_pem, why);
+    enum err err = file_read(certificate_path, FILE_MAX_BYTES, &pair->certificate_pem, why);
     if (err == OK)
-        err = file_read(key, FILE_MAX_BYTES, &pair->key_pem, why);
+        err = file_read(key_path, FILE_MAX_BYTES, &pair->key_pem, why);
     if (err == OK)
-        err = parse_pair(pair, certificate, key, why);
+        err = parse_pair(pair, certificate_path, key_path, why);
     bool replaces_valid = in_use != NULL && in_use->expiry_s >= now_s;
     if (err == OK && pair->expiry_s < now_s && replaces_valid)
-        err = why_set(why, ERR_BAD_CONFIG, "%s: the certificate has expired", certificate);
+        err = why_set(why, ERR_BAD_CONFIG, "%s: the certificate has expired", certificate_path);
     if (err != OK) {
         pair_free(pair);
         return err;
@@ -165,21 +166,21 @@ static enum err load_pair(const char *certificate, const char *key, const struct
 
     if (pair->expiry_s < now_s)
         log_warn("http", "the certificate has expired, clients may refuse to connect", "file=%s",
-                 LOG_QUOTED(certificate));
+                 LOG_QUOTED(certificate_path));
     *ret_pair = pair;
     return OK;
 }
 
-enum err tls_open(const char *certificate, const char *key, struct tls **ret_tls, struct why *why)
+enum err tls_open(const char *certificate_path, const char *key_path, struct tls **ret_tls, struct why *why)
 {
     struct pair *pair = NULL;
-    enum err err = load_pair(certificate, key, NULL, &pair, why);
+    enum err err = load_pair(certificate_path, key_path, /* in_use */ NULL, &pair, why);
     if (err != OK)
         return err;
 
     struct tls *tls = alloc_zero(sizeof(*tls));
-    tls->certificate = alloc_string(certificate);
-    tls->key = alloc_string(key);
+    tls->certificate_path = alloc_string(certificate_path);
+    tls->key_path = alloc_string(key_path);
     mutex_init(&tls->lock);
     list_init(&tls->retired);
     tls->current = pair;
@@ -203,16 +204,16 @@ void tls_close(struct tls *tls)
 {
     if (tls == NULL)
         return;
-    free_retired(tls, UINT64_MAX);
+    free_retired(tls, /* before_ms */ UINT64_MAX);
     pair_free(tls->current);
     mutex_done(&tls->lock);
-    free(tls->certificate);
-    free(tls->key);
+    free(tls->certificate_path);
+    free(tls->key_path);
     free(tls);
 }
 
 /* Returns whether both pairs were read from the same file contents. */
-static bool has_same_files(const struct pair *a, const struct pair *b)
+static bool has_same_pem(const struct pair *a, const struct pair *b)
 {
     return bytes_is_equal(buf_bytes(&a->certificate_pem), buf_bytes(&b->certificate_pem)) &&
            bytes_is_equal(buf_bytes(&a->key_pem), buf_bytes(&b->key_pem));
@@ -220,11 +221,12 @@ static bool has_same_files(const struct pair *a, const struct pair *b)
 
 enum err tls_reload(struct tls *tls, struct why *why)
 {
+    /* Only this thread changes tls->current, so it can read it without the lock. */
     struct pair *fresh = NULL;
-    enum err err = load_pair(tls->certificate, tls->key, tls->current, &fresh, why);
+    enum err err = load_pair(tls->certificate_path, tls->key_path, tls->current, &fresh, why);
     if (err != OK)
         return err;
-    if (has_same_files(tls->current, fresh)) {
+    if (has_same_pem(tls->current, fresh)) {
         pair_free(fresh);
         return OK;
     }

@@ -19,8 +19,8 @@ struct tls;
 /* Loads the server's certificate chain and private key from the PEM files at these paths. The caller owns *ret_tls.
  * Errors: ERR_BAD_CONFIG  a file has no certificate or key, or they do not belong together
  *         ERR_NOT_FOUND, ERR_IO, ERR_TOO_LARGE  a file cannot be read */
-MUST_USE enum err tls_open(const char *certificate, const char *key, struct tls **ret_tls, struct why *why);
-/* Call this after all loops have ended. tls may be NULL. */
+MUST_USE enum err tls_open(const char *certificate_path, const char *key_path, struct tls **ret_tls, struct why *why);
+/* Frees tls. Call it after the HTTP server's event loops have ended. tls may be NULL. */
 void tls_close(struct tls *tls);
 /* Reads the certificate file and the key file again, so that a renewed certificate needs no restart. New handshakes use
  * it. After an error, the old certificate stays in use. Replacing a valid certificate by an expired one is an error. */
