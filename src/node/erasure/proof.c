@@ -113,7 +113,7 @@ static struct command_proof proof_from(const struct group *group, const struct n
 {
     struct command_proof ret = {.applied = asked_index, .erased = asked_index, .purged = asked_index};
 
-    /* The proof also names the slot's current members. */
+    /* Store the slot's members with the proof, so that clients can be told which nodes have purged a delete. */
     node_id members[GROUP_NODES_MAX];
     static_assert((int)GROUP_NODES_MAX <= (int)NODE_SET_MAX, "all members fit");
     for (uint8_t i = 0, count = group_list_nodes(group, members); i < count; i++)
@@ -169,8 +169,8 @@ static bool should_record(const struct group *group, const struct node_call *cal
     return cover_all_nodes(group, call->admin) && proves_something_new(group, call, proof);
 }
 
-/* Asserts that the proof claims no more than each node has answered. proof_from ensures that for any answers, so no
- * peer can make an assertion fail. */
+/* Asserts that the proof claims no more than the leader has asked about (delete_index), and than each node has answered
+ * (call->admin). proof_from ensures that for any answers, so no peer can make an assertion fail. */
 static void assert_is_proven(struct command_proof proof, const struct node_call *call)
 {
     assert(proof.purged <= proof.erased);
@@ -195,7 +195,7 @@ void proof_finish_call(struct group *group, struct node_call *call)
     /* If nothing is proposed, the call ends at once. It has not failed: its result is the answers. */
     struct raft_pos pos;
     if (!should_record(group, call, command.proof) || route_propose_own(group, &command, &pos) != OK) {
-        waiter_finish(group->node, call, OK, NULL);
+        waiter_finish(group->node, call, OK, /* error text */ NULL);
         return;
     }
 
@@ -221,10 +221,11 @@ static bool read_unproven(struct group *group, struct slot_proof *proof)
 {
     struct msg_unproven found;
 
-    /* The copy is valid for the Raft term in which it was read, unless proof_reread has reset read_term. */
+    /* The copy is valid for the Raft term in which it was read. When the slot gets something new to prove, proof_reread
+     * resets read_term. */
     if (proof->read_term == group->term)
         return true;
-    if (!reads_pass(&proof->gate, group, prefetch_unproven, 0))
+    if (!reads_pass(&proof->gate, group, prefetch_unproven, /* unused arg */ 0))
         return false;
 
     enum err err = msg_find_unproven(group->node->msg, group->slot, &found);
@@ -246,7 +247,7 @@ static bool read_unproven(struct group *group, struct slot_proof *proof)
  * `known` has the log indexes that are next to be proven, each 0 if there is none: the oldest delete not proven to be
  * applied (unapplied), the oldest delete not proven to be purged (unpurged), and the oldest erasure not proven to be
  * purged (unerased). It is enough that all nodes may have got past one of the three. */
-static bool is_promising(struct group *group, const struct msg_unproven *known)
+static bool is_worth_asking(struct group *group, const struct msg_unproven *known)
 {
     bool may_be_applied = known->unapplied != 0;
 
@@ -281,7 +282,7 @@ static void prove_slot(struct group *group, struct slot_proof *proof)
 {
     if (group->role != RAFT_LEADER || !replica_is_complete(group) || proof->is_calling)
         return;
-    if (!read_unproven(group, proof) || !is_promising(group, &proof->known))
+    if (!read_unproven(group, proof) || !is_worth_asking(group, &proof->known))
         return;
 
     /* Ask about all deletes that this node has applied. proof_finish_call records what the answers prove. */

@@ -71,7 +71,7 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     struct node *node = group->node;
     raft_index purged_index = slot->purged.index;
     struct msg_slot_state state;
-    struct msg_deletes_sum first = {0};
+    struct msg_deletes_sum first = {0}; /* the oldest record above purged_index; count is 0 if there is none */
     enum err err = read_first_unpurged(node, group->slot, purged_index, &state, &first);
     if (err != OK)
         return err;
@@ -80,24 +80,23 @@ static enum err read_deletes(struct group *group, struct purge_slot *slot)
     due->is_read = true;
     due->is_urgent = state.erase > slot->purged.erased; /* state.erase: the log index of the latest erasure */
 
-    /* The deadline counts from the time of the oldest unpurged delete. purge_due_add reports a candidate for that time,
-     * and `due` keeps the earliest.
+    /* The deadline counts from the oldest unpurged delete. Of the times passed to purge_due_add, `due` keeps the
+     * earliest.
      *
-     * Normally the time is in `first`, the first record above the purged index (first.count is 0 if there is none). But
-     * a busy slot may remove that record before the purge. So save the time in not_before_ms while all records exist,
-     * and report the saved time once some are gone. */
+     * Step 1 covers the deletes whose records a busy slot removes before the purge. While all records exist, only save
+     * a lower bound for their times in not_before_ms. Once some are gone, add that bound in their place. */
     bool has_all_records = state.floor <= purged_index;
     if (has_all_records && first.count > 0)
         due->not_before_ms = MAX(first.oldest_ms, 1); /* 0 would mean that no time is saved */
     else if (has_all_records)
         due->not_before_ms = node_time_ms(node); /* all deletes are purged, and the next comes after now */
     else if (due->not_before_ms != 0)
-        purge_due_add(node, due, due->not_before_ms); /* the saved time stands in for the removed records */
+        purge_due_add(node, due, due->not_before_ms);
     else
         due->is_undated = true; /* no time is saved, as after a restart: the age is unknown */
 
-    /* Report the oldest record that still exists. Without one, a purge is needed all the same after an erasure that has
-     * found no message, or if records are gone. Report the current time then. */
+    /* Step 2 adds the oldest record that still exists. Without one, the purged index may still have to advance: past
+     * removed records, or past an erasure that found no message and so left no record. Add the current time then. */
     if (first.count > 0)
         purge_due_add(node, due, first.oldest_ms);
     else if (state.erase > purged_index || !has_all_records)
@@ -112,7 +111,7 @@ static enum err read_marker(struct group *group, struct purge_slot *slot)
     struct row_purge_marker marker;
     enum err err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_REMAINS, &marker);
     /* No other node has a copy of a damaged marker. Assume the worst, and replace it with one that asks for a purge up
-     * to the end of the log. */
+     * to the end of the log. This call still fails, and a later one reads the new marker. */
     if (err == ERR_CORRUPT)
         purge_put_marker(group, STORE_SLOT_REMAINS, MAX(group->last.index, group->applied));
     if (err != OK)
@@ -149,7 +148,7 @@ static void prefetch_deletes_and_marker(struct node *node, slot_id slot, uint64_
 
 /* Notes in slot->install that the slot's purge waits until an install has made the replica complete, so that
  * purge_offer_overdue can report a long wait. Clears slot->due, which is read anew after the install. */
-static void wait_for_install(struct group *group, struct purge_slot *slot)
+static void note_blocked_by_install(struct group *group, struct purge_slot *slot)
 {
     /* The wait counts from the oldest unpurged delete, if there is one. Convert its cluster time to monotonic time,
      * because cluster time can stand still without a majority. */
@@ -169,7 +168,7 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
     const struct purge_due *due = &slot->due;
     assert(slot->purged.state != PURGED_UNREAD);
     if (!replica_is_complete(group)) {
-        wait_for_install(group, slot);
+        note_blocked_by_install(group, slot);
         return OK;
     }
     slot->install.blocked_by = NULL; /* the purge waits for no install */
@@ -183,7 +182,7 @@ enum err purge_due_read(struct group *group, struct purge_slot *slot)
 
     /* If the rows are not in memory, they are prefetched, and a later call reads them. */
     reads_function *prefetch = due->is_read ? prefetch_marker : prefetch_deletes_and_marker;
-    if (!reads_pass(&slot->due_gate, group, prefetch, slot->purged.index))
+    if (!reads_pass(&slot->due_gate, group, prefetch, /* its argument */ slot->purged.index))
         return OK;
     if (!due->is_read) {
         enum err err = read_deletes(group, slot);
@@ -217,7 +216,8 @@ bool purge_is_due(const struct node *node, const struct purge_slot *slot, enum p
     if (space_is_low(node))
         return true;
 
-    /* Is the oldest delete old enough? Test the monotonic time too, so that a wrong clock cannot delay the purge. */
+    /* A pass is due if the oldest delete (since_ms, in cluster time) is older than due_age_ms. It is also due once this
+     * process has known of the delete for that long, so that a wrong clock cannot delay the purge. */
     uint64_t due_age_ms = routine_age_ms(node);
     uint64_t known_for_ms = node->now_ms - due->known_ms;
     if (due->since_ms < node_ago_ms(node, due_age_ms) || known_for_ms >= due_age_ms)
@@ -232,7 +232,7 @@ void purge_offer_overdue(const struct group *group, struct node_metrics *ret)
     const struct node *node = group->node;
     const struct purge_slot *slot = purge_slot_of(group);
     uint64_t deadline_ms = node->options.erase_deadline_ms;
-    const char *blocked_by = purge_blocked_by(group);
+    const char *blocked_by = purge_blocked_by(group); /* the cause of the delay, for the operator; or NULL */
 
     /* The normal case: the slot has unpurged deletes or a marker. since_ms is the cluster time of the oldest. */
     if (slot->due.since_ms != 0) {
@@ -255,7 +255,7 @@ void purge_offer_overdue(const struct group *group, struct node_metrics *ret)
 
     /* The rows of a dropped replica become due NODE_PURGE_DROPPED_MS after the drop. Count the deadline from then. */
     if (slot->purged.state == PURGED_DROPPED) {
-        uint64_t due_ms = slot->purged.dropped_ms + NODE_PURGE_DROPPED_MS + deadline_ms;
-        overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, (int64_t)(node->now_ms - due_ms), blocked_by);
+        uint64_t late_from_ms = slot->purged.dropped_ms + NODE_PURGE_DROPPED_MS + deadline_ms;
+        overdue_offer(ret, NODE_WORK_PURGE, (int32_t)group->slot, (int64_t)(node->now_ms - late_from_ms), blocked_by);
     }
 }

@@ -4,7 +4,8 @@
  * with its clock (cluster_time.c).
  *
  * The time is in no Raft log. So every node has it, whichever slots it holds, and also without a majority. A restore
- * does not copy it: the new cluster needs a backup of its own. If a time is lost, the backup only seems older.
+ * does not copy it: the new cluster needs a backup of its own. If a time is lost, the backup only seems older. The
+ * store keeps the times among the values of slot 0, although they belong to the whole node.
  *
  * A time in the future comes from a wrong clock. It counts as none, so that it cannot hide that backups have
  * stopped.
@@ -103,8 +104,8 @@ void last_backup_turn(struct node *node)
 {
     struct last_backup *backup = node->last_backup;
 
-    /* Take the times that clients have reported on other threads. last_backup_hear puts each into known_ms, unless a
-     * later backup is known. */
+    /* Move the times that clients have reported (told_ms) to known_ms, unless a later backup is known. Most turns have
+     * none, so a cheap load comes before the exchange. */
     bool has_changed = false;
     for (enum node_backup_kind kind = 0; kind < NODE_BACKUP_KINDS; kind++) {
         struct backup_time *time = &backup->times[kind];
@@ -141,7 +142,8 @@ enum err last_backup_boot(struct node *node, struct why *why)
     struct store_value value;
     struct bytes bytes;
     store_value_init(&value);
-    enum err err = store_get_slot_value(node->store, NULL, /* slot */ 0, STORE_SLOT_LAST_BACKUP, &value, &bytes);
+    enum err err =
+        store_get_slot_value(node->store, /* snapshot */ NULL, /* slot */ 0, STORE_SLOT_LAST_BACKUP, &value, &bytes);
 
     if (err == OK) {
         struct reader reader = reader_of(bytes);
