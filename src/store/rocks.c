@@ -14,6 +14,7 @@
  * - The static rocks_* functions implement the members of struct engine_ops with the same names, which engine.h
  *   describes.
  * - A *row* is a key with its value.
+ * - The *delete log* has a row for each past delete.
  * - A *family* is a kind of rows with a key space of its own.
  * - A *table* is one of RocksDB's data files.
  * - A *flush* writes the rows in memory to a new table.
@@ -39,7 +40,7 @@ struct rocks_iter {
     struct engine_iter iter;
     struct rocks *rocks;
     struct rocks_key lower, upper;
-    rocksdb_iterator_t *rows;
+    rocksdb_iterator_t *raw;
     rocksdb_readoptions_t *options;
     /* A second iterator that reads only the block cache; NULL if this thread may read files. It makes each move
      * first, to test whether `rows` can make the move without waiting. Its own rows are not used: before RocksDB
@@ -47,7 +48,7 @@ struct rocks_iter {
     rocksdb_iterator_t *cache_probe;
     rocksdb_readoptions_t *cache_probe_options;
     enum err err;         /* the first error; saved here because a seek resets RocksDB's status */
-    size_t untimed_bytes; /* bytes stepped over since the last rocks_time_reads; see time_move */
+    size_t untimed_bytes; /* bytes stepped over since the last rocks_time_reads; see watch_for_slow_moves */
 };
 
 /* Converts to the pointer type of RocksDB's API. The bytes do not end with a zero. */
@@ -61,7 +62,7 @@ enum { SAMPLE_EVERY = 61 };
 
 /* Disables RocksDB's performance counters for this thread; there is no global setting. The counters cost an eighth
  * to a fifth of the time of adding a row. */
-static void disable_perf_counters(void)
+static void tune_thread_once(void)
 {
     static _Thread_local bool is_disabled;
     if (!is_disabled) {
@@ -151,8 +152,8 @@ static bool is_corruption(const char *error)
     return begins_with(error, "Corruption");
 }
 
-/* Records that a table is damaged, in memory and in the file `damage`. Returns false if the file could not be
- * written. */
+/* Records that a table is damaged. Unless the database is read-only, also saves RocksDB's text `error` in the file
+ * `damage`. Returns false if that write has failed. */
 static bool mark_damaged(struct rocks *rocks, const char *error)
 {
     bool is_new = !atomic_exchange(&rocks->is_damaged, true);
@@ -162,7 +163,7 @@ static bool mark_damaged(struct rocks *rocks, const char *error)
     char *path = store_path_in(rocks->dir, "damage");
     mutex_lock(&rocks->damage_lock);
     if (!rocks->has_damage_file)
-        rocks->has_damage_file = file_write_atomic(path, bytes_of_string(error), 0600, NULL) == OK;
+        rocks->has_damage_file = file_write_atomic(path, bytes_of_string(error), 0600, /* why */ NULL) == OK;
     bool is_saved = rocks->has_damage_file;
     mutex_unlock(&rocks->damage_lock);
     free(path);
@@ -297,8 +298,8 @@ static enum err check_no_failed_write(const struct rocks *rocks, struct why *why
     return why_set(why, rocks->write_failure.err, "%s", rocks->write_failure.text);
 }
 
-/* Gives the batch the next number, and writes it. The numbers let a start detect lost batches (rocks_wal.c). A
- * failure is saved in `rocks`, for check_no_failed_write. The caller holds write_lock. */
+/* Marks the batch with the next number, and writes it. A starting node detects lost batches by these numbers
+ * (rocks_wal.c). A failure is saved in `rocks`, for check_no_failed_write. The caller holds write_lock. */
 static void write_next_batch(struct rocks *rocks, rocksdb_writebatch_t *rows, bool sync)
 {
     char *error = NULL;
@@ -320,7 +321,7 @@ static enum err rocks_write(struct engine *engine, struct engine_batch *batch, b
 {
     struct rocks *rocks = rocks_of(engine);
     size_t bytes;
-    disable_perf_counters();
+    tune_thread_once();
 
     /* Count the written bytes, from which rocks_levels.c chooses the sizes of tables. */
     (void)rocksdb_writebatch_data(writebatch_of(batch), &bytes);
@@ -395,7 +396,7 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
 
     struct rocks_key full_key;
     char *error = NULL;
-    disable_perf_counters();
+    tune_thread_once();
     rocks_key(&full_key, family, key);
 
     /* Make the read. sample_begin and sample_end measure its use of the cache. engine_begin_read and engine_note_read
@@ -440,13 +441,15 @@ static rocksdb_readoptions_t *iter_options_new(const struct rocks_iter *it, cons
     return options;
 }
 
+/* Opens an iterator over the family's keys in [lower, upper). With is_scan, the blocks that it reads are not added to
+ * the block cache. */
 static struct engine_iter *rocks_iter_new(struct engine *engine, const struct engine_snapshot *snapshot,
                                           enum store_family family, struct bytes lower, struct bytes upper,
                                           bool is_scan)
 {
     struct rocks *rocks = rocks_of(engine);
     struct rocks_iter *it = alloc(sizeof(*it));
-    disable_perf_counters();
+    tune_thread_once();
 
     it->iter = (struct engine_iter){0};
     it->err = OK;
@@ -456,7 +459,7 @@ static struct engine_iter *rocks_iter_new(struct engine *engine, const struct en
     rocks_key(&it->lower, family, lower);
     rocks_key(&it->upper, family, upper);
     it->options = iter_options_new(it, snapshot, is_scan);
-    it->rows = rocksdb_create_iterator_cf(rocks->db, it->options, handle_of(engine, family));
+    it->raw = rocksdb_create_iterator_cf(rocks->db, it->options, handle_of(engine, family));
 
     /* The disk may be slow while this thread must not wait. Then open a second iterator, which reads only the block
      * cache. iter_move tries each move on it first, to learn whether the move would need the disk. */
@@ -480,15 +483,15 @@ static enum err iter_error(const struct rocks_iter *it, rocksdb_iterator_t *rows
  * error looks like the end of the rows. */
 static void copy_position(struct rocks_iter *it)
 {
-    it->iter.valid = it->err == OK && rocksdb_iter_valid(it->rows);
+    it->iter.valid = it->err == OK && rocksdb_iter_valid(it->raw);
     if (it->iter.valid) {
         size_t len;
-        const char *data = rocksdb_iter_key(it->rows, &len);
+        const char *data = rocksdb_iter_key(it->raw, &len);
         it->iter.key = bytes_of(data + 1, len - 1); /* without the byte of the family */
-        data = rocksdb_iter_value(it->rows, &len);
+        data = rocksdb_iter_value(it->raw, &len);
         it->iter.value = bytes_of(data, len);
     } else if (it->err == OK) {
-        it->err = iter_error(it, it->rows);
+        it->err = iter_error(it, it->raw);
     }
 }
 
@@ -500,29 +503,29 @@ static bool is_step(enum move move)
     return move == MOVE_NEXT || move == MOVE_PREV;
 }
 
-/* Makes one move of a RocksDB iterator. full_key is the key of MOVE_SEEK and MOVE_SEEK_BEFORE. */
-static void move_rows(rocksdb_iterator_t *rows, enum move move, const struct rocks_key *full_key)
+/* Makes one move of a RocksDB iterator. seek_key is the key of MOVE_SEEK and MOVE_SEEK_BEFORE. */
+static void move_raw_iter(rocksdb_iterator_t *raw, enum move move, const struct rocks_key *seek_key)
 {
     if (move == MOVE_SEEK)
-        rocksdb_iter_seek(rows, chars_of_key(full_key), full_key->len);
+        rocksdb_iter_seek(raw, chars_of_key(seek_key), seek_key->len);
     else if (move == MOVE_SEEK_BEFORE)
-        rocksdb_iter_seek_for_prev(rows, chars_of_key(full_key), full_key->len);
+        rocksdb_iter_seek_for_prev(raw, chars_of_key(seek_key), seek_key->len);
     else if (move == MOVE_FIRST)
-        rocksdb_iter_seek_to_first(rows);
+        rocksdb_iter_seek_to_first(raw);
     else if (move == MOVE_LAST)
-        rocksdb_iter_seek_to_last(rows);
-    else if (!rocksdb_iter_valid(rows))
+        rocksdb_iter_seek_to_last(raw);
+    else if (!rocksdb_iter_valid(raw))
         return; /* RocksDB allows no step from an iterator that has ended */
     else if (move == MOVE_NEXT)
-        rocksdb_iter_next(rows);
+        rocksdb_iter_next(raw);
     else
-        rocksdb_iter_prev(rows);
+        rocksdb_iter_prev(raw);
 }
 
 /* Called after each move of an iterator, to notice a slow disk. rocks_time_reads does that by reading the clock,
  * which would make a scan a tenth slower if it ran for every row. So it runs after each seek, but for steps only once
  * per TIMED_BYTES. That is half a block of a table, so it rarely spans more than one file read. */
-static void time_move(struct rocks_iter *it, enum move move)
+static void watch_for_slow_moves(struct rocks_iter *it, enum move move)
 {
     enum { TIMED_BYTES = 4096, ROW_BYTES = 128 }; /* ROW_BYTES: counted for each row, besides its value */
     if (is_step(move) && it->iter.valid)
@@ -538,7 +541,7 @@ static void time_move(struct rocks_iter *it, enum move move)
 
 /* Moves the iterator. On a thread that must not wait, a move that needs a slow file ends the iteration with
  * ERR_WOULD_WAIT instead. */
-static void iter_move(struct engine_iter *iter, enum move move, const struct rocks_key *full_key)
+static void iter_move(struct engine_iter *iter, enum move move, const struct rocks_key *seek_key)
 {
     struct rocks_iter *it = iter_of(iter);
 
@@ -546,7 +549,7 @@ static void iter_move(struct engine_iter *iter, enum move move, const struct roc
      * there is a cache_probe: a second iterator that reads only the block cache. A move that succeeds on it needs no
      * file. If the disk has become slow since then, there is no probe, so assume that the move would wait. */
     if (it->err == OK && it->cache_probe != NULL) {
-        move_rows(it->cache_probe, move, full_key);
+        move_raw_iter(it->cache_probe, move, seek_key);
         it->err = iter_error(it, it->cache_probe);
     } else if (it->err == OK && rocks_avoids_files(it->rocks)) {
         it->err = engine_would_wait();
@@ -557,13 +560,13 @@ static void iter_move(struct engine_iter *iter, enum move move, const struct roc
     if (it->err == OK) {
         struct sample sample = sample_begin(/* is_lookup */ !is_step(move));
         engine_begin_read();
-        move_rows(it->rows, move, full_key);
+        move_raw_iter(it->raw, move, seek_key);
         sample_end(it->rocks, sample);
         engine_note_read();
     }
 
     copy_position(it);
-    time_move(it, move);
+    watch_for_slow_moves(it, move);
 }
 
 static void rocks_iter_seek(struct engine_iter *iter, struct bytes key)
@@ -612,8 +615,7 @@ static enum err rocks_iter_close(struct engine_iter *iter)
     copy_position(it); /* sets it->err if the last move has failed */
     enum err err = it->err;
 
-    /* To detect a slow disk, time_move checks the elapsed time after every few rows. Check it once more if rows have
-     * been read since then. */
+    /* watch_for_slow_moves checks the elapsed time only after every few rows. Check it for the remaining ones. */
     if (it->untimed_bytes > 0)
         rocks_time_reads();
 
@@ -621,7 +623,7 @@ static enum err rocks_iter_close(struct engine_iter *iter)
         rocksdb_iter_destroy(it->cache_probe);
         rocksdb_readoptions_destroy(it->cache_probe_options);
     }
-    rocksdb_iter_destroy(it->rows);
+    rocksdb_iter_destroy(it->raw);
     rocksdb_readoptions_destroy(it->options);
     free(it);
     return err;
@@ -665,7 +667,7 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
     set_cache_capacity(rocks);
 
     /* The column families share the write-ahead log, so RocksDB can delete a log file only after both are flushed. The
-     * delete log is quick to flush and goes first, which keeps the two flushes close together.
+     * delete log is quick to flush and goes first, so that few writes fall between the two flushes.
      *
      * A FAILPOINT lets a test crash the process here. That is meant for the real database, not for the temporary one
      * (is_scratch) in which a starting node checks that purges work. */
@@ -762,8 +764,8 @@ enum err rocks_check_damage(struct rocks *rocks, struct why *why)
     return OK;
 }
 
-/* Implements store_compact. The C API does not return the error of a compaction, so this function checks whether the
- * count of background errors has risen. */
+/* Compacts all rows of a family, after flushing those in memory. The C API does not return the error of a compaction,
+ * so this function checks whether the count of background errors has risen. */
 static enum err rocks_compact(struct engine *engine, enum store_family family, struct why *why)
 {
     struct rocks *rocks = rocks_of(engine);
@@ -812,8 +814,8 @@ static void rocks_stats(struct engine *engine, bool visits_files, struct store_s
     ret->writes_stopped = rocks_property(rocks, "rocksdb.is-write-stopped");
     ret->delayed_writes_bytes_per_s = rocks_property(rocks, "rocksdb.actual-delayed-write-rate");
 
-    /* store_poll watches this count to detect a failed disk. So add two failures to RocksDB's own count: that the file
-     * `damage` could not be written (has_background_failure), and that a batch could not be written. */
+    /* store_poll watches this count to detect a failed disk. So add the failures that RocksDB does not count: of
+     * writing the file `damage` or changing an option (has_background_failure), and of writing a batch. */
     ret->background_errors = rocks_background_errors(rocks) + atomic_load(&rocks->has_background_failure) +
                              atomic_load(&rocks->has_failed_write);
 
@@ -828,7 +830,7 @@ static void rocks_stats(struct engine *engine, bool visits_files, struct store_s
     }
 
     struct file_disk disk;
-    if (file_disk_of(rocks->dir, &disk, NULL) == OK) {
+    if (file_disk_of(rocks->dir, &disk, /* why */ NULL) == OK) {
         ret->disk_free_bytes = disk.free_bytes;
         ret->disk_total_bytes = disk.total_bytes;
     }
@@ -934,7 +936,7 @@ static enum err reopen_before_gap(struct rocks *rocks, struct why *why)
         return OK;
 
     close_db(rocks);
-    enum err err = rocks_plan_cut(rocks, last_before_gap, &rocks->gap_cut, why);
+    enum err err = rocks_plan_cut(rocks, last_before_gap, &rocks->gap_cut, why); /* only finds the position */
     if (err != OK)
         return err;
 
@@ -986,6 +988,7 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
 
     load_damage_flag(rocks);
 
+    /* `dir` is the node's data directory, and `path` is RocksDB's directory in it. */
     enum err err = create ? file_make_dirs(rocks->dir, 0700, why) : file_check_dir(rocks->path, why);
     if (err == OK)
         err = rocks_options_init(&rocks->options, options, why);
@@ -1001,7 +1004,8 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
     rocksdb_options_set_create_missing_column_families(rocks->options.db, !rocks_has_promise(engine));
     err = open_db(rocks, options->read_only, why);
 
-    /* If the write-ahead log has lost batches in its middle, use only the batches before them. */
+    /* If the write-ahead log has lost batches in its middle, use only the batches before them. A writable open finds no
+     * such gap: a starting node first opens read-only, and truncates the log there (rocks_accept_wal). */
     if (err == OK && options->read_only)
         err = reopen_before_gap(rocks, why);
     if (err != OK)

@@ -125,7 +125,7 @@ enum err rocks_read_error(struct rocks *rocks, char *error); /* converts and fre
 /* Returns new read options for an iterator. The caller owns them. */
 rocksdb_readoptions_t *rocks_scan_options_new(const struct engine_snapshot *snapshot); /* snapshot may be NULL */
 enum { ROCKS_PERF_DISABLE = 1, ROCKS_PERF_COUNT = 2 };                                 /* for rocksdb_set_perf_level */
-/* Flushes both column families, as engine_ops.flush describes. */
+/* Writes the rows in memory to tables. With `wait`, returns only when they are durable. Errors: as engine_ops.flush */
 MUST_USE enum err rocks_flush(struct engine *engine, bool wait, struct why *why);
 
 /* rocks_wal.c. Numbers a batch before it is written: makes it replace marker number - 1 with marker `number` in each
@@ -258,9 +258,9 @@ uint64_t rocks_levels_step_bytes(struct rocks *rocks); /* how much of a long ran
 /* Returns to the sizes for writes once much has been written since the last purge. Call it regularly. */
 void rocks_levels_follow_writes(struct rocks *rocks);
 
-/* rocks_wait.c. Call it before a read. Returns true if the read must use only RocksDB's block cache, because this
- * thread must not wait and the disk has recently been slow. If it returns false, call rocks_time_reads after the
- * read. */
+/* Call it before a read. Returns true if the read must use only RocksDB's block cache, because this thread must not
+ * wait and the disk has recently been slow. Otherwise it may start the thread's timer (rocks_wait.c), so call
+ * rocks_time_reads after the read. */
 bool rocks_avoids_files(struct rocks *rocks);
 
 /* A cheap first check for a slow disk. Call it after one or a few reads. If they took long and the thread has slept in

@@ -180,7 +180,7 @@ static void set_table(rocksdb_options_t *options, rocksdb_cache_t *cache)
     rocksdb_block_based_options_set_block_cache(table, cache);
     set_indexes(table);
 
-    /* A bloom filter lets a lookup skip a table that lacks the key. Keys that are mostly scanned should stay out of the
+    /* A bloom filter lets a lookup skip a table that lacks the key. Keys that are mostly scanned gain nothing from the
      * filter, but RocksDB can leave keys out only if it filters by prefix. So filter by prefix, with a prefix extractor
      * that returns the whole key, and that accepts only the keys chosen by is_in_bloom_filter. */
     rocksdb_block_based_options_set_whole_key_filtering(table, 0);
@@ -188,37 +188,38 @@ static void set_table(rocksdb_options_t *options, rocksdb_cache_t *cache)
         table, rocksdb_filterpolicy_create_bloom_full(BLOOM_BITS)); /* `table` takes ownership */
     /* `options` takes ownership of the extractor. is_in_bloom_filter serves as both of RocksDB's callbacks in_domain
      * and in_range. */
-    rocksdb_options_set_prefix_extractor(options, rocksdb_slicetransform_create(NULL, free_nothing, whole_key,
-                                                                                is_in_bloom_filter, is_in_bloom_filter,
-                                                                                filter_name));
+    rocksdb_options_set_prefix_extractor(options, rocksdb_slicetransform_create(/* state */ NULL, free_nothing,
+                                                                                whole_key, is_in_bloom_filter,
+                                                                                is_in_bloom_filter, filter_name));
 
     rocksdb_options_set_block_based_table_factory(options, table);
     rocksdb_block_based_options_destroy(table);
 }
 
-/* Replaces *ret with a copy that also has the options in `string`, and frees the old one. On failure, *ret is
+/* Replaces *options with a copy that also has the settings in `string`, and frees the old one. On failure, *options is
  * unchanged. */
-static enum err add_options(const char *string, rocksdb_options_t **ret, struct why *why)
+static enum err add_options(const char *string, rocksdb_options_t **options, struct why *why)
 {
-    rocksdb_options_t *options = rocksdb_options_create();
+    rocksdb_options_t *extended = rocksdb_options_create();
     char *error = NULL;
-    rocksdb_get_options_from_string(*ret, string, options, &error);
+    rocksdb_get_options_from_string(*options, string, extended, &error);
 
     if (error != NULL) {
         (void)why_set(why, ERR_DISK_FAILED, "RocksDB refuses its options: %s", error);
         rocksdb_free(error);
-        rocksdb_options_destroy(options);
+        rocksdb_options_destroy(extended);
         return ERR_DISK_FAILED;
     }
 
-    rocksdb_options_destroy(*ret);
-    *ret = options;
+    rocksdb_options_destroy(*options);
+    *options = extended;
     return OK;
 }
 
 /* Sets the number of levels, their compression and their sizes. */
 static void set_levels(rocksdb_options_t *options, struct rocks_levels sizes)
 {
+    /* Level 0 is not compressed: compactions soon rewrite its tables. */
     int compressions[LEVELS];
     for (int i = 0; i < LEVELS; i++)
         compressions[i] = i > 0 ? rocksdb_lz4_compression : rocksdb_no_compression;
@@ -273,6 +274,8 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
      * write buffers. One memtable of `default` gets 1/4 of the memory, and one of the delete log 1/12, so that all six
      * add up to the whole. */
     uint64_t write_buffer_bytes = options->memtable_bytes / 4;
+
+    /* The level below level 0 (base_bytes) has room for the LEVEL0_FILES tables that are compacted into it. */
     ret->levels = (struct rocks_levels){.base_bytes = MAX(LEVEL0_FILES * write_buffer_bytes, LEVEL_BASE_LEAST_BYTES),
                                         .table_bytes = TABLE_LEAST_BYTES,
                                         .table_factor = TABLE_FACTOR,

@@ -38,18 +38,18 @@ static _Thread_local struct {
  * later calls need not read the clock. */
 static bool is_debt_too_high(struct rocks *rocks)
 {
-    uint64_t paid_us = atomic_load_explicit(&rocks->slow_reads_paid_us, memory_order_relaxed);
-    if (paid_us == 0) /* no debt */
+    uint64_t paid_off_at_us = atomic_load_explicit(&rocks->slow_reads_paid_us, memory_order_relaxed);
+    if (paid_off_at_us == 0) /* no debt */
         return false;
 
     uint64_t now_us = clock_mono_us();
-    if (paid_us <= now_us) {
+    if (paid_off_at_us <= now_us) {
         /* The exchange does nothing if another thread has just added a new debt. */
-        atomic_compare_exchange_strong(&rocks->slow_reads_paid_us, &paid_us, 0);
+        atomic_compare_exchange_strong(&rocks->slow_reads_paid_us, &paid_off_at_us, 0);
         return false;
     }
 
-    uint64_t debt_us = paid_us - now_us;
+    uint64_t debt_us = paid_off_at_us - now_us;
     return debt_us > DEBT_ALLOWED_US;
 }
 

@@ -43,7 +43,8 @@ void rocks_mark_batch(struct rocks *rocks, rocksdb_writebatch_t *batch, uint64_t
 
     for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++) {
         /* Remove the previous marker with RocksDB's SingleDelete, which vanishes together with its row in a flush.
-         * An ordinary delete would leave a tombstone for each batch in the tables. Batch 1 adds marker 0 instead. */
+         * An ordinary delete would leave a tombstone for each batch in the tables. For batch 1, `previous` is marker 0,
+         * which is added and stays for ever. */
         if (number > 1)
             rocksdb_writebatch_singledelete_cf(batch, rocks->handles[cf], (const char *)previous.data, previous.len);
         else
@@ -131,7 +132,8 @@ enum err rocks_read_last_batch(struct engine *engine, uint64_t *ret_number, stru
             return why_set(why, ERR_LOG_TOO_SHORT, STORE_LOST_WAL "column family '%s' has a gap; " STORE_RESYNC, name);
     }
 
-    /* Every batch leaves a marker in both column families, so both must end with the same batch. */
+    /* Every batch leaves a marker in both column families, so both must end with the same batch. The messages are
+     * in ROCKS_DEFAULT. */
     uint64_t of_messages = markers[ROCKS_DEFAULT].highest, of_delete_log = markers[ROCKS_DELETE_LOG].highest;
     if (of_messages != of_delete_log)
         return why_set(why, ERR_LOG_TOO_SHORT,
@@ -145,7 +147,8 @@ bool rocks_find_common_gap(struct engine *engine, uint64_t *ret_last_before)
 {
     struct markers markers[ROCKS_COLUMN_FAMILIES];
     for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++) {
-        if (read_markers(rocks_of(engine), cf, &markers[cf]) != OK) /* rocks_read_last_batch reports the error */
+        /* A starting node reads the markers again in rocks_read_last_batch, which reports the error. */
+        if (read_markers(rocks_of(engine), cf, &markers[cf]) != OK)
             return false;
 
         /* A gap in the middle leaves marker 0, the last marker before the gap, and at least one more. */
@@ -172,7 +175,7 @@ enum err rocks_accept_wal(struct engine *engine, uint64_t last_batch, bool *ret_
      *
      * RocksDB always keeps at least one log file. If there is none, the log was lost. */
     struct rocks_wal_cut cut;
-    enum err err = rocks_plan_cut(rocks, last_batch, &cut, why);
+    enum err err = rocks_plan_cut(rocks, last_batch, &cut, why); /* initializes `cut` even if it fails */
     *ret_is_intact = cut.files.count > 0 && !cut.removes_bytes;
     rocks_wal_cut_done(&cut);
     return err;
