@@ -102,7 +102,7 @@ void net_peer_start(struct net_peer *peer);
 /* Discards the peer's known incarnation, start counter and nonce, closes all connections with it, and reconnects. */
 void net_peer_reset(struct net_peer *peer);
 /* Attaches an accepted link with a valid HELLO to the peer, and sends the reply. Replaces the previous link of that
- * lane. */
+ * lane. `version` is the protocol version that the link will use. */
 void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, const struct hello *hello,
                               uint16_t version);
 /* Called when a link that the peer made to this node has closed. Removes it from peer->in and logs the loss. If it was

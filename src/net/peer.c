@@ -19,8 +19,8 @@
  * fails, the previous addresses are tried. If no address answers, the source IP of the peer's incoming connection is
  * tried. When a connection breaks, its send queue is cleared.
  *
- * A peer is up while the MAIN links in both directions are open, unless it is a newer peer. update_up_state may call
- * the owner's callbacks, which may remove the peer, so call it last. */
+ * A peer is up while the MAIN links in both directions are open, unless it is a newer peer. update_up_state tells
+ * the owner of each change. The owner must not remove the peer in those two callbacks (see net_set_members). */
 #include <event2/buffer.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -125,6 +125,7 @@ static bool outlet_add_source_address(struct net_outlet *outlet)
 
     if (in == NULL || peer->info.is_blank || list->count == NET_ADDRESSES_MAX)
         return false;
+    /* Combine the link's source IP with the port of the peer's configured address. */
     if (!net_address_of_caller(in->remote, peer->address, &source))
         return false;
 
@@ -138,7 +139,7 @@ static bool outlet_add_source_address(struct net_outlet *outlet)
 
 /* Returns whether there is an address to try after the current one. At the end of the list, it first tries to add
  * the address that the peer connects from. It does not advance address_at. */
-static bool outlet_find_next_address(struct net_outlet *outlet)
+static bool outlet_has_next_address(struct net_outlet *outlet)
 {
     return outlet->address_at + 1 < outlet->addresses.count || outlet_add_source_address(outlet);
 }
@@ -182,7 +183,8 @@ static void outlet_start(struct net_outlet *outlet)
     outlet->address_at = 0;
     outlet->state = NET_OUTLET_RESOLVING;
 
-    /* For a host name, on_addresses continues after the lookup. */
+    /* A host name starts a lookup, after which on_addresses continues. A numeric address needs none: outlet->addresses
+     * or err is set at once. */
     outlet->lookup =
         net_address_resolve(peer->net->loop, peer->address, on_addresses, outlet, &outlet->addresses, &err, &why);
     if (outlet->lookup != NULL)
@@ -249,10 +251,11 @@ static void outlet_handle_refusal(struct net_outlet *outlet, const struct hello_
               "peer=%" PRIu64 " address=%s error=%s detail=%s", peer_id_of(outlet), link->remote, err_slug(reply->err),
               LOG_QUOTED(why.text));
 
-    /* With is_refused set, on_outlet_closed waits for backoff_ms instead of trying the peer's next address. Another
-     * address is worth trying only if some other node has answered at this one. */
+    /* Normally the peer itself has refused. Then is_refused makes on_outlet_closed wait for backoff_ms. But an outdated
+     * address can lead to a node with another name. Then the peer has refused nothing, and its next address is tried at
+     * once, if it has one. */
     bool has_expected_name = strcmp(reply->hello.name, outlet->peer->name) == 0;
-    outlet->is_refused = has_expected_name || !outlet_find_next_address(outlet);
+    outlet->is_refused = has_expected_name || !outlet_has_next_address(outlet);
     outlet->backoff_ms = NET_BACKOFF_MAX_MS;
 
     /* is_by_peer tells the owner to trust the reason, even if it is "you were removed from the cluster". A node of
@@ -261,7 +264,8 @@ static void outlet_handle_refusal(struct net_outlet *outlet, const struct hello_
     net_report_refused(link->net, outlet->peer->id, is_by_peer, reply->err, why.text);
 
     /* A restore from a backup creates a new cluster, a "relative" of the old one. Only one of them may serve clients.
-     * So tell the owner if the refusing node belongs to a relative of this cluster. */
+     * So tell the owner if the refusing node belongs to a relative of this cluster. That node's `standing` helps
+     * to decide which cluster stops. */
     const struct net_events *events = &link->net->events;
     if (events->on_relative != NULL && net_greet_is_relative(link, &reply->hello))
         events->on_relative(outlet->peer->id, &reply->hello.identity, reply->hello.standing, events->arg);
@@ -284,12 +288,13 @@ static void outlet_open(struct net_outlet *outlet, const struct hello_reply *rep
              outlet->link->remote, lane_name(outlet->lane));
 
     /* Send the frames that were queued while connecting. Only an INSTALL outlet can have any. */
-    net_sendq_seal(&outlet->sendq);
+    net_sendq_seal(&outlet->sendq); /* completes the frames, so that they can be sent */
     net_link_pump(outlet->link, &outlet->sendq);
     update_up_state(peer, /* is_gone */ false);
 }
 
-/* Handles the reply to this node's HELLO, which is the only frame besides pongs that the accepting side may send. */
+/* Handles a frame on an outgoing link. Only the reply to this node's HELLO is valid here; link.c handles pongs itself.
+ * Returns an error only for an invalid frame. A refusal by either side ends the link by itself, and returns OK. */
 static enum err on_outlet_frame(struct net_link *link, const struct frame *frame, struct why *why)
 {
     struct net_outlet *outlet = link->outlet;
@@ -311,9 +316,9 @@ static enum err on_outlet_frame(struct net_link *link, const struct frame *frame
     }
 
     /* The peer has accepted this node. Check the peer by the same rules. */
-    struct net_peer *peer = NULL;
+    struct net_peer *unused_sender = NULL;
     struct why refusal = {0};
-    err = net_greet_check(link, &reply.hello, outlet->peer, &peer, &refusal);
+    err = net_greet_check(link, &reply.hello, /* expected */ outlet->peer, &unused_sender, &refusal);
     if (err != OK) {
         outlet_send_refusal(outlet, err, &refusal);
         return OK;
@@ -352,7 +357,7 @@ static void on_outlet_closed(struct net_link *link, enum net_close cause, const 
     }
 
     /* The link never opened. Try the peer's next address, unless the handshake was refused. */
-    if (!outlet->is_refused && outlet_find_next_address(outlet)) {
+    if (!outlet->is_refused && outlet_has_next_address(outlet)) {
         outlet->address_at++;
         outlet_try_addresses(outlet);
         return;
@@ -362,7 +367,7 @@ static void on_outlet_closed(struct net_link *link, enum net_close cause, const 
     outlet_back_off(outlet, outlet->is_refused ? NULL : why->text);
 }
 
-static const struct net_link_owner outlet_owner = {
+static const struct net_link_owner outlet_callbacks = {
     .on_connected = on_outlet_connected,
     .on_frame = on_outlet_frame,
     .on_writable = on_outlet_writable,
@@ -380,7 +385,7 @@ static void outlet_try_addresses(struct net_outlet *outlet)
     /* At the end of the list, outlet_add_source_address may append one more: the IP that the peer connects from. */
     for (; outlet->address_at < outlet->addresses.count || outlet_add_source_address(outlet); outlet->address_at++) {
         const struct net_address *address = &outlet->addresses.items[outlet->address_at];
-        if (net_link_connect(net, &outlet_owner, address, &outlet->link, &why) == OK) {
+        if (net_link_connect(net, &outlet_callbacks, address, &outlet->link, &why) == OK) {
             outlet->link->outlet = outlet;
             outlet->link->peer = outlet->peer;
             outlet->link->lane = outlet->lane;
@@ -391,8 +396,8 @@ static void outlet_try_addresses(struct net_outlet *outlet)
     outlet_back_off(outlet, why.text);
 }
 
-/* Drops the connection and starts again at once, without waiting for an error. Used when the peer has restarted or
- * moved. */
+/* Drops the connection to a peer that has restarted or moved, without waiting for an error. A MAIN outlet reconnects at
+ * once, and an INSTALL outlet when it next has frames to send. */
 static void outlet_restart(struct net_outlet *outlet)
 {
     net_address_cancel(outlet->lookup);
@@ -635,11 +640,11 @@ void net_peer_detach_incoming(struct net_peer *peer, struct net_link *link, enum
     bool is_idle_end = link->lane == HELLO_LANE_INSTALL && cause == NET_CLOSE_GONE;
 
     /* Warn at most once per second; log the other losses at debug level. */
-    uint64_t suppressed = 0;
+    uint64_t skipped_warnings = 0;
     enum log_level level =
-        log_gate_pass(&peer->lost_gate, NET_LOG_EVERY_MS, &suppressed) ? LOG_LEVEL_WARN : LOG_LEVEL_DEBUG;
+        log_gate_pass(&peer->lost_gate, NET_LOG_EVERY_MS, &skipped_warnings) ? LOG_LEVEL_WARN : LOG_LEVEL_DEBUG;
     if (!is_idle_end && log_is_on(level, "net")) {
-        log_write(level, "net", suppressed, "lost the link from a peer",
+        log_write(level, "net", skipped_warnings, "lost the link from a peer",
                   " peer=%" PRIu64 " address=%s lane=%s detail=%s", peer->id, link->remote, lane_name(link->lane),
                   LOG_QUOTED(why->text));
     }
