@@ -74,7 +74,7 @@ enum err client_url_parse_server(const char *text, struct client_server *ret_ser
     if (server.port == 0)
         return why_set(why, ERR_BAD_PARAMETER, "the port of server '%.100s' is not a number from 1 to 65535", text);
 
-    memcpy(server.host, host, host_len);
+    memcpy(server.host, host, host_len); /* is_host has checked that it fits */
     *ret_server = server;
     return OK;
 }

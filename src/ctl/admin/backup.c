@@ -128,7 +128,7 @@ static void handle_error_reply(struct download *download, const struct client_re
     buf_done(&problem);
 
     if (reply->status < 500)
-        download->code = ctl_fail(CTL_REFUSED, "%s", download->fault.text);
+        download->code = ctl_fail(CTL_REFUSED, "%s", download->fault.text); /* not shown after a success */
 }
 
 /* Asks one server for the current slot, which is the first that is not complete. on_data writes what arrives.
@@ -164,7 +164,7 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
     bool is_refused = err == OK && reply.status >= 300;
     if (is_refused)
         handle_error_reply(download, &reply);
-    else if (err == OK) /* name the server in the reason; the errors of client_call do so already */
+    else if (err == OK) /* in case the slot is incomplete, name the server, as client_call's errors do */
         why_wrap(&download->fault, "%s", reply.server);
 
     /* Count a failed connection or a broken stream, so that other servers are asked first from now on. An error reply
@@ -226,12 +226,11 @@ static int fetch_slot(struct download *download)
         size_t server = next_server(download, was_asked);
         uint64_t bytes_before = download->state->bytes;
 
-        /* next_server returns server_count when all have been asked. Then begin a new round after a pause, or give
-         * up. */
+        /* Ask the next server of this round. If none is left, begin a new round after a pause, or give up. */
         if (server < server_count) {
             was_asked[server] = true;
             is_done = fetch_with_retries(download, server, deadline_ms);
-            buf_printf(&faults, "\n  %s", download->fault.text);
+            buf_printf(&faults, "\n  %s", download->fault.text); /* not shown after a success */
         } else if (clock_mono_ms() < deadline_ms && broken_downloads < BREAKS_MAX) {
             memset(was_asked, 0, sizeof(was_asked));
             buf_clear(&faults);
@@ -272,8 +271,8 @@ static int read_existing_head(const char *path, struct backup_head *ret)
         return ctl_fail(CTL_LOCAL, "cannot read '%s': %s", path, strerror(errno));
 
     struct backup_reader *reader = backup_reader_new();
-    struct backup_frame frame;
-    if (backup_read(reader, fd, &frame, NULL) == OK)
+    struct backup_frame begin_frame;
+    if (backup_read(reader, fd, &begin_frame, /* why */ NULL) == OK)
         *ret = backup_reader_state(reader)->head;
     backup_reader_free(reader);
     close(fd);
@@ -299,9 +298,9 @@ static int check_may_replace(const struct download *download, const char *path, 
                     path, backup_kind(&head), is_of_this_cluster ? "this" : "another");
 }
 
-/* Refuses to overwrite a newer backup that another run has written to path during this one. initial_backup_ms is the
+/* Refuses to overwrite a newer backup that another run has written to path during this one. old_backup_ms is the
  * time of the backup that was at path when this run began. */
-static int check_no_newer_backup(const struct download *download, const char *path, uint64_t initial_backup_ms)
+static int check_no_newer_backup(const struct download *download, const char *path, uint64_t old_backup_ms)
 {
     uint64_t known_ms;
     int code = check_may_replace(download, path, &known_ms);
@@ -310,7 +309,7 @@ static int check_no_newer_backup(const struct download *download, const char *pa
 
     /* If the time in the file is unchanged, it is still the file from before this run. That one is older, and may be
      * replaced, even if a wrong clock has dated it in the future. */
-    bool is_from_other_run = known_ms != initial_backup_ms;
+    bool is_from_other_run = known_ms != old_backup_ms;
     if (is_from_other_run && known_ms > download->state->began_ms)
         return ctl_fail(CTL_REFUSED, "another run has written a newer backup to '%s' meanwhile, and that one stays",
                         path);
@@ -318,7 +317,7 @@ static int check_no_newer_backup(const struct download *download, const char *pa
 }
 
 /* Fails if path, the value of --manifest, is that of a backup, which the manifest would overwrite. path may be NULL. */
-static int check_manifest_path(const char *path)
+static int check_manifest_replaces_no_backup(const char *path)
 {
     struct backup_head head;
     int code = read_existing_head(path, &head);
@@ -343,8 +342,8 @@ static int fetch_all(struct download *download)
 static int fetch_to_file(struct download *download, const char *path)
 {
     struct why why = {0};
-    uint64_t initial_backup_ms;
-    int code = check_may_replace(download, path, &initial_backup_ms);
+    uint64_t old_backup_ms;
+    int code = check_may_replace(download, path, &old_backup_ms);
     if (code != CTL_OK)
         return code;
     if (file_output_open(path, 0600, &download->output, &why) != OK)
@@ -353,18 +352,18 @@ static int fetch_to_file(struct download *download, const char *path)
     code = fetch_all(download);
 
     /* Another `lethectl backup` may have written to the same path during the download. That shows in the time of the
-     * backup there, which was initial_backup_ms when we began. */
+     * backup there, which was old_backup_ms when we began. */
     if (code == CTL_OK)
-        code = check_no_newer_backup(download, path, initial_backup_ms);
+        code = check_no_newer_backup(download, path, old_backup_ms);
     if (code == CTL_OK && file_output_commit(&download->output, &why) != OK)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);
     file_output_abort(&download->output); /* does nothing after a commit */
     return code;
 }
 
-/* Writes the backup, its manifest and a summary. The manifest comes after the backup, so that no differential backup
- * can be based on an incomplete one. */
-static int write_files(struct download *download)
+/* Downloads the backup to --file or stdout, and then writes its manifest and a summary. The manifest comes after the
+ * backup, so that no differential backup can be based on an incomplete one. */
+static int fetch_and_write(struct download *download)
 {
     const struct ctl_flags *flags = &download->ctl->flags;
     int code = flags->file == NULL ? fetch_all(download) : fetch_to_file(download, flags->file);
@@ -373,9 +372,8 @@ static int write_files(struct download *download)
 
     json_t *manifest = manifest_new(download->state, download->indexes);
 
-    /* Do not let the manifest overwrite the backup that was just written. That would happen if --manifest and --file
-     * name the same file in two ways, such as "b" and "./b". */
-    code = check_manifest_path(flags->manifest);
+    /* The file at --manifest may now be the new backup, if --file names it in another way, such as "b" and "./b". */
+    code = check_manifest_replaces_no_backup(flags->manifest);
     if (code == CTL_OK && flags->manifest != NULL)
         code = manifest_write(manifest, flags->manifest);
 
@@ -412,7 +410,7 @@ static void create_client(struct download *download, const json_t *nodes)
         struct client_server server;
         char url[CLIENT_URL_SERVER_MAX_BYTES];
         const char *address = jtree_get_text(node, "http_address", "");
-        if (address[0] == '\0' || client_url_parse_server(address, &server, NULL) != OK)
+        if (address[0] == '\0' || client_url_parse_server(address, &server, /* why */ NULL) != OK)
             continue;
         if (strcmp(server.host, "0.0.0.0") == 0 || strcmp(server.host, "::") == 0) /* a wildcard names no host */
             continue;
@@ -428,7 +426,7 @@ static void create_client(struct download *download, const json_t *nodes)
     for (size_t i = given_count; i < servers.count; i++)
         download->failures[i] = 1;
 
-    download->node_count = json_array_size(nodes);
+    download->node_count = json_array_size(nodes); /* limits the tries of fetch_with_retries */
     download->client = client_access_connect_to(access, &servers, CONNECT_TIMEOUT_MS);
     flag_list_done(&servers);
 }
@@ -467,7 +465,7 @@ static int record_backup(struct client *client, const char *identity, bool is_fu
 
 /* Tells the cluster of the backup if it was written to a regular file. Only then is it known to be saved: whatever
  * reads a pipe can still fail. The backup is good even if the cluster does not hear of it, so that is no error. */
-static void record_if_saved(const struct download *download)
+static void record_if_in_regular_file(const struct download *download)
 {
     const struct ctl_flags *flags = &download->ctl->flags;
     if (is_regular_file(flags->file))
@@ -488,7 +486,7 @@ static int check_flags(const struct ctl_flags *flags)
     const char *file = flags->file == NULL ? "-" : flags->file;
     if (flags->manifest != NULL && strcmp(flags->manifest, file) == 0)
         return ctl_fail(CTL_USAGE, "the backup and its manifest need different files");
-    return check_manifest_path(flags->manifest);
+    return check_manifest_replaces_no_backup(flags->manifest);
 }
 
 /* Makes the backup. `base` is the manifest of --base, or NULL, and `cluster` is the reply to /v1/cluster. */
@@ -496,7 +494,7 @@ static int run_download(struct ctl *ctl, const json_t *base, const json_t *clust
 {
     struct download download = {.ctl = ctl, .base = base, .began_ms = clock_mono_ms()};
     download.identity = jtree_get_text(cluster, "cluster_id", "");
-    download.slot_count = (uint32_t)MAX(jtree_get_u64(cluster, "slot_count", 1), 1);
+    download.slot_count = (uint32_t)MAX(jtree_get_u64(cluster, "slot_count", 1), 1); /* a divisor, so never 0 */
 
     /* A differential backup must be of the same cluster as its base. */
     if (base != NULL && strcmp(jtree_get_text(base, "cluster_id", ""), download.identity) != 0)
@@ -508,9 +506,9 @@ static int run_download(struct ctl *ctl, const json_t *base, const json_t *clust
     download.reader = backup_reader_new();
     download.state = backup_reader_state(download.reader);
 
-    int code = write_files(&download);
+    int code = fetch_and_write(&download);
     if (code == CTL_OK)
-        record_if_saved(&download);
+        record_if_in_regular_file(&download);
 
     backup_reader_free(download.reader);
     json_decref(download.indexes);

@@ -43,7 +43,7 @@ static int append_payload(struct ctl *ctl, struct bytes payload, struct buf *bod
         struct jvalue *json = NULL;
         if (client_json_read(payload, &json, &why) != OK)
             return ctl_fail(CTL_USAGE, "the payload is %s", why.text);
-        client_json_free(json);
+        client_json_free(json); /* it was parsed only to check it */
         buf_append_bytes(body, payload);
     } else if (strcmp(encoding, "base64") == 0) {
         jwrite_string(body, payload); /* the user has already encoded it */
@@ -63,15 +63,15 @@ static int append_payload(struct ctl *ctl, struct bytes payload, struct buf *bod
     return CTL_OK;
 }
 
-/* Begins a JSON request body with the payload. `word` is the payload, or "-" to read it from standard input. */
-static int begin_body(struct ctl *ctl, const char *word, struct buf *body)
+/* Begins a JSON request body with the payload. `argument` is the payload, or "-" to read it from standard input. */
+static int begin_body(struct ctl *ctl, const char *argument, struct buf *body)
 {
     struct buf text = BUF_INIT;
     int code = CTL_OK;
-    if (strcmp(word, "-") == 0)
+    if (strcmp(argument, "-") == 0)
         code = read_stdin(&text);
     else
-        buf_append_string(&text, word);
+        buf_append_string(&text, argument);
 
     if (code == CTL_OK)
         code = append_payload(ctl, buf_bytes(&text), body);
@@ -89,7 +89,7 @@ static int show_sent(struct ctl *ctl, struct client_reply *reply)
 
     int code = CTL_OK;
     if (ctl->is_json) {
-        code = ctl_write_json(ctl, json->raw, /* list */ NULL);
+        code = ctl_write_json(ctl, json->raw, /* array name */ NULL);
     } else {
         struct buf out = BUF_INIT;
         buf_printf(&out, "seq %" PRIu64 ", id %s%s\n", client_json_u64(json, "message_seq", 0),
@@ -125,9 +125,10 @@ int ctl_run_send(struct ctl *ctl)
             jwrite_member_u64(&body, "expected_last_seq", ctl->flags.expected_last_seq);
         buf_append_string(&body, "}");
 
+        ctl_channel_path(&channel, "/messages", &path);
+
         /* A retry is safe only with a client_msg_no, the sender's id for the message, by which the server recognizes
          * one that it has stored. */
-        ctl_channel_path(&channel, "/messages", &path);
         const struct client_request request = {.method = CLIENT_POST,
                                                .path = buf_string(&path),
                                                .content_type = "application/json",
@@ -169,9 +170,9 @@ static int show_edited(struct ctl *ctl, struct client_reply *reply)
 
     /* With --erase, the user wants the old payload purged: removed from the files of every node. Say so if that has not
      * finished yet. */
-    bool is_purging = ctl->flags.is_erasing && !jtree_get_bool(json, "purged_everywhere", true);
+    bool is_purging = ctl->flags.is_erasing && !jtree_get_bool(json, "purged_everywhere", /* if absent */ true);
     if (ctl->is_json)
-        ctl_append_tree(ctl, json, /* list */ NULL, &out);
+        ctl_append_tree(ctl, json, /* array name */ NULL, &out);
     else
         buf_printf(&out, "version %" PRIu64 "%s%s, delete %s\n", jtree_get_u64(json, "version", 0),
                    jtree_get_bool(json, "duplicate", false) ? ", already stored" : "",
@@ -187,7 +188,8 @@ int ctl_run_edit(struct ctl *ctl)
     const struct ctl_flags *flags = &ctl->flags;
     struct ctl_channel channel;
     struct why why = {0};
-    uint64_t seq, end, version = flags->expected_version; /* 0: not given */
+    uint64_t seq, end;
+    uint64_t version = flags->expected_version; /* 0: not given */
     if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK ||
         ctl_parse_range(ctl->words[1], &seq, &end, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
@@ -250,7 +252,7 @@ static int add_channel(const json_t *channel, void *arg)
     struct buf time = BUF_INIT;
     char size[CLIENT_COUNT_SIZE];
 
-    jwrite_comma(&output->json);
+    jwrite_comma(&output->json); /* none before the first channel */
     jtree_append(&output->json, channel);
 
     client_table_addf(table, "%" PRIu64 "/%s", jtree_get_u64(channel, "channel_type", 0),
@@ -278,12 +280,12 @@ static int show_channels(struct ctl *ctl, const char *path)
     bool more = false;
 
     buf_append_string(&output.json, "{\"channels\":[");
-    int code = ctl_each_list_item(ctl, path, "channels", ctl->flags.has_limit ? ctl->flags.limit : UINT64_MAX,
-                                  add_channel, &output, &more);
+    int code = ctl_each_list_item(ctl, path, /* array name */ "channels",
+                                  ctl->flags.has_limit ? ctl->flags.limit : UINT64_MAX, add_channel, &output, &more);
     buf_printf(&output.json, "],\"more\":%s}", more ? "true" : "false");
 
     if (ctl->is_json)
-        ctl_append_json(ctl, buf_bytes(&output.json), "channels", &out);
+        ctl_append_json(ctl, buf_bytes(&output.json), /* array name */ "channels", &out);
     else
         client_table_print(output.table, &out);
     if (code == CTL_OK)
@@ -311,8 +313,8 @@ int ctl_run_channel_list(struct ctl *ctl)
     if (ctl->flags.has_slot)
         client_url_append_query_u64(&path, "slot", ctl->flags.slot);
 
-    int code =
-        ctl->is_ndjson ? ctl_write_lines(ctl, buf_string(&path), "channels") : show_channels(ctl, buf_string(&path));
+    int code = ctl->is_ndjson ? ctl_write_lines(ctl, buf_string(&path), /* array name */ "channels")
+                              : show_channels(ctl, buf_string(&path));
     buf_done(&path);
     return code;
 }
