@@ -53,8 +53,8 @@ void random_salt(void *ret, size_t len)
     if (len > 0)
         memcpy(ret, from, len);
 
-    /* Wipe the bytes from the pool. The caller may use them as the salt of a message, and no copy of a salt may remain
-     * once its message is deleted. */
+    /* Wipe the bytes from the pool. They may become the salt of a message's hash, and a copy would let someone confirm
+     * a guess of the message after it is deleted. */
     memset(from, 0, len);
     pool.left -= len;
 }

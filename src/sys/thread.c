@@ -131,17 +131,17 @@ void mutex_unlock(struct mutex *mutex)
 
 void cond_init(struct cond *cond)
 {
-    pthread_condattr_t clock;
-    int failed = pthread_condattr_init(&clock);
+    pthread_condattr_t attributes;
+    int failed = pthread_condattr_init(&attributes);
     assert(failed == 0);
 
     /* Timed waits use the monotonic clock, so that a change of the wall clock does not affect them. */
-    failed = pthread_condattr_setclock(&clock, CLOCK_MONOTONIC);
+    failed = pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
     assert(failed == 0);
-    failed = pthread_cond_init(&cond->raw, &clock);
+    failed = pthread_cond_init(&cond->raw, &attributes);
     assert(failed == 0);
 
-    (void)pthread_condattr_destroy(&clock);
+    (void)pthread_condattr_destroy(&attributes);
 }
 
 void cond_done(struct cond *cond)

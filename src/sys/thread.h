@@ -29,8 +29,9 @@ MUST_USE enum err thread_start(struct thread *thread, const char *name, void (*r
 void thread_join(struct thread *thread);
 /* Returns the number by which the kernel knows the calling thread. */
 int thread_id(void);
-/* Returns whether the thread of this process with that thread_id is running or waits for a processor. Returns false if
- * it sleeps, for example in a read of the disk, or if /proc cannot be read. Costs three system calls. */
+/* Returns whether a thread of this process is running or waits for a processor. `id` is its result of thread_id().
+ * Returns false if it sleeps, for example in a read of the disk, or if /proc cannot be read. Costs three system
+ * calls. */
 bool thread_is_runnable(int id);
 /* From now on, the calling thread does not interrupt a running thread when it wakes up (SCHED_BATCH, see sched(7)). Its
  * share of the processors stays the same. Does nothing if the process has another policy than the default, or if the

@@ -5,10 +5,10 @@
 #include "text/number.h"
 
 /* 9999-12-31T23:59:59.999Z */
-#define LAST_MS 253402300799999ull
+#define END_OF_9999_MS 253402300799999ull
 /* The smallest accepted number of epoch milliseconds (1973-03-03). A smaller number is probably in seconds. A number
- * in microseconds is above LAST_MS for any time since 1978. */
-#define FIRST_MS 100000000000ull
+ * in microseconds is above END_OF_9999_MS for any time since 1978. */
+#define MIN_PLAUSIBLE_MS 100000000000ull
 
 /* Parses exactly `count` digits at the offset `at`. Returns false if the text does not have them. */
 static bool read_digits(struct bytes text, size_t at, size_t count, uint32_t *ret)
@@ -112,8 +112,8 @@ static bool parse_rfc3339(struct bytes text, uint64_t *ret_ms)
         !read_digits(text, 11, 2, &hour) || !read_digits(text, 14, 2, &minute) || !read_digits(text, 17, 2, &second))
         return false;
 
-    uint8_t between = text.data[10];
-    if (between != 'T' && between != 't' && between != ' ')
+    uint8_t date_time_separator = text.data[10];
+    if (date_time_separator != 'T' && date_time_separator != 't' && date_time_separator != ' ')
         return false;
     if (text.data[4] != '-' || text.data[7] != '-' || text.data[13] != ':' || text.data[16] != ':')
         return false;
@@ -129,7 +129,7 @@ static bool parse_rfc3339(struct bytes text, uint64_t *ret_ms)
 
     int64_t minutes = (days_since_1970(year, month, day) * 24 + hour) * 60 + minute;
     int64_t value = minutes * 60000 + (int64_t)second * 1000 + ms - offset_ms;
-    if (value < 0 || (uint64_t)value > LAST_MS)
+    if (value < 0 || (uint64_t)value > END_OF_9999_MS)
         return false;
     *ret_ms = (uint64_t)value;
     return true;
@@ -141,7 +141,7 @@ static bool is_digit(uint8_t c)
 }
 
 /* Removes and returns the leading digits of *text or, if of_digits is false, its leading non-digits. */
-static struct bytes take_run(struct bytes *text, bool of_digits)
+static struct bytes take_leading(struct bytes *text, bool of_digits)
 {
     size_t len = 0;
     while (len < text->len && is_digit(text->data[len]) == of_digits)
@@ -173,24 +173,24 @@ static uint64_t find_unit_ms(struct bytes name)
 static bool take_term(struct bytes *text, uint64_t *previous_unit_ms, uint64_t *ret_ms)
 {
     uint64_t whole;
-    if (!number_parse(take_run(text, /* of_digits */ true), UINT64_MAX, &whole))
+    if (!number_parse(take_leading(text, /* of_digits */ true), UINT64_MAX, &whole))
         return false;
 
-    /* A fraction may have at most three digits. */
+    /* An optional fraction follows, with at most three digits. read_fraction advances the offset to its end. */
     uint32_t thousandths;
-    size_t fraction_len = 0;
-    if (!read_fraction(*text, &fraction_len, &thousandths) || fraction_len > sizeof(".123") - 1)
+    size_t fraction_end = 0;
+    if (!read_fraction(*text, &fraction_end, &thousandths) || fraction_end > sizeof(".123") - 1)
         return false;
-    *text = bytes_of(text->data + fraction_len, text->len - fraction_len);
+    *text = bytes_of(text->data + fraction_end, text->len - fraction_end);
 
-    uint64_t this_unit_ms = find_unit_ms(take_run(text, /* of_digits */ false));
+    uint64_t this_unit_ms = find_unit_ms(take_leading(text, /* of_digits */ false));
     if (this_unit_ms == 0 || this_unit_ms >= *previous_unit_ms)
         return false;
     *previous_unit_ms = this_unit_ms;
 
     /* Add the whole units and the fraction. The fraction must come to whole milliseconds: "1.5s" is valid, but "1.5ms"
      * is not. */
-    uint64_t fraction_us = thousandths * this_unit_ms;
+    uint64_t fraction_us = thousandths * this_unit_ms; /* a thousandth of a millisecond is a microsecond */
     if (fraction_us % 1000 != 0)
         return false;
     return !__builtin_mul_overflow(whole, this_unit_ms, ret_ms) &&
@@ -224,11 +224,11 @@ bool times_parse(struct bytes text, uint64_t now_ms, uint64_t *ret_ms)
     }
 
     uint64_t value;
-    if (!number_parse(text, LAST_MS, &value))
+    if (!number_parse(text, END_OF_9999_MS, &value))
         return parse_rfc3339(text, ret_ms);
 
     /* Refuse a small number such as 1760000000: it is probably in seconds by mistake. 0 is the same in both units. */
-    if (value != 0 && value < FIRST_MS)
+    if (value != 0 && value < MIN_PLAUSIBLE_MS)
         return false;
     *ret_ms = value;
     return true;
