@@ -42,7 +42,7 @@ void node_turn(struct node *node);
 /* Calls the listener of node_set_listener if calls have ended or entries were applied. Call it before the loop waits
  * for events or for the disk. */
 void node_notify_listener(struct node *node);
-/* Returns when node_turn must run at the latest, in milliseconds of world.mono_us. The time may be in the past. */
+/* Returns when node_turn must run at the latest, in milliseconds of the monotonic clock. It may be in the past. */
 uint64_t node_next_deadline_ms(const struct node *node);
 /* Delivers a Raft packet from a node that has passed the handshake. Borrows the packet for the call, and takes
  * references to its payloads. */

@@ -110,6 +110,7 @@ static void run_due_ticks(struct node *node)
 /* Starts the work that has arrived since the last turn, above all new calls and those that waited for a disk read. */
 static void start_new_work(struct node *node)
 {
+    /* If a client or a peer has reported a newer backup, start to store its time. */
     last_backup_turn(node);
 
     /* Continue the disk reads that other threads make for the loop, and resume the calls whose rows have arrived. */
@@ -139,6 +140,7 @@ void node_turn(struct node *node)
         return;
 
     node_update_clock(node);
+    /* Any thread that reads the store may have met a disk failure. */
     if (atomic_load_explicit(&node->read_failed, memory_order_relaxed)) {
         node_fail(node, ERR_DISK_FAILED, "the disk failed a read");
         return;

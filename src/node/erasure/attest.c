@@ -42,7 +42,8 @@ static enum err read_delete(struct node *node, slot_id slot, raft_index index, s
     if (err != OK)
         return err;
 
-    return msg_get_proof(node->msg, slot, index, purge_scope_of(ret->record.origin.erases), &ret->proof, NULL);
+    return msg_get_proof(node->msg, slot, index, purge_scope_of(ret->record.origin.erases), &ret->proof,
+                         /* why */ NULL);
 }
 
 /* Reads what the slot has recorded about the job `id`: the job itself, and whether all nodes have purged its deletes
@@ -52,14 +53,17 @@ static enum err read_job(struct node *node, slot_id slot, struct bytes id, struc
     const struct msg_jobs_query query = {.slot = slot, .list = MSG_JOBS_WITH_IDS, .ids = &id, .ids_count = 1};
     struct msg_delete_jobs found;
     *ret = (struct recorded){0};
-    enum err err = msg_list_delete_jobs(node->msg, &query, arena, &found, NULL);
+    enum err err = msg_list_delete_jobs(node->msg, &query, arena, &found, /* why */ NULL);
     if (err != OK)
         return err;
     if (found.count == 0 || found.items[0].state != DELETE_JOB_DONE)
         return OK;
 
     ret->job = found.items[0];
-    return msg_get_proof(node->msg, slot, ret->job.ended_index, purge_scope_of(ret->job.erases), &ret->proof, NULL);
+
+    /* Some purges cover only erasures (deletes that must be purged at once). They count only if the job is one. */
+    return msg_get_proof(node->msg, slot, ret->job.ended_index, purge_scope_of(ret->job.erases), &ret->proof,
+                         /* why */ NULL);
 }
 
 /* ---- prefetches (disk/reads.h). They ignore errors, because attest repeats the reads ---------- */
@@ -67,16 +71,16 @@ static enum err read_job(struct node *node, slot_id slot, struct bytes id, struc
 /* Brings the rows of one delete into the store's cache, by reading them and dropping the result. Errors are ignored
  * here, and handled when add_slots reads the rows again.
  *
- * A prefetch callback gets only one number from its caller, so slot_and_index is the delete's log index * SLOTS_MAX +
- * its slot. */
-static void prefetch_delete(struct node *node, slot_id unused, uint64_t slot_and_index)
+ * A prefetch callback gets the slot of the waiting call, which need not be that of the delete, and one number. So
+ * slot_and_index names the delete: its log index * SLOTS_MAX + its slot. */
+static void prefetch_delete(struct node *node, slot_id call_slot, uint64_t slot_and_index)
 {
     struct arena arena;
-    (void)unused;
+    (void)call_slot;
     arena_init(&arena);
     slot_id slot = (slot_id)(slot_and_index % SLOTS_MAX);
     raft_index index = slot_and_index / SLOTS_MAX;
-    enum err err = read_delete(node, slot, index, &arena, &(struct recorded){0});
+    enum err err = read_delete(node, slot, index, &arena, /* ignored result */ &(struct recorded){0});
     (void)err;
     arena_done(&arena);
 }
@@ -91,12 +95,13 @@ static bool take_log_index(void *log_index, const struct job_entry *entry)
 /* Brings the rows of a job into the store's cache, for all slots of which this node holds a replica. Errors are ignored
  * here, and handled when add_slots reads the rows again.
  *
- * A prefetch callback gets only one number from its caller, so the job is named by the hash of its id. */
-static void prefetch_job(struct node *node, slot_id unused, uint64_t id_hash)
+ * A prefetch callback gets the slot of the waiting call, which does not matter here, and one number. So the job is
+ * named by the hash of its id. */
+static void prefetch_job(struct node *node, slot_id call_slot, uint64_t id_hash)
 {
     struct store_value value;
     struct arena arena;
-    (void)unused;
+    (void)call_slot;
     store_value_init(&value);
     arena_init(&arena);
 
@@ -104,18 +109,18 @@ static void prefetch_job(struct node *node, slot_id unused, uint64_t id_hash)
      * memory. That call can stop at the first missing row (store_would_have_waited). */
     for (slot_id slot = 0; slot < node->groups_count && !store_would_have_waited(); slot++) {
         struct row_delete_job row = {0};
-        uint64_t log_index = 0;
+        uint64_t log_index = 0; /* stays 0, which no row has, if the slot lacks the job */
         if (!atomic_load(&node->groups[slot].holds))
             continue;
 
         /* Find the job's log index by the hash, and its row by the log index. The row has the id that read_job
          * needs. */
-        enum err err =
-            store_visit_jobs(node->store, NULL, slot, jobs_with_id_hash(id_hash), take_log_index, &log_index);
+        enum err err = store_visit_jobs(node->store, /* snapshot */ NULL, slot, jobs_with_id_hash(id_hash),
+                                        take_log_index, &log_index);
         if (err == OK)
-            err = store_get_delete_job(node->store, NULL, slot, log_index, &value, &row);
+            err = store_get_delete_job(node->store, /* snapshot */ NULL, slot, log_index, &value, &row);
         if (err == OK)
-            err = read_job(node, slot, row.job, &arena, &(struct recorded){0});
+            err = read_job(node, slot, row.job, &arena, /* ignored result */ &(struct recorded){0});
         (void)err;
     }
 
@@ -124,11 +129,11 @@ static void prefetch_job(struct node *node, slot_id unused, uint64_t id_hash)
 }
 
 /* Parses the id of a delete, "<slot>-<log index>". Returns false if id has another form, or its slot does not exist.
- * The callers then take it for the id of a job. */
+ * The results are then unchanged, and the callers take id for that of a job. */
 static bool parse_delete_id(const struct node *node, struct bytes id, slot_id *ret_slot, raft_index *ret_index)
 {
     uint64_t slot, index;
-    const uint64_t max = UINT64_MAX / SLOTS_MAX - 1; /* so that both fit into the argument of prefetch_delete */
+    const uint64_t max = UINT64_MAX / SLOTS_MAX - 1; /* index * SLOTS_MAX + slot must fit into 64 bits */
     if (!number_parse_pair(id, max, &slot, &index))
         return false;
     if (slot >= node->groups_count || index == 0)

@@ -79,7 +79,7 @@ void proof_get_overdue(const struct group *group, struct node_metrics *ret);
  * `call` is started again afterwards. */
 bool attest_has_rows(struct group *group, struct node_call *call, struct bytes id);
 /* Appends this node's signed statement to `out`, for the node that assembles a certificate of erasure. id names a
- * delete ("3-17") or a delete job.
+ * delete ("<slot>-<log index>") or a delete job.
  *
  * The statement lists the slots in which, by this node's records, all nodes have purged the deleted messages. If there
  * is no such slot, the statement is empty and not signed.

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Gets, lists and cancels the jobs in this node's table (jobs.h), for its own clients and for other nodes. A job is
+/* Starts, gets, lists and cancels the jobs in this node's table (jobs.h), for its own clients and other nodes. A job is
  * work that outlasts a request: a consistency check, or a compaction of the database files. */
 #include <string.h>
 

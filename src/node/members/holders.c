@@ -26,8 +26,8 @@ static struct members_place place_of(const struct node *node, slot_id slot)
 
 /* Whether `row` is the old or the new member of an unfinished replacement under one name, and `place` lists either
  * of the two. Only during such a replacement do several live members have the same name. */
-static bool has_replacement_in_place(const struct members *table, const struct members_row *row,
-                                     const struct members_place *place)
+static bool place_lists_replacement(const struct members *table, const struct members_row *row,
+                                    const struct members_place *place)
 {
     uint32_t count = 0;
     bool is_placed = false;
@@ -49,7 +49,7 @@ bool members_may_be_former_replica(const struct group *group, node_id id)
 }
 
 /* Whether node `id` held the slot before the operation, and the operation moves the slot. */
-static bool held_before(const struct members_operation *operation, slot_id slot, node_id id)
+static bool held_before_move(const struct members_operation *operation, slot_id slot, node_id id)
 {
     for (uint32_t i = 0; i < operation->moves_count; i++)
         if (operation->moves[i].slot == slot)
@@ -66,11 +66,11 @@ bool members_may_return(const struct group *group, node_id id)
         return false;
 
     /* The member is being removed. If an operator cancels that, the slot moves back to the member. */
-    if (row->state == MEMBERS_LEAVING && held_before(operation, group->slot, id))
+    if (row->state == MEMBERS_LEAVING && held_before_move(operation, group->slot, id))
         return true;
 
     /* The member is being replaced under its name, or replaces another. The slot can still end up with either one. */
-    if (has_replacement_in_place(table, row, &group->place))
+    if (place_lists_replacement(table, row, &group->place))
         return true;
 
     /* A cancelled operation may be moving the slot back to the member. */
@@ -95,23 +95,23 @@ void members_config_changed(struct group *group)
     raft_status(group->raft, &status);
     const struct raft_config *config = &status.config;
     node_id self = node->options.id;
-    bool is_member = wire_ids_have(config->voters, config->voters_count, self) ||
-                     wire_ids_have(config->voters_old, config->voters_old_count, self) ||
-                     wire_ids_have(config->learners, config->learners_count, self);
+    bool is_in_config = wire_ids_have(config->voters, config->voters_count, self) ||
+                        wire_ids_have(config->voters_old, config->voters_old_count, self) ||
+                        wire_ids_have(config->learners, config->learners_count, self);
 
     group->place = place_of(node, group->slot);
 
     /* This node's copy of the Raft configuration is not enough to tell whether it holds the slot. When the leader
      * removes a replica, that replica may never receive the entry that says so, and its copy lists it for ever. So the
      * member table must assign the slot to this node too. */
-    bool holds = is_member && is_assigned_here(group) && !replica_is_removed(group);
+    bool holds = is_in_config && is_assigned_here(group) && !replica_is_removed(group);
     if (holds != atomic_load(&group->holds)) {
         atomic_store(&group->holds, holds);
         group_touch(group);
     }
 
     /* A replica that has left the slot gets no more entries. Clients' reads that wait for it to catch up must be
-     * answered by another node. */
+     * answered by another node. A leader still advances its own log, so its reads stay. */
     if (!holds && group->role != RAFT_LEADER)
         read_leave(group);
 }

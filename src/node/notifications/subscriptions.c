@@ -42,7 +42,7 @@ struct subscription {
     bool is_active;                       /* readers wait, and this node does not follow the slot */
     node_id source;                       /* the node that should send the notifications; 0: none */
     node_id fallback;                     /* another replica, asked until `source` answers; 0: none */
-    uint64_t answered_ms;                 /* when the last answer came, or the wait for one began */
+    uint64_t silent_since_ms;             /* when the last answer came, or the wait for one began */
     /* The loop changes these under the lock. Other nodes have reported the slot's changes up to the log index
      * heard_index. `ring` has all changes of the entries in (complete_after, heard_index]. */
     raft_index complete_after, heard_index;
@@ -57,7 +57,7 @@ struct subscriber {
     struct subscribed_slot {
         slot_id slot;
         raft_index index; /* the subscriber knows the changes up to this log index */
-        bool is_answered; /* notify_subscriber has handled the slot since the subscription arrived */
+        bool is_handled;  /* notify_subscriber has handled the slot since the subscription arrived */
     } *slots;             /* owned */
     uint32_t slots_count;
 };
@@ -140,7 +140,7 @@ static node_id next_fallback(const struct group *group, const struct subscriptio
 {
     node_id first = 0;
     for (uint8_t i = 0; i < group->place.count; i++) {
-        node_id id = group->place.ids[i]; /* ascending */
+        node_id id = group->place.ids[i]; /* the slot's replicas, in ascending order */
         if (id == group->node->options.id || id == subscription->source || !node_peer_is_up(group->node, id))
             continue;
         if (id > subscription->fallback)
@@ -151,9 +151,10 @@ static node_id next_fallback(const struct group *group, const struct subscriptio
     return first;
 }
 
-/* Chooses the source and the fallback for each slot. A subscription is active while readers wait for the slot and
- * this node does not follow it. Returns whether any choice has changed. */
-static bool choose_sources(struct node *node)
+/* Decides for each slot's subscription whether it is active, to which nodes it goes, and after which log index it
+ * starts. It is active while readers wait for the slot and this node does not follow it.
+ * Returns whether a source or a fallback has changed. */
+static bool update_subscriptions(struct node *node)
 {
     bool has_changed = false;
     for (uint32_t i = 0; i < node->groups_count; i++) {
@@ -168,14 +169,14 @@ static bool choose_sources(struct node *node)
         has_changed |= source != subscription->source;
         subscription->source = source;
 
-        /* answered_ms is when the wait for an answer began. An inactive or new subscription has not waited yet. If
-         * the wait gets too long, choose the next replica as the fallback, and wait again. */
+        /* An inactive or new subscription has not waited for an answer yet. If any other has waited too long,
+         * choose the next replica as the fallback, and wait again. */
         if (!subscription->is_active || !was_active) {
             subscription->fallback = 0;
-            subscription->answered_ms = node->now_ms;
-        } else if (node->now_ms - subscription->answered_ms >= NODE_SUBSCRIPTION_SILENT_MS) {
+            subscription->silent_since_ms = node->now_ms;
+        } else if (node->now_ms - subscription->silent_since_ms >= NODE_SUBSCRIPTION_SILENT_MS) {
             subscription->fallback = next_fallback(group, subscription);
-            subscription->answered_ms = node->now_ms;
+            subscription->silent_since_ms = node->now_ms;
             has_changed = true;
         }
 
@@ -225,15 +226,15 @@ static void add_change(struct subscription *subscription, struct wire_change cha
     subscription->added_count++;
 }
 
-/* Handles another node's notification for one slot: records which channels it reports as changed, and queues a
- * notification that wakes their readers. */
+/* Handles another node's notification for one slot: records which channels it reports as changed, and has their
+ * readers woken. */
 static void take_notification(struct node *node, node_id from, const struct wire_slot_notification *notification)
 {
     struct subscription *subscription = &node->subscriptions->slots[notification->slot];
     raft_index heard_before = subscription->heard_index;
 
     /* Any answer ends the silence. If it comes from the source, the fallback is not needed. */
-    subscription->answered_ms = node->now_ms;
+    subscription->silent_since_ms = node->now_ms;
     if (from == subscription->source)
         subscription->fallback = 0;
 
@@ -279,7 +280,7 @@ bool subscriptions_visit(struct node *node, struct node_notification notificatio
     /* The ring has all changes only above the log index subscription->complete_after. */
     bool is_known = subscription->complete_after <= notification.after;
 
-    /* Visit the changes from the newest to the oldest. */
+    /* Visit the changes with log indexes in (after, through], from the newest to the oldest. */
     uint64_t count = MIN(subscription->added_count, (uint64_t)NOTIFICATION_CHANGES_MAX);
     for (uint64_t age = 0; is_known && age < count; age++) {
         struct wire_change change =
@@ -315,8 +316,8 @@ static void take_subscription(struct node *node, node_id from, const struct wire
 
     struct subscribed_slot *slots = alloc_array(notification->slots_count, sizeof(*slots));
     for (uint32_t i = 0; i < notification->slots_count; i++)
-        slots[i] =
-            (struct subscribed_slot){notification->slots[i].slot, notification->slots[i].through, .is_answered = false};
+        slots[i] = (struct subscribed_slot){
+            .slot = notification->slots[i].slot, .index = notification->slots[i].through, .is_handled = false};
     all->subscribers[at] = (struct subscriber){.id = from,
                                                .until_ms = node->now_ms + NODE_SUBSCRIPTION_MS,
                                                .slots = slots,
@@ -338,7 +339,7 @@ static void list_change(void *arg, uint64_t channel, uint64_t index)
 }
 
 /* Returns a notification of the channels that the slot's entries after the log index `after` have changed. Its list
- * of changes is in the node's scratch arena, which is emptied at the end of the turn. */
+ * of changes is in the node's scratch arena, which is emptied after each iteration of the event loop. */
 static struct wire_slot_notification notification_after(struct group *group, raft_index after)
 {
     struct wire_slot_notification ret = {.slot = group->slot, .after = after, .through = group->applied};
@@ -368,13 +369,13 @@ static void notify_subscriber(struct node *node, struct subscriber *subscriber)
         if (group->applied > subscribed->index && replica_may(group, REPLICA_READ)) {
             slots[notification.slots_count++] = notification_after(group, subscribed->index);
             subscribed->index = group->applied;
-        } else if (!subscribed->is_answered && follows(group)) {
+        } else if (!subscribed->is_handled && follows(group)) {
             /* Nothing has changed, but the latest subscription has had no answer yet. Send an empty range with an
              * empty list of changes, or the subscriber would turn to another replica. */
             slots[notification.slots_count++] = (struct wire_slot_notification){
                 .slot = subscribed->slot, .after = subscribed->index, .through = subscribed->index, .is_listed = true};
         }
-        subscribed->is_answered = true;
+        subscribed->is_handled = true;
 
         /* send_notification empties `notification` for the next frame. It sends nothing if there are no slots. */
         if (notification.slots_count == FRAME_SLOTS)
@@ -413,7 +414,7 @@ void subscriptions_turn(struct node *node, bool has_ticked)
     bool was_requested = atomic_exchange(&all->is_due, false);
     bool is_due = was_requested || node->now_ms - all->renewed_ms >= NODE_SUBSCRIBE_EVERY_MS;
     if (is_due || has_ticked) {
-        bool has_changed = choose_sources(node);
+        bool has_changed = update_subscriptions(node);
         if (is_due || has_changed)
             send_subscriptions(node);
     }

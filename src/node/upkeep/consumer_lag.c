@@ -20,13 +20,13 @@ struct oldest {
 
 struct consumer_lag {
     struct node *node;
-    struct msg_query query;
+    struct msg_query consumers_query;
     struct node_call call;
     struct node_background_job job;
     bool is_busy; /* the call or the job is pending, and owns `found` and `is_measured` */
     bool is_measured;
-    struct oldest found, published; /* results of the running measurement, and of the last successful one */
-    uint64_t measured_ms;           /* monotonic: when the last measurement began */
+    struct oldest found, last_result; /* results of the running measurement, and of the last successful one */
+    uint64_t measured_ms;             /* monotonic: when the last measurement began */
 };
 
 /* Updates lag->found with the oldest delete in the slot that one of the consumers has not confirmed. Thread:
@@ -37,15 +37,17 @@ static void measure_slot(struct consumer_lag *lag, const struct consumers *consu
     struct msg_answer answer;
     struct arena arena;
 
-    /* Ask the slot for the time of the first delete after each consumer's confirmed position. */
+    /* Ask the slot for the time of the first delete after each consumer's confirmed position. A position is valid
+     * only in one history, which is the life of the cluster between two restores. */
     for (uint32_t i = 0; i < consumers->count; i++)
         progress[i] = consumer_progress_in(&consumers->items[i], node_history(lag->node), slot);
 
     const struct msg_query query = {.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {progress, consumers->count}};
     arena_init(&arena);
-    enum err err = node_ask(lag->node, &query, &arena, &answer, NULL); /* node_ask reports damage itself */
+    enum err err = node_ask(lag->node, &query, &arena, &answer, /* why */ NULL); /* node_ask reports damage itself */
 
-    /* Keep the earliest time since which a consumer has owed a confirmation. 0 means that it owes none. */
+    /* Keep the earliest time since which a consumer has owed a confirmation: that of the delete, or of the consumer's
+     * creation if that is later. 0 means that it owes none. */
     for (uint32_t i = 0; err == OK && i < consumers->count; i++) {
         uint64_t since_ms = consumer_pending_since(&consumers->items[i], answer.lags.since_ms[i]);
         if (since_ms != 0 && (lag->found.since_ms == 0 || since_ms < lag->found.since_ms))
@@ -64,7 +66,7 @@ static void measure_slots(struct node_background_job *job)
     arena_init(&arena);
 
     lag->found = (struct oldest){0};
-    lag->is_measured = node_answer(node, &lag->call, /* query */ 0, &arena, &answer, NULL) == OK;
+    lag->is_measured = node_answer(node, &lag->call, /* query */ 0, &arena, &answer, /* why */ NULL) == OK;
     if (lag->is_measured && answer.consumers.count > 0) {
         for (slot_id slot = 0; slot < node->groups_count; slot++)
             if (node->groups[slot].role == RAFT_LEADER)
@@ -89,7 +91,7 @@ static void publish_result(struct node_background_job *job)
 {
     struct consumer_lag *lag = CONTAINER_OF(job, struct consumer_lag, job);
     if (lag->is_measured)
-        lag->published = lag->found;
+        lag->last_result = lag->found;
     end_measurement(job);
 }
 
@@ -106,7 +108,7 @@ static void on_consumers_read(struct node_call *call, void *arg)
         end_measurement(&lag->job);
 }
 
-/* Starts a measurement every NODE_CONSUMERS_INTERVAL_MS. */
+/* Called once a second. Starts a measurement every NODE_CONSUMERS_INTERVAL_MS. */
 void consumer_lag_second(struct node *node)
 {
     struct consumer_lag *lag = node->upkeep->consumer_lag;
@@ -115,7 +117,7 @@ void consumer_lag_second(struct node *node)
     lag->measured_ms = node->now_ms;
 
     if (!upkeep_leads_any(node)) {
-        lag->published = (struct oldest){0};
+        lag->last_result = (struct oldest){0};
         return;
     }
 
@@ -125,36 +127,36 @@ void consumer_lag_second(struct node *node)
                                    .deadline_ms = node->now_ms + NODE_CONSUMERS_INTERVAL_MS,
                                    .on_done = on_consumers_read,
                                    .arg = lag,
-                                   .read = {.queries = &lag->query, .queries_count = 1}};
+                                   .read = {.queries = &lag->consumers_query, .queries_count = 1}};
 
     /* The call fetches the list of consumers from slot 0. If this node has a readable replica of slot 0, go straight to
      * the callback: for a call that was never submitted, the list is read from the local replica. It may be slightly
      * stale, which is good enough for a metric. */
     if (replica_may(&node->groups[0], REPLICA_READ))
         on_consumers_read(&lag->call, lag);
-    else if (node_submit(node, &lag->call, NULL) != OK)
+    else if (node_submit(node, &lag->call, /* why */ NULL) != OK)
         lag->is_busy = false;
 }
 
 /* Reports the lag of the last measurement to the metrics, also as overdue work. */
 void consumer_lag_offer(const struct node *node, struct node_metrics *ret)
 {
-    const struct oldest *published = &node->upkeep->consumer_lag->published;
+    const struct oldest *last_result = &node->upkeep->consumer_lag->last_result;
     ret->consumer_lag_s = 0;
-    if (published->since_ms == 0)
+    if (last_result->since_ms == 0)
         return;
 
     /* The lag is negative if the delete is dated in the future. */
-    int64_t lag_ms = (int64_t)(node_time_ms(node) - published->since_ms);
+    int64_t lag_ms = (int64_t)(node_time_ms(node) - last_result->since_ms);
     if (lag_ms > 0)
         ret->consumer_lag_s = (uint64_t)lag_ms / 1000;
-    overdue_offer(ret, NODE_WORK_CONSUMER, (int32_t)published->slot, lag_ms, "unconfirmed");
+    overdue_offer(ret, NODE_WORK_CONSUMER, (int32_t)last_result->slot, lag_ms, "unconfirmed");
 }
 
 struct consumer_lag *consumer_lag_new(void)
 {
     struct consumer_lag *lag = alloc_zero(sizeof(*lag));
-    lag->query.kind = MSG_QUERY_CONSUMERS;
+    lag->consumers_query.kind = MSG_QUERY_CONSUMERS;
     return lag;
 }
 
