@@ -121,12 +121,12 @@ void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_
  * Errors: ERR_CORRUPT  the rows are incomplete or differ from those of the source. batch is unchanged. */
 MUST_USE enum err msg_sink_finish(struct msg_sink *sink, const struct chunk_end *end, struct store_batch *batch,
                                   struct why *why);
-/* Discards this node's replica of a slot, and leaves the slot as if a full install had begun. Adds to `batch` the
+/* Discards this node's replica of a slot, so that only a full install can bring it back. Adds to `batch` the
  * removal of all its rows, and `marker`, which marks the slot as being installed. Entries that are already applied are
  * flushed to the store first. Apply no more entries to the slot until a full install is complete. */
 MUST_USE enum err msg_drop(struct msg *msg, uint32_t slot, struct bytes marker, struct store_batch *batch,
                            struct why *why);
-/* Frees the memory only: msg_sink_resume can continue the session. NULL is fine. */
+/* Frees the memory only: msg_sink_resume can continue the install. NULL is fine. */
 void msg_sink_free(struct msg_sink *sink);
 
 #endif

@@ -69,11 +69,11 @@ static void add_missing(struct msg_missing *missing, struct msg_missing_message 
 static enum err look_up_append(struct msg *msg, struct slot *slot, const struct command_append *append,
                                struct msg_missing *missing, struct why *why)
 {
-    users_begin_entry(msg);
+    users_begin_entry(msg); /* keeps the cache of user rows small */
     for (uint32_t p = 0; p < append->parts_count; p++) {
         const struct command_part *part = &append->parts[p];
         struct head *head;
-        uint64_t seq_base;
+        uint64_t seq_base; /* if the channel is new, it begins after this seq */
         enum err head_err = append_look_up_channel(msg, slot, part->channel, &head, &seq_base, why);
 
         for (uint32_t m = 0; m < part->messages_count; m++) {
@@ -83,17 +83,17 @@ static enum err look_up_append(struct msg *msg, struct slot *slot, const struct 
             enum err err = head_err;
             if (err == OK && part->originals != NULL)
                 err = original_look_up(msg, head, seq_base, &part->messages[m], &part->originals[m], &found, why);
-            /* If original_look_up has set result.seq, the imported message is a duplicate or is refused. Any other
-             * message may be stored, so look up its dedup row and user row. */
+            /* A message that may be stored needs its dedup row and user row. An imported message that is a duplicate
+             * or is refused needs neither. Only such a message has its result already, with a seq other than 0. */
             if (err == OK && found.result.seq == 0)
                 err = append_look_up_message(msg, slot, head, &part->messages[m], &hit, why);
 
             /* Continue after a lookup that would wait, so that the list gets all of them. */
             if (err == ERR_WOULD_WAIT) {
-                /* has_head lets the reading thread skip the channel's head, because it is cached. For an import, that
+                /* The reading thread may skip the channel's head if it is cached. For an import, that
                  * thread must read the head anyway, to know which other rows it needs. */
-                bool has_head = head_err == OK && part->originals == NULL;
-                add_missing(missing, (struct msg_missing_message){.part = p, .message = m, .has_head = has_head});
+                bool may_skip_head = head_err == OK && part->originals == NULL;
+                add_missing(missing, (struct msg_missing_message){.part = p, .message = m, .has_head = may_skip_head});
             } else if (err != OK) {
                 return err;
             }
@@ -110,7 +110,7 @@ static enum err look_up_command(struct msg *msg, uint32_t slot_id, struct bytes 
     struct slot *slot;
     struct command command;
     enum err err = slot_open(msg, slot_id, &slot, why);
-    missing->is_slot_open = err == OK;
+    missing->is_slot_open = err == OK; /* if so, the slot's state is not left to read */
     if (err != OK || encoded.len == 0) /* an entry without a command needs only the slot */
         return err;
 
@@ -154,7 +154,7 @@ enum err msg_look_ahead(struct msg *msg, uint32_t slot, struct bytes encoded, st
     if (!would_wait || err == ERR_DISK_FAILED)
         return err;
 
-    /* *ret lists the messages whose rows are missing. An error has cut the lookups short, so the list is incomplete.
+    /* *ret lists the messages whose rows are missing. If an error has cut the lookups short, the list is incomplete.
      * Empty it, which tells msg_read_missing to read all rows of the command. */
     if (err != OK)
         ret->count = 0;

@@ -49,7 +49,7 @@ struct channel cursor_channel(const struct install_cursor *cursor)
  * argument of codec_u8 and codec_block is the highest valid value or length. */
 static void cursor_fields(struct codec *codec, struct install_cursor *cursor)
 {
-    struct bytes id = bytes_of(cursor->id, cursor->id_len);
+    struct bytes channel_id = bytes_of(cursor->id, cursor->id_len);
     struct bytes key = bytes_of(cursor->key, cursor->key_len);
 
     codec_u8(codec, &cursor->kind, MSG_INSTALL_FULL);
@@ -59,12 +59,12 @@ static void cursor_fields(struct codec *codec, struct install_cursor *cursor)
     for (int i = 0; i < STORE_FAMILIES; i++)
         CODEC_NUMBERS(codec, &cursor->counts[i]);
     codec_u8(codec, &cursor->channel_type, UINT8_MAX);
-    codec_block(codec, &id, CHANNEL_ID_MAX_BYTES);
+    codec_block(codec, &channel_id, CHANNEL_ID_MAX_BYTES);
     codec_block(codec, &key, INSTALL_KEY_MAX_BYTES);
 
-    /* `id` and `key` now point into the input, so copy them. */
+    /* channel_id and key now point into the input, so copy them. */
     if (codec_is_reading(codec)) {
-        cursor_set_channel(cursor, (struct channel){cursor->channel_type, id});
+        cursor_set_channel(cursor, (struct channel){cursor->channel_type, channel_id});
         cursor_set_key(cursor, key);
     }
 }

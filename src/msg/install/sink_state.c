@@ -2,8 +2,8 @@
 /*
  * How an install begins on the receiver, and how it continues after a restart.
  *
- * While an install is unfinished, the slot has two more values: INSTALLING is the caller's marker, SINK is
- * the progress of the sink (sink_fields). The first batch writes both.
+ * While an install is unfinished, the slot has two more values: INSTALLING is the marker, with which the caller
+ * describes the install, and SINK is the progress of the sink (sink_fields). The first batch writes both.
  *
  * Terms:
  * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
@@ -33,14 +33,16 @@ static void sink_fields(struct codec *codec, struct msg_sink *sink)
     struct bytes cursor = buf_bytes(&sink->cursor);
     uint8_t kind = (uint8_t)sink->kind;
 
-    codec_u8(codec, &kind, MSG_INSTALL_FULL);
-    codec_check(codec, kind != 0);
+    /* Which install this is, and how many chunks, rows and bytes it has written. */
+    codec_u8(codec, &kind, /* max */ MSG_INSTALL_FULL);
+    codec_check(codec, kind != 0); /* the kinds start at 1 */
     codec_bool(codec, &sink->has_changed);
     CODEC_NUMBERS(codec, &sink->base, &sink->target.index, &sink->target.term, &sink->next_number, &sink->rows,
                   &sink->bytes);
     for (int i = 0; i < STORE_FAMILIES; i++)
         CODEC_NUMBERS(codec, &sink->counts[i]);
 
+    /* The tally. Its floor is the log index up to which the records of old deletes are removed. */
     codec_hash(codec, &sink->tally.digest);
     CODEC_NUMBERS(codec, &state->floor.index, &state->floor.requested, &state->channels, &state->delete_records);
     codec_bool(codec, &state->has_generations_row);
@@ -52,6 +54,7 @@ static void sink_fields(struct codec *codec, struct msg_sink *sink)
         codec_hash(codec, &generation->digest);
     }
 
+    /* The cursor tells the source where the next chunk begins. */
     codec_block(codec, &cursor, WIRE_CURSOR_MAX_BYTES);
     if (codec_is_reading(codec)) {
         sink->kind = (enum msg_install_kind)kind;
@@ -112,7 +115,7 @@ static enum err load_progress(struct msg_sink *sink, struct why *why)
         err = codec_is_done(&codec) ? OK : ERR_CORRUPT;
     }
     if (err != OK)
-        return sink_fault(sink, err, "unfinished state", why);
+        return sink_fault(sink, err, /* cannot read */ "unfinished state", why);
 
     sink->saved_tally = sink->tally;
     return OK;
