@@ -33,14 +33,14 @@ struct stream {
     struct backup_head head; /* of the current slot */
     uint32_t end_slot;
     struct backup_writer *writer; /* owned */
-    struct msg_backup *rows;      /* owned; NULL: no slot is open */
+    struct msg_backup *reader;    /* owned; NULL: no slot is open */
 };
 
 /* Frees what the stream owns. The server calls it when the request ends, for whatever reason (req->on_end). */
 static void free_stream(struct request *req)
 {
     struct stream *stream = req->state;
-    msg_backup_close(stream->rows);
+    msg_backup_close(stream->reader);
     backup_writer_free(stream->writer);
 }
 
@@ -64,7 +64,7 @@ static enum err open_slot(struct request *req, struct stream *stream, struct why
     if (req->call.err != OK)
         return why_set(why, req->call.err, "%s", req->call.why.text);
     stream->stage = STAGE_BEGIN;
-    return node_open_backup(http_node(req->http), &stream->head, &stream->rows, why);
+    return node_open_backup(http_node(req->http), &stream->head, &stream->reader, why);
 }
 
 /* Writes the next rows of the open slot. After the last row, closes the slot and moves on to the next. */
@@ -72,15 +72,15 @@ static enum err write_rows(struct request *req, struct stream *stream, struct wh
 {
     struct bytes rows;
     bool is_last;
-    enum err err = node_read_backup(http_node(req->http), stream->head.slot, stream->rows, &rows, &is_last, why);
+    enum err err = node_read_backup(http_node(req->http), stream->head.slot, stream->reader, &rows, &is_last, why);
     if (err == OK && rows.len > 0)
         backup_write_rows(stream->writer, rows, &req->out);
     if (err != OK || !is_last)
         return err;
 
-    backup_write_end(stream->writer, msg_backup_info(stream->rows)->counts, &req->out);
-    msg_backup_close(stream->rows);
-    stream->rows = NULL;
+    backup_write_end(stream->writer, msg_backup_info(stream->reader)->counts, &req->out);
+    msg_backup_close(stream->reader);
+    stream->reader = NULL;
     stream->head.slot++;
     stream->stage = STAGE_START_READ;
     return OK;
@@ -104,7 +104,7 @@ static enum stream_next stream_more(struct request *req)
         return STREAM_BREAKS;
 
     /* Each slot passes through the first four stages in this order. After STREAM_WAITS, the server calls this function
-     * again when the linearizable read has ended. */
+     * again when the linearizable read has ended. After STREAM_AGAIN, it calls again without waiting. */
     switch (stream->stage) {
     case STAGE_START_READ:
         start_slot_read(req, stream, /* next */ NULL);

@@ -39,7 +39,7 @@ struct page_state {
     bool has_client_msg_no;
     struct bytes client_msg_no, from_uid;
     uint64_t next_seq;     /* where a request with seqs or client_msg_no continues; 0: at the beginning */
-    uint32_t search_reads; /* number of reads so far in the search by client_msg_no */
+    uint32_t search_steps; /* number of steps so far in the search by client_msg_no */
     struct msg_position previous_position; /* position of the previous page; history 0: none */
     struct msg_position position;          /* of this page */
 };
@@ -77,7 +77,7 @@ static enum err refuse_both(const struct query *query, const char *a, const char
 static enum err read_bounds(struct request *req, struct page_state *state, struct why *why)
 {
     struct msg_page_query *query = &state->query;
-    uint64_t after_seq = HTTP_MAX_INTEGER, before_seq = 0;
+    uint64_t after_seq = HTTP_MAX_INTEGER, before_seq = 0; /* each is used only if its parameter is given */
     enum err err = refuse_both(&req->query, "start_seq", "after_seq", why);
     if (err == OK)
         err = refuse_both(&req->query, "end_seq", "before_seq", why);
@@ -162,7 +162,7 @@ static enum err read_client_msg_no(struct request *req, struct page_state *state
 
 /* Checks that the request selects messages in only one way: by a range of seqs and times, by `seqs`, or by
  * `client_msg_no`. A cursor replaces the parameters of a range; `seqs` and `client_msg_no` must be repeated with it. */
-static enum err check_forms(const struct query *query, struct why *why)
+static enum err check_selection(const struct query *query, struct why *why)
 {
     static const char *const range_parameters[] = {"start_seq", "end_seq", "after_seq", "before_seq",
                                                    "since",     "until",   "order"};
@@ -212,8 +212,8 @@ static enum err read_cursor(struct request *req, struct page_state *state, struc
     if (position_parse(cursor.name, req->channel, &state->previous_position, /* why */ NULL) != OK)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
 
-    /* There are two flags, and with either the pages go from new messages to old ones. They differ in the order within
-     * a page: with CURSOR_NEWEST it is ascending. */
+    /* With CURSOR_DESCENDING or CURSOR_NEWEST, the pages go from new messages to old ones. Within a page, the order is
+     * descending with the first flag, and ascending with the second. */
     state->next_seq = cursor.numbers[CURSOR_NEXT];
     struct msg_page_query *query = &state->query;
     bool goes_down = cursor.numbers[CURSOR_FLAGS] != 0;
@@ -244,7 +244,7 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
     struct msg_page_query *query = &state->query;
     uint64_t limit = HTTP_PAGE_DEFAULT_MESSAGES;
     query->channel = req->channel;
-    enum err err = check_forms(&req->query, why);
+    enum err err = check_selection(&req->query, why);
     if (err == OK)
         err = query_number(&req->query, "limit", 1, MSG_PAGE_MAX_MESSAGES, &limit, why);
     if (err == OK)
@@ -252,9 +252,9 @@ static enum err read_page_query(struct request *req, struct page_state *state, s
     if (err == OK)
         err = read_bounds(req, state, why);
     if (err == OK)
-        err = query_time(&req->query, "since", node_time_ms(http_node(req->http)), &query->since_ms, why);
+        err = query_time(&req->query, "since", /* now_ms */ node_time_ms(http_node(req->http)), &query->since_ms, why);
     if (err == OK)
-        err = query_time(&req->query, "until", node_time_ms(http_node(req->http)), &query->until_ms, why);
+        err = query_time(&req->query, "until", /* now_ms */ node_time_ms(http_node(req->http)), &query->until_ms, why);
     if (err == OK)
         err = read_seqs(req, state, why);
     if (err == OK)
@@ -324,7 +324,8 @@ static const char *position_text(struct request *req, const struct page_state *s
     return ret;
 }
 
-/* Appends the cursor of the next page to buf. It carries the request's range and order, and this page's position. */
+/* Appends the cursor of the next page to buf. It carries the request's range and order, and this page's position
+ * in the cursor's text field, `name`. */
 static void write_cursor(struct request *req, const struct page_state *state, const struct msg_page *page,
                          struct buf *buf)
 {
@@ -438,7 +439,7 @@ static void set_position(struct request *req, struct page_state *state, const st
     uint64_t history = node_history(http_node(req->http));
     bool is_first_page = state->previous_position.history == 0; /* no cursor has set it */
     if (is_first_page)
-        *position = (struct msg_position){history, .index = page->applied_index};
+        *position = (struct msg_position){.history = history, .index = page->applied_index};
     else
         *position = state->previous_position;
     position->seq = MAX(position->seq, covered_seq(state, page));
@@ -492,8 +493,8 @@ static bool continue_search(struct request *req, struct page_state *state, const
     /* Further steps read this node's store. That is not possible if another node had to answer the first one. */
     if (req->call.answer != NULL)
         return false;
-    state->search_reads++;
-    if (state->search_reads == HTTP_SEARCH_PIECES)
+    state->search_steps++;
+    if (state->search_steps == HTTP_SEARCH_PIECES)
         return false;
 
     /* The first step has already waited until the store was up to date, so no new READ is needed. Only replace the
@@ -532,7 +533,8 @@ static void take_page(struct request *req)
     reply_page(req, state, &page);
 }
 
-/* Handles GET .../messages. */
+/* Handles GET .../messages: parses which messages the client wants, and how fresh they must be (the read options).
+ * Then starts the READ, after which take_page replies. */
 void messages_run(struct request *req)
 {
     struct why why = {.err = OK};

@@ -61,7 +61,7 @@ bool cors_allows(const struct cors *cors, const struct request *req)
 uint32_t cors_headers(const struct cors *cors, const struct request *req, struct cors_header ret[CORS_HEADERS_MAX])
 {
     uint32_t count = 0;
-    if (cors->count == 0)
+    if (cors->count == 0) /* CORS is off: no origin is configured, not even "*" */
         return 0;
     if (!cors->is_any) /* Every reply needs Vary, so that a cache does not serve it to another origin. */
         ret[count++] = (struct cors_header){"Vary", "Origin"};

@@ -36,7 +36,7 @@ struct address_limits {
 void address_limits_init(struct address_limits *limits);
 void address_limits_done(struct address_limits *limits);
 
-/* Returns the key under which a client's socket address is counted. */
+/* Returns the key under which a client's socket address is counted. All addresses other than IP share one key. */
 struct address_key address_key_of(const struct sockaddr *address);
 /* Returns the usage of this address, with a new reference. Creates it if it is not in the table. */
 struct address *address_limits_add(struct address_limits *limits, struct address_key key);

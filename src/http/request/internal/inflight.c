@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Enforces `http.max_inflight_bytes` (inflight.h) with two atomic sums: one for the server, and one for each client
- * address.
+ * address. Operators and requests without a valid token each have a further budget, with a sum of its own.
  *
- * The size of a part of a stream is known only when it is written, and many are written at once. So an address can
- * exceed its share. That excess does not count against the other addresses.
+ * The size of a piece of a streamed reply is known only when it is written, so it is counted without a check. An
+ * address can thus exceed its share. That excess does not count against the other addresses.
  *
  * Terms: An exchange is a request together with the server's state for it. An operator is a caller with the role
  * `admin` or `metrics`. The share of an address is the part of a limit that one client address may use. The excess
@@ -23,7 +23,8 @@
 static void update_excess(struct exchange *ex)
 {
     struct address *address = ex->address;
-    uint64_t share = address_share(HTTP_TUNED(ex->req.http, max_inflight_bytes)), bytes;
+    uint64_t share = address_share(HTTP_TUNED(ex->req.http, max_inflight_bytes));
+    uint64_t bytes;
     do {
         bytes = atomic_load(&address->bytes);
         uint64_t excess = bytes - MIN(bytes, share);
@@ -109,7 +110,7 @@ static enum err take_shared(struct exchange *ex, uint64_t bytes, struct why *why
     uint64_t excess = atomic_load(&http->excess_bytes);
     if (!raise_sum(&http->inflight_bytes, counted_bytes, bytes, max + excess, /* may_exceed_if_alone */ false,
                    &others_bytes))
-        return refuse_shared("requests and replies", others_bytes, max, "", why);
+        return refuse_shared("requests and replies", others_bytes, max, /* end of the message */ "", why);
 
     /* Second, the share of the address: three quarters of the budget, so that it cannot lock out the others. If no
      * other request of the address uses memory, this one may exceed the share. Otherwise a very large request could
