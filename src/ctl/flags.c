@@ -63,7 +63,8 @@ static enum err set_file(const struct flag *flag, const char *text, struct why *
 void ctl_flags_fill(struct ctl_flag_table *table, struct ctl_flags *flags)
 {
     /* The columns are: the name, the short letter or 0, the kind of value, the variable that gets the value, the
-     * value's placeholder in the help, and the help text. */
+     * value's placeholder in the help, and the help text. Options follow: .min and .max limit a number, .is_given
+     * records that the flag was used, .last_wins allows it to be repeated, and .set is a parser of its own. */
     /* clang-format off */
     const struct flag rows[] = {
         FLAG("server", 's', LIST, &flags->servers, "HOST:PORT,...", "servers to try in turn (default: $LETHE_SERVER, 127.0.0.1:5001)"),
@@ -185,7 +186,7 @@ static bool is_flag(const char *word)
 
 int ctl_flags_count_leading(const struct ctl_flag_table *table, int count, char *const *words)
 {
-    const struct ctl_flag_table common = ctl_flags_select(table, CTL_COMMON_FLAGS, "");
+    const struct ctl_flag_table common = ctl_flags_select(table, CTL_COMMON_FLAGS, /* more_names */ "");
     int at = 0;
     while (at < count && is_flag(words[at])) {
         const struct flag *flag = flags_find(common.rows, common.count, bytes_of_string(words[at]));

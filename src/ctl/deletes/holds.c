@@ -163,7 +163,7 @@ static int delete_hold(struct ctl *ctl, bool is_dry_run, json_t **ret_reply)
     return code;
 }
 
-/* Shows what lifting the hold would delete: the messages that are past their retention, and that only the hold still
+/* Shows what lifting the hold would delete: the messages that exceed an age or size limit, and that only the hold still
  * keeps. With --dry-run, only prints their count. Otherwise also asks for confirmation, even if the count is 0, because
  * the channels lose their protection. */
 static int preview_lift(struct ctl *ctl)
@@ -191,7 +191,7 @@ static int preview_lift(struct ctl *ctl)
     return code;
 }
 
-/* `hold lift NAME`: shows what would be deleted, asks for confirmation, and removes the hold. An erasure that the hold
+/* `hold lift NAME`: shows what would be deleted, asks for confirmation, and removes the hold. A job that the hold
  * has stopped does not resume by itself, so the output reminds the user to repeat it. */
 int ctl_run_hold_lift(struct ctl *ctl)
 {
@@ -206,7 +206,7 @@ int ctl_run_hold_lift(struct ctl *ctl)
 
     json_t *hold = NULL;
     code = delete_hold(ctl, /* is_dry_run */ false, &hold);
-    if (code == CTL_UNKNOWN)
+    if (code == CTL_UNKNOWN) /* the outcome is unknown: print advice */
         ctl_fail(code,
                  "some slots may still have the hold: repeat the command until it succeeds, or finds no such hold");
 

@@ -94,7 +94,7 @@ static struct jvalue *get_with_retries(struct import_worker *worker, struct impo
 static void add_stored(const struct ctl_item *page_item, void *arg)
 {
     struct import_target *target = arg;
-    if (page_item->gap != NULL)
+    if (page_item->gap != NULL) /* a hole */
         return;
     struct fingerprint fingerprint = import_fingerprint(page_item->json, &target->worker->arena);
     struct map *stored = target->stored_fingerprints;
@@ -138,10 +138,10 @@ static bool read_stored(struct import_worker *worker, struct import_item *item)
             return false;
 
         uint64_t next_seq = ctl_each_seq(page, from_seq, add_stored, item->target);
-        more = client_json_bool(page, "more", false) && next_seq > from_seq;
+        more = client_json_bool(page, "more", false) && next_seq > from_seq; /* never ask for the same page twice */
         from_seq = next_seq;
         client_json_free(page);
-        arena_clear(&worker->arena);
+        arena_clear(&worker->arena); /* add_stored has used it */
     }
     return true;
 }
@@ -151,8 +151,9 @@ bool import_read_channel_end(struct import_worker *worker, struct import_item *i
     struct import_target *target = item->target;
     struct buf path = BUF_INIT;
     ctl_channel_path(&target->channel, "", &path);
-    struct jvalue *channel = get_with_retries(worker, item, &path);
+    struct jvalue *channel = get_with_retries(worker, item, &path); /* frees path */
 
+    /* If the request has failed, channel is NULL, and all numbers become 0. */
     const struct jvalue *position = client_json_find(channel, "import_position");
     target->end.is_read = channel != NULL;
     target->end.last_seq = client_json_u64(channel, "last_seq", 0);
@@ -273,7 +274,7 @@ static void predict_new(struct import_worker *worker, struct import_item *item)
 
     if (refusal != NULL) {
         item->is_settled = true;
-        import_fail_lines(worker->import, item->line, item->line, CTL_REFUSED, refusal);
+        import_fail_lines(worker->import, /* first */ item->line, /* last */ item->line, CTL_REFUSED, refusal);
         return;
     }
 
