@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Linearizable reads (thesis 6.4), without leases.
+/* Linearizable reads (section 6.4 of Ongaro's thesis on Raft), without leases.
  *
  * The leader notes its commit index and sends heartbeats with a new number. When a majority has replied with this
  * number or a higher one, the node was still the leader after the reads had arrived, so the noted index is valid for
@@ -41,8 +41,8 @@ static void answer_read(struct raft *raft, const struct read_wait *wait, raft_in
     }
 
     struct raft_packet *reply = out_packet(raft, RAFT_READ_REPLY, wait->from);
-    reply->to_boot = wait->from_boot;
-    reply->number = wait->tag;
+    reply->to_boot = wait->from_boot; /* the reply is not valid after the follower has restarted */
+    reply->number = wait->tag;        /* the tag of a follower's read is the number of its request */
     reply->commit = index;
     if (err != OK)
         reply->flags |= RAFT_REFUSED;
@@ -89,8 +89,8 @@ static void start_round(struct raft *raft)
      * The leader counts itself towards the majority. So if it is the only voter, the round is confirmed already, and
      * needs no heartbeats. But a read may come from a learner (a member without a vote), which must apply the log up to
      * the commit index to serve it. Heartbeats would have carried that index, so send it separately. */
-    bool is_only_voter = is_round_confirmed(raft);
-    if (is_only_voter)
+    bool is_confirmed_already = is_round_confirmed(raft);
+    if (is_confirmed_already)
         raft_send_commit(raft);
     else
         replicate_heartbeats(raft);
@@ -191,9 +191,9 @@ static bool is_confirmed_by(const struct raft *raft, const struct raft_packet *r
  * after a round. A node that does not lead refuses. */
 enum err recv_read(struct raft *raft, const struct raft_packet *packet)
 {
-    struct read_wait wait = {packet->from, packet->from_boot, packet->number};
+    struct read_wait wait = {.from = packet->from, .from_boot = packet->from_boot, .tag = packet->number};
     if (raft->role != RAFT_LEADER) {
-        answer_read(raft, &wait, 0, ERR_NO_LEADER);
+        answer_read(raft, &wait, /* index */ 0, ERR_NO_LEADER);
         return OK;
     }
 
@@ -208,12 +208,12 @@ enum err recv_read(struct raft *raft, const struct raft_packet *packet)
 
     /* The read must wait for a round of heartbeats. It is refused if too many reads are waiting. */
     if (queue_read(raft, wait) != OK)
-        answer_read(raft, &wait, 0, ERR_NO_LEADER);
+        answer_read(raft, &wait, /* index */ 0, ERR_NO_LEADER);
     return OK;
 }
 
 /* On a follower, passes the leader's answer to the driver, and removes the read from `forwards`. The reply has the
- * read's index in its field `commit`. */
+ * read's index in its field `commit`. Returns ERR_IGNORED if the read no longer waits. */
 enum err recv_read_reply(struct raft *raft, const struct raft_packet *packet)
 {
     struct raft_reads *reads = &raft->reads;
@@ -222,7 +222,7 @@ enum err recv_read_reply(struct raft *raft, const struct raft_packet *packet)
             continue;
 
         if (packet->flags & RAFT_REFUSED)
-            out_read(raft, reads->forwards[i].tag, 0, ERR_NO_LEADER);
+            out_read(raft, reads->forwards[i].tag, /* index */ 0, ERR_NO_LEADER);
         else
             out_read(raft, reads->forwards[i].tag, packet->commit, OK);
 
@@ -237,9 +237,9 @@ void read_refuse_all(struct raft *raft)
 {
     struct raft_reads *reads = &raft->reads;
     for (uint32_t i = 0; i < reads->running_count; i++)
-        answer_read(raft, &reads->running[i], 0, ERR_NO_LEADER);
+        answer_read(raft, &reads->running[i], /* index */ 0, ERR_NO_LEADER);
     for (uint32_t i = 0; i < reads->gathering_count; i++)
-        answer_read(raft, &reads->gathering[i], 0, ERR_NO_LEADER);
+        answer_read(raft, &reads->gathering[i], /* index */ 0, ERR_NO_LEADER);
     reads->running_count = reads->gathering_count = 0;
 }
 
@@ -247,7 +247,7 @@ void read_refuse_forwards(struct raft *raft)
 {
     struct raft_reads *reads = &raft->reads;
     for (uint32_t i = 0; i < reads->forwards_count; i++)
-        out_read(raft, reads->forwards[i].tag, 0, ERR_NO_LEADER);
+        out_read(raft, reads->forwards[i].tag, /* index */ 0, ERR_NO_LEADER);
     reads->forwards_count = 0;
 }
 
@@ -259,7 +259,7 @@ void read_tick(struct raft *raft)
     uint32_t expired_count = 0;
     while (expired_count < reads->forwards_count &&
            raft->tick - reads->forwards[expired_count].tick >= raft->options.election_ticks) {
-        out_read(raft, reads->forwards[expired_count].tag, 0, ERR_NO_LEADER);
+        out_read(raft, reads->forwards[expired_count].tag, /* index */ 0, ERR_NO_LEADER);
         expired_count++;
     }
 
