@@ -62,6 +62,7 @@ static void put_entry(struct store_batch *batch, const struct store_key *key, co
     buf_put_le64(&fields, job_id_hash(row->job));
     buf_put_u8(&fields, row->erases);
 
+    /* Wrap the fields with a version and a checksum. store_batch_put takes the value from batch->value. */
     record_opaque_encode(&batch->value, STORE_USERS, key_bytes(key), buf_bytes(&fields));
     store_batch_put(batch, STORE_USERS, key);
     buf_done(&fields);
@@ -72,7 +73,7 @@ static void put_entry(struct store_batch *batch, const struct store_key *key, co
 static void replace_entries(struct store_batch *batch, uint32_t slot, const struct row_delete_job *old,
                             const struct row_delete_job *row)
 {
-    for (enum job_index index = JOB_INDEX_BLOCKING; index <= JOB_INDEX_LAST; index++) {
+    for (enum job_index index = /* the first */ JOB_INDEX_BLOCKING; index <= JOB_INDEX_LAST; index++) {
         struct store_key old_key, key;
         bool had_entry = entry_key(slot, old, index, &old_key), has_entry = entry_key(slot, row, index, &key);
 
@@ -115,7 +116,7 @@ void store_remove_delete_job(struct store_batch *batch, uint32_t slot, const str
 uint32_t store_count_job_entries(const struct row_delete_job *row)
 {
     uint32_t count = 0;
-    for (enum job_index index = JOB_INDEX_BLOCKING; index <= JOB_INDEX_LAST; index++)
+    for (enum job_index index = /* the first */ JOB_INDEX_BLOCKING; index <= JOB_INDEX_LAST; index++)
         count += is_listed_in(row, index);
     return count;
 }

@@ -72,7 +72,7 @@ void store_remove_delete_job(struct store_batch *batch, uint32_t slot, const str
 uint32_t store_count_job_entries(const struct row_delete_job *row);
 
 typedef bool store_job_visitor(void *arg, const struct job_entry *entry); /* returns false to stop */
-/* Calls visit for each entry in range, in the order of the index.
+/* Calls visit for each entry in range, in the order of the index, until it returns false.
  * Errors: ERR_CORRUPT, ERR_DISK_FAILED, ERR_WOULD_WAIT */
 MUST_USE enum err store_visit_jobs(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                    struct job_range range, store_job_visitor *visit, void *arg);
@@ -85,7 +85,7 @@ struct store_iter *store_iter_delete_jobs_before(struct store *store, const stru
 
 /* When a job ends, its row is written again without the names of users and channels, but the old version stays in the
  * files. This adds such rows to a purge: those of the ended jobs that have changed after purged_index, the log index
- * that earlier purges have reached.
+ * that earlier purges have reached. If they are many, it adds the indexes of the jobs too.
  * Errors: as store_visit_jobs */
 MUST_USE enum err store_purge_add_jobs(struct store *store, struct store_purge *purge, uint32_t slot,
                                        uint64_t purged_index);
