@@ -80,6 +80,7 @@ void buf_printf(struct buf *buf, const char *format, ...)
     va_list again;
     va_copy(again, args);
 
+    /* First try the free space, with enough room for a short text. */
     buf_reserve(buf, BUF_CAPACITY_MIN);
     size_t space = buf->capacity - buf->len;
     int len = vsnprintf((char *)buf->data + buf->len, space, format, args);

@@ -25,6 +25,7 @@ uint8_t *buf_extend(struct buf *buf, size_t len);
 void buf_append(struct buf *buf, const void *data, size_t len);
 void buf_append_bytes(struct buf *buf, struct bytes bytes);
 void buf_append_string(struct buf *buf, const char *text);
+/* Appends formatted text. buf->len does not count a terminating NUL. */
 void buf_printf(struct buf *buf, const char *format, ...) PRINTF_LIKE(2, 3);
 struct bytes buf_bytes(const struct buf *buf); /* valid until buf changes */
 /* Returns the bytes as a C string, valid until buf changes. */

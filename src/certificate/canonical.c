@@ -47,7 +47,7 @@ static enum err check_supported(const struct jvalue *value, struct why *why)
 {
     if (!is_ascii(value->key))
         return why_set(why, ERR_BAD_FORMAT, "a name is not in ASCII");
-    if (value->kind == JVALUE_NUMBER && !canonical_get_number(value, &(uint64_t){0}))
+    if (value->kind == JVALUE_NUMBER && !canonical_get_number(value, /* ignored result */ &(uint64_t){0}))
         return why_set(why, ERR_BAD_FORMAT, "a number is not a whole number from 0 to 2^53 - 1");
 
     /* The parser counts values that are nested deeper than DEPTH_MAX, but makes no nodes for them. */
@@ -119,7 +119,7 @@ static int compare_names(const void *a, const void *b)
     return bytes_compare((*one)->key, (*two)->key);
 }
 
-/* Appends an object with its members sorted by name, and without those in `omitted`. */
+/* Appends an object with its members sorted by name, and without those in `omitted` (a list that ends with NULL). */
 static void append_object(const struct jvalue *object, const char *const *omitted, struct buf *out)
 {
     const struct jvalue **members = alloc_array(MAX(object->count, 1), sizeof(*members));

@@ -49,7 +49,7 @@ enum err config_load(int argc, char *const *argv, char *const *environment, stru
 
     if (file == NULL)
         file = config_file_of(environment);
-    if (file != NULL && file[0] != '\0')
+    if (file != NULL && file[0] != '\0') /* an empty path means no file */
         err = load_file(ret_config, file, why);
     if (err == OK)
         err = config_env_load(ret_config, environment, why);
