@@ -38,6 +38,8 @@
  * Terms:
  * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
  * - A *seq* is the number of a message in its channel.
+ * - A message's *position* is its index in the entry, counted through all parts. It indexes the plan's arrays.
+ * - An *original* has what an import adds to a message, and the flag is_withheld. An ordinary message's is all zeros.
  * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
  * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
  * - A *dedup row* remembers the client_msg_no (the sender's own id) of a message, so that a retry is recognized.
@@ -83,8 +85,9 @@ static bool has_client_msg_no(const struct message_body *message)
     return message->client_msg_no.len != 0;
 }
 
-/* Counts the messages of an append, and allocates plan->originals if a part has originals. */
-static void plan_count(const struct command_append *append, struct arena *arena, struct append_plan *plan)
+/* Counts the messages of an append and those with a client_msg_no, and allocates plan->originals if a part has
+ * originals. */
+static void plan_init(const struct command_append *append, struct arena *arena, struct append_plan *plan)
 {
     bool has_originals = false;
     for (uint32_t p = 0; p < append->parts_count; p++) {
@@ -126,7 +129,8 @@ static enum err look_up_original(struct msg *msg, struct slot *slot, const struc
                                  struct dedup_hit *ret_hit, struct original_found *ret_found, struct why *why)
 {
     enum err err = original_look_up(msg, part->head, part->seq_base, message, original, ret_found, why);
-    /* A result with a seq means that the message is a duplicate or is refused, so it needs no further reads. */
+    /* result.seq is set if the message is a duplicate, or conflicts with what the channel has. It will not be stored,
+     * so it needs no further reads. */
     bool has_result = ret_found->result.seq != 0;
     if (err != OK || has_result)
         return err;
@@ -160,8 +164,7 @@ static enum err look_up_all(struct msg *msg, struct slot *slot, const struct com
         err = append_look_up_channel(msg, slot, part->channel, &planned->head, &planned->seq_base, why);
 
         for (uint32_t m = 0; err == OK && m < part->messages_count; m++, position++) {
-            /* `position` counts the messages of all parts. plan->hits gets their dedup rows; it is NULL if no message
-             * has a client_msg_no. */
+            /* plan->hits gets the dedup rows. It is NULL if no message has a client_msg_no. */
             struct dedup_hit *hit = plan->hits == NULL ? NULL : &plan->hits[position];
             if (part->originals == NULL)
                 err = append_look_up_message(msg, slot, planned->head, &part->messages[m], hit, why);
@@ -241,8 +244,8 @@ static bool protect_import(const struct slot *slot, struct head *head, const str
     if (idle_ms == 0)
         return false;
 
-    /* A young message needs no protection. For example, with a max_idle of 30 days, the protection lasts 1 day. A
-     * message that is at most 29 days old keeps the channel from being idle for that day anyway. */
+    /* A young message needs no protection. For example, with a max_idle of 30 days, the protection lasts 1 day
+     * (MSG_IMPORT_MS). A message that is at most 29 days old keeps the channel from being idle for that day anyway. */
     uint64_t age_ms = time_ms - original->timestamp_ms;
     uint64_t protected_ms = MIN(idle_ms, MSG_IMPORT_MS);
     if (age_ms <= idle_ms - protected_ms)
@@ -273,8 +276,8 @@ static void store_hole(struct msg *msg, struct slot *slot, const struct plan_par
     delete_add_hole(msg, slot, head, hole->end_seq, hole->is_skipped, tail);
 
     head->last_timestamp_ms = MAX(head->last_timestamp_ms, hole->timestamp_ms);
-    /* Keep retention from emptying the channel during the import. The result says whether the channel row has changed;
-     * it is written in any case. */
+    /* Keep retention from emptying the channel during the import. The hole has changed the channel row, so write it
+     * whatever protect_import returns. */
     (void)protect_import(slot, head, hole, entry->command->time_ms);
     head_put_row(msg, slot, head, entry->index);
     plan->results[position].seq = hole->end_seq;
@@ -300,13 +303,14 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
                           uint32_t position, struct msg_append_result *result)
 {
     struct head *head = part->head;
-    assert(position < ENTRY_MESSAGES_MAX); /* it is a part of the message id */
+    assert(position < ENTRY_MESSAGES_MAX); /* it must fit into its bits of the message id */
     assert(part->mismatch == OK);
     assert(!original->is_withheld);
     assert(original->timestamp_ms <= entry->command->time_ms);
     assert_in_tests(!user_is_blocked(slot, message->from_uid));
     /* In an import without seqs, only the import position shows that a message is new, and not one that was imported
-     * and deleted before. A forgotten channel has lost that position. */
+     * and deleted before. A forgotten channel has lost its import position, so the caller has refused such a
+     * message. */
     if (original->seq == 0 && original->import_position.count != 0) {
         assert(!is_forgotten(slot, part));
         assert(import_position_is_after(original->import_position, head->row.import_position));
@@ -314,11 +318,14 @@ static void store_message(struct msg *msg, struct slot *slot, const struct plan_
 
     /* The first message creates the channel. Its seqs begin after seq_base, which is normally 0. */
     if (head->last_seq == 0) {
-        begin_channel(msg, slot, part, entry, &(struct row_deleted){0});
+        struct row_deleted skipped_seqs = {0}; /* an output that only holes need */
+        begin_channel(msg, slot, part, entry, &skipped_seqs);
         assert(head->last_seq == part->seq_base);
     }
-    assert(head->exists); /* a head is loaded only from a channel that has a row */
-    /* An old imported message must not make retention take the channel for idle. */
+    assert(head->exists);
+
+    /* A channel can be set to empty itself when its last message gets too old. The import of an old message must not
+     * trigger that. */
     if (protect_import(slot, head, original, entry->command->time_ms))
         head_put_row(msg, slot, head, entry->index);
 
@@ -408,7 +415,8 @@ static void store_or_refuse(struct msg *msg, struct slot *slot, const struct ent
     struct msg_append_result *result = &plan->results[position];
 
     /* An import may be run twice. A message is not stored if the channel is already past its original seq or its import
-     * position. Both functions then set *result. */
+     * position. Both functions then set *result. After a conflict of seqs, part->refusal also refuses the part's later
+     * new seqs. */
     if (plan->originals != NULL && original_seq_refuses(original, &plan->originals[position], &part->refusal, result))
         return;
     if (original_position_refuses(part->head, is_forgotten(slot, part), original, entry->command->time_ms, result))
@@ -511,7 +519,8 @@ static void store_all(struct msg *msg, struct slot *slot, const struct entry *en
             const struct command_original *original = original_of(part, m);
             store_or_refuse(msg, slot, entry, plan, planned, &part->messages[m], original, position);
 
-            /* Advance the channel's import position, so that a repeated import skips this message. */
+            /* Advance the channel's import position, so that a repeated import skips this message. The import position
+             * is in the channel row, so the channel must exist. */
             bool is_imported = original->import_position.count != 0 && plan->results[position].err == OK;
             if (is_imported && head->exists &&
                 import_position_is_after(original->import_position, head->row.import_position)) {
@@ -558,8 +567,9 @@ static bool check_atomic(const struct entry *entry, const struct append_plan *pl
             struct msg_append_result *result = &plan->results[position];
 
             /* Check, in the order of store_or_refuse: is the client_msg_no that of a stored message, or of an earlier
-             * one in this command; do the part's conditions hold; do the original seq and time fit? If all is well,
-             * last_ms becomes the timestamp that the message would get, against which the next one is checked. */
+             * one in this command; do the part's conditions hold; do the original seq and time fit? check_original sets
+             * result->err itself. If all is well, last_ms becomes the timestamp that the message would get, against
+             * which the next one is checked. */
             if (hit != NULL && hit->found)
                 result->err = hit->reused ? ERR_CLIENT_MSG_NO_REUSED : OK;
             else if (hit != NULL && seen != NULL && is_reused_in_command(seen, hit->id, message))
@@ -576,7 +586,8 @@ static bool check_atomic(const struct entry *entry, const struct append_plan *pl
     return is_valid;
 }
 
-/* Sets ERR_USER_BLOCKED for messages of blocked users, and returns false if there is one. Retries are not refused. */
+/* For an atomic append, which is never an import: sets ERR_USER_BLOCKED for messages of blocked users, and returns
+ * false if there is one. Retries are not refused. */
 static bool check_blocked_users(const struct slot *slot, const struct command_append *append,
                                 const struct append_plan *plan)
 {
@@ -670,7 +681,7 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
 {
     const struct command_append *append = &entry->command->append;
     struct append_plan plan = {0};
-    plan_count(append, &msg->arena, &plan);
+    plan_init(append, &msg->arena, &plan);
     if (plan.messages_count == 0 || plan.messages_count > ENTRY_MESSAGES_MAX) {
         return why_set(why, ERR_BAD_FORMAT, "%u messages in an append: must be 1 to %d", plan.messages_count,
                        ENTRY_MESSAGES_MAX);
@@ -715,7 +726,7 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
 enum err append_check(struct msg *reader, struct slot *slot, const struct command_append *append, struct why *why)
 {
     struct append_plan plan = {0};
-    plan_count(append, &reader->arena, &plan);
+    plan_init(append, &reader->arena, &plan);
     plan.parts = arena_zero(&reader->arena, append->parts_count * sizeof(*plan.parts));
     if (plan.client_msg_no_count > 0)
         plan.hits = arena_zero(&reader->arena, plan.messages_count * sizeof(*plan.hits));

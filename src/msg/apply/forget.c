@@ -42,9 +42,9 @@
 #include "store/raw.h"
 #include "store/ttl.h"
 
-/* The work of one command is limited to FORGET_STEPS_MAX steps. A step is one changed row, or BLOCKS_PER_STEP index
+/* The work of one command is limited to FORGET_STEPS_MAX steps. A step is one changed row, or INDEX_ROWS_PER_STEP index
  * rows of a delete record. All replicas must use the same values. */
-enum { FORGET_STEPS_MAX = 2000, BLOCKS_PER_STEP = 10 };
+enum { FORGET_STEPS_MAX = 2000, INDEX_ROWS_PER_STEP = 10 };
 
 /* The state of one FORGET command while it is applied. */
 struct forget {
@@ -53,7 +53,7 @@ struct forget {
     struct channel channel;
     struct channel_trace trace;
     uint64_t name_key;
-    bool erases;
+    bool erases; /* the FORGET belongs to an erasure, so it seals all seqs of the channel */
     struct forget_progress progress;
     uint64_t steps;
 };
@@ -186,7 +186,7 @@ static enum err anonymize_records(struct forget *forget)
         put_record(msg, slot, &record);
 
         forget->progress.record_index = record.log_index;
-        forget->steps += 1 + index_rows / BLOCKS_PER_STEP;
+        forget->steps += 1 + index_rows / INDEX_ROWS_PER_STEP;
     }
     return store_iter_done(iter);
 }
@@ -197,13 +197,14 @@ static void anonymize_dedup_row(struct forget *forget, struct generation *genera
 {
     struct slot *slot = forget->slot;
     struct hash128 id = old->dedup_id;
-    struct hash128 change = hash128_sub(row_dedup_hash(slot->id, generation->id, CHANNEL_FORGOTTEN, id, &old->dedup),
-                                        row_dedup_hash(slot->id, generation->id, old->channel, id, &old->dedup));
+    struct hash128 digest_change =
+        hash128_sub(row_dedup_hash(slot->id, generation->id, CHANNEL_FORGOTTEN, id, &old->dedup),
+                    row_dedup_hash(slot->id, generation->id, old->channel, id, &old->dedup));
 
     store_remove_dedup(forget->msg->batch, slot->id, generation->id, old->channel, id);
     store_put_dedup(forget->msg->batch, slot->id, generation->id, CHANNEL_FORGOTTEN, id, &old->dedup);
-    generation->digest = hash128_add(generation->digest, change);
-    slot_digest_add(slot, change);
+    generation->digest = hash128_add(generation->digest, digest_change);
+    slot_digest_add(slot, digest_change);
 
     forget->progress.generation = generation->id;
     forget->progress.id = id;
@@ -226,7 +227,7 @@ static enum err anonymize_dedup_rows(struct forget *forget, struct generation *g
     enum err err = OK;
     for (; err == OK && forget->steps < FORGET_STEPS_MAX && store_raw_next(raw); forget->steps++) {
         struct store_row row;
-        err = store_row_decode(STORE_DEDUP, store_raw_key(raw), store_raw_value(raw), NULL, &row);
+        err = store_row_decode(STORE_DEDUP, store_raw_key(raw), store_raw_value(raw), /* extra */ NULL, &row);
         if (err == OK)
             anonymize_dedup_row(forget, generation, &row);
     }
@@ -274,7 +275,8 @@ static enum err remove_ttls(struct forget *forget)
     return err == ERR_CORRUPT ? OK : err;
 }
 
-/* Removes the channel row, its deleted range and its ttls. Only its last seq stays, under a pseudonym. */
+/* Removes the channel row, its deleted range and its rows in the index of expiry times (ttls). Only its last seq stays,
+ * under a pseudonym. */
 static enum err remove_channel(struct forget *forget, const struct head *head)
 {
     struct msg *msg = forget->msg;
@@ -307,7 +309,7 @@ static enum err remove_channel(struct forget *forget, const struct head *head)
 static enum err remove_name_from_rows(struct forget *forget, const struct head *head,
                                       const struct command_forget *command, bool *ret_is_gone)
 {
-    assert(forget->msg->touched_count == 0); /* the reads below do not see the open batch */
+    assert(forget->msg->touched_count == 0); /* the open batch, which the reads cannot see, changes no channel */
 
     struct slot_state *state = &forget->slot->state;
     enum err err = anonymize_records(forget);
@@ -368,10 +370,11 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (err != OK)
         return err;
 
-    /* remove_name_from_rows can fail halfway, when it has already changed the slot's digest and counts. `before` allows
-     * restoring them. */
     bool is_gone = false;
-    const struct slot before = *slot;
+    const struct slot before = *slot; /* to restore the digest and counts if remove_name_from_rows fails halfway */
+
+    /* All pseudonyms of a slot must use one name_key: the one that its first FORGET brings (last_forget_index is 0
+     * until then). The trace replaces the name in the delete records. */
     struct forget forget = {.msg = msg,
                             .slot = slot,
                             .channel = head->channel,
@@ -401,7 +404,7 @@ enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *en
     else
         head_put_row(msg, slot, head, head->row.log_index);
 
-    /* All pseudonyms of a slot must use one hash key, so the slot keeps the key that its first FORGET brings. */
+    /* The first FORGET stores its name_key for all later ones. */
     if (slot->state.last_forget_index == 0)
         slot_put_index(msg, slot, STORE_SLOT_NAME_KEY, &slot->state.name_key, forget.name_key);
     slot_put_index(msg, slot, STORE_SLOT_FORGOTTEN, &slot->state.last_forget_index, entry->index);

@@ -12,7 +12,7 @@
 #include "msg/apply/state.h"
 
 /* Returns the channel from which a command removes a payload or a name, or NULL if it removes neither. */
-static const struct channel *channel_at_risk(const struct command *command)
+static const struct channel *channel_to_remove_from(const struct command *command)
 {
     switch ((enum command_kind)command->kind) {
     case COMMAND_DELETE:
@@ -41,7 +41,7 @@ static const struct channel *channel_at_risk(const struct command *command)
 
 const struct hold *hold_against(const struct slot *slot, const struct command *command)
 {
-    const struct channel *channel = channel_at_risk(command);
+    const struct channel *channel = channel_to_remove_from(command);
     return channel == NULL ? NULL : holds_covering(&slot->rules.holds, *channel);
 }
 
@@ -51,7 +51,7 @@ enum err hold_refuse(struct msg *msg, struct slot *slot, const struct entry *ent
     /* Bring the channel's head into the cache, as the command itself would have done. After the command, msg_apply
      * looks there to learn whether the channel exists (names_absent_channel). */
     struct head *head;
-    enum err err = head_get(msg, slot, *channel_at_risk(entry->command), &head, why);
+    enum err err = head_get(msg, slot, *channel_to_remove_from(entry->command), &head, why);
     if (err != OK)
         return err;
 
@@ -63,7 +63,7 @@ enum err hold_refuse(struct msg *msg, struct slot *slot, const struct entry *ent
 
     struct msg_result *result = entry->result;
     if (result != NULL) {
-        result->edited.err = result->deleted.err = ERR_HELD;
+        result->edited.err = result->deleted.err = ERR_HELD; /* the caller reads the one for its kind of command */
         result->deleted.hold = arena_copy(&result->arena, hold->name);
     }
     return OK;

@@ -434,7 +434,7 @@ MUST_USE enum err forget_find(struct store *store, const struct store_snapshot *
  * command. */
 MUST_USE enum err forget_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why);
 /* Makes a dry run of a FORGET command, to find damaged rows before the command enters the log. The store does not
- * change. `slot` is a temporary struct, which this function overwrites. */
+ * change. `slot` is a temporary struct with its id set. This function loads its state and rules. */
 MUST_USE enum err forget_check(struct msg *reader, struct slot *slot, const struct command *command, struct why *why);
 /* settings.c */
 /* Applies MEMBERS, which replaces the table of the cluster's nodes if the command expects its current revision. */

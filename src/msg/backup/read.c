@@ -55,10 +55,10 @@ struct msg_backup {
     enum section section;
     struct chunk_writer writer; /* its cursor is the position in the section */
     struct chunk_out chunk;     /* owned */
-    struct buf ranges;          /* owned; memory for a decoded delete record */
+    struct buf decode_buffer;   /* owned; memory for a decoded delete record */
     struct hash128 digest;      /* for a full backup: of the stored rows so far */
 
-    /* An iterator at the first message of the next channel (step_over_messages). Owned. It is open only during a call,
+    /* An iterator at the next channel's first message (walk_to_last_message). Owned. It is open only during a call,
      * and may be NULL. */
     struct store_raw *message_iter;
     struct buf last_key, last_value; /* owned; the last message that it has passed */
@@ -130,8 +130,9 @@ static enum err find_jobs(struct msg_backup *backup, struct why *why)
 {
     struct msg_source *source = backup->source;
 
-    /* A restore takes all other jobs from an older backup. But once old jobs have expired beyond `since`, it could not
-     * tell a job that was left out from one that has changed and then expired. In that case, include all jobs. */
+    /* A restore assumes that a missing job is unchanged, and takes it from an older backup. But the slot removes old
+     * jobs, up to a log index called the floor. If the floor is above `since`, a missing job may instead have changed
+     * and then been removed. The backup then includes all jobs, so that the restore needs no older ones. */
     uint64_t since = backup_leaves_out_jobs(backup->since, source->state.floor) ? backup->since : 0;
     const struct job_range lists[] = {jobs_changed_after(since), jobs_all_of(JOB_INDEX_RUNNING),
                                       jobs_all_of(JOB_INDEX_HELD), jobs_all_of(JOB_INDEX_PARTIAL)};
@@ -287,7 +288,7 @@ void msg_backup_close(struct msg_backup *backup)
     }
     msg_source_close(backup->source);
     chunk_out_done(&backup->chunk);
-    buf_done(&backup->ranges);
+    buf_done(&backup->decode_buffer);
     buf_done(&backup->last_key);
     buf_done(&backup->last_value);
     arena_done(&backup->arena);
@@ -306,8 +307,8 @@ const struct msg_backup_info *msg_backup_info(const struct msg_backup *backup)
 
 static struct changed_channel *find_changed(const struct msg_backup *backup, struct channel name)
 {
-    struct name_key space;
-    return map_find(backup->by_name, name_key_of(name, &space));
+    struct name_key key_buffer;
+    return map_find(backup->by_name, name_key_of(name, &key_buffer));
 }
 
 /* For a differential backup: appends a channel to the list backup->changed if it has messages newer than `since`, or
@@ -316,13 +317,13 @@ static struct changed_channel *find_changed(const struct msg_backup *backup, str
 static enum err note_changed_channel(struct msg_backup *backup, struct channel_rows rows, uint64_t last_index,
                                      struct why *why)
 {
-    struct name_key space;
-    uint64_t first_new_seq = 0, last_old_seq;
+    struct name_key key_buffer;
+    uint64_t first_new_seq = 0, unused_seq;
     enum err err = OK;
 
     /* Find the first message that was stored after `since`. first_new_seq stays 0 if there is none. */
     if (last_index > backup->since)
-        err = source_find_suffix(backup->source, rows, backup->since, rows.row->last_seq, &first_new_seq, &last_old_seq,
+        err = source_find_suffix(backup->source, rows, backup->since, rows.row->last_seq, &first_new_seq, &unused_seq,
                                  why);
     if (err != OK)
         return err;
@@ -341,11 +342,11 @@ static enum err note_changed_channel(struct msg_backup *backup, struct channel_r
                                         .appended = {first_new_seq, rows.row->last_seq}};
     *backup->changed_tail = channel;
     backup->changed_tail = &channel->next;
-    map_put(backup->by_name, name_key_of(rows.channel, &space), channel);
+    map_put(backup->by_name, name_key_of(rows.channel, &key_buffer), channel);
     return OK;
 }
 
-/* Closes the iterator of step_over_messages, if it is open, and returns its error. */
+/* Closes the iterator of walk_to_last_message, if it is open, and returns its error. */
 static enum err close_message_iter(struct msg_backup *backup)
 {
     enum err err = store_raw_done(backup->message_iter);
@@ -357,11 +358,12 @@ static enum err close_message_iter(struct msg_backup *backup)
  * last_key is empty if it meets none. Returns false after an error, or if it gives up after STEPS_PER_SEARCH messages.
  *
  * When backup->message_iter reaches a message of a later channel, it stays open there for the next call. */
-static bool step_over_messages(struct msg_backup *backup, struct channel_rows rows)
+static bool walk_to_last_message(struct msg_backup *backup, struct channel_rows rows)
 {
-    bool has_row = true;
+    bool has_row = true; /* an iterator that is still open is at a row */
 
-    /* Messages up to last_seq of the channel row need not be read, so a new iterator starts after them. */
+    /* Messages up to last_seq of the channel row need not be read, so a new iterator starts after them. last_key serves
+     * as the buffer for its start key. */
     if (backup->message_iter == NULL) {
         store_message_key(rows.slot, rows.channel, rows.row->last_seq, &backup->last_key);
         const struct store_raw_range range = {STORE_MESSAGES, rows.slot, .after = buf_bytes(&backup->last_key)};
@@ -397,15 +399,15 @@ static enum err find_newest(struct msg_backup *backup, struct channel_rows rows,
 
     /* Most channels are short, and walking through their messages is faster than a search. If the walk gives up, search
      * after all. */
-    if (!step_over_messages(backup, rows))
+    if (!walk_to_last_message(backup, rows))
         return rows_find_newest(rows, &backup->source->value, ret);
 
     /* The walk has left the last message in last_key and last_value. The key is empty if it has met no message. */
     if (backup->last_key.len == 0)
         return ERR_NOT_FOUND;
 
-    enum err err =
-        store_row_decode(STORE_MESSAGES, buf_bytes(&backup->last_key), buf_bytes(&backup->last_value), NULL, &last);
+    enum err err = store_row_decode(STORE_MESSAGES, buf_bytes(&backup->last_key), buf_bytes(&backup->last_value),
+                                    /* extra */ NULL, &last);
     if (err != OK)
         return err;
     *ret = (struct found_message){last.number, last.message.message_id, last.message.timestamp_ms, last.message.totals};
@@ -419,6 +421,7 @@ static enum err add_channel(struct msg_backup *backup, const struct store_row *s
     struct store_row row = *stored;
     const struct channel_rows rows = {source->store, source->snapshot, source->slot, row.channel, &row.channel_row};
 
+    /* ERR_NOT_FOUND means that no message is newer than the row, which is then up to date. */
     struct found_message last;
     uint64_t last_index = row.channel_row.log_index;
     enum err err = find_newest(backup, rows, &last);
@@ -479,7 +482,8 @@ static void note_change(struct msg_backup *backup, const struct backup_row *row)
         ranges_add(&channel->to_send, seq, seq);
 }
 
-/* Adds a channel's messages in `seqs` to the chunk, until it is full. Continues after the seq in the cursor. */
+/* For a differential backup: adds a channel's messages in `seqs` to the chunk, until it is full. Continues after the
+ * seq in the cursor. */
 static enum err add_message_range(struct msg_backup *backup, struct channel channel, struct range seqs, struct why *why)
 {
     struct msg_source *source = backup->source;
@@ -521,7 +525,7 @@ static enum err add_changed_messages(struct msg_backup *backup, struct why *why)
         }
 
         backup->sending_range = 0;
-        backup->writer.at.number = 0;
+        backup->writer.at.number = 0; /* the cursor's seq: the next channel is read from its start */
     }
     return OK;
 }
@@ -540,7 +544,7 @@ static enum err add_row(struct msg_backup *backup, struct chunk_row raw, struct 
     bool is_examined = backup->since != 0 && section != SECTION_USERS;
     if (section == SECTION_CHANNELS || is_examined) {
         row.raw = raw;
-        enum err err = backup_row_decode(&row, backup->source->slot, &backup->ranges, why);
+        enum err err = backup_row_decode(&row, backup->source->slot, &backup->decode_buffer, why);
         if (err != OK)
             return err;
         if (section == SECTION_CHANNELS)
@@ -555,11 +559,12 @@ static enum err add_row(struct msg_backup *backup, struct chunk_row raw, struct 
 
     assert(is_included || backup->since != 0); /* a full backup has all rows */
     if (is_included)
-        (void)source_add(&backup->writer, (enum store_family)raw.family, raw.key, raw.value);
+        (void)source_add(&backup->writer, (enum store_family)raw.family, raw.key, raw.value); /* may set is_full */
     return OK;
 }
 
-/* Adds the next rows of a family to the chunk, until it is full. Continues after the key in the cursor. */
+/* Adds the next rows of a family (a key space of the store) to the chunk, until it is full. Continues after the key in
+ * the cursor. */
 static enum err add_family(struct msg_backup *backup, enum store_family family, struct why *why)
 {
     struct msg_source *source = backup->source;
@@ -578,8 +583,8 @@ static enum err add_family(struct msg_backup *backup, enum store_family family, 
         writer->is_full = rows_read == SCANNED_MAX; /* ends this chunk early, to limit the time of a call */
     }
 
-    /* add_channel may have opened an iterator over messages, which must not stay open until the next chunk. The result
-     * can be ignored: after an error, the iterator would be closed already. */
+    /* add_channel may have opened an iterator over messages, which must not stay open until the next chunk. An iterator
+     * that fails is closed at once, so this one has no error to report. */
     (void)close_message_iter(backup);
     enum err iter_err = store_raw_done(raw);
     if (err == OK && iter_err != OK)
@@ -613,7 +618,7 @@ static enum err count_rows(struct msg_backup *backup, struct why *why)
         if (backup->since != 0)
             continue;
 
-        enum err err = backup_row_decode(&row, backup->source->slot, &backup->ranges, why);
+        enum err err = backup_row_decode(&row, backup->source->slot, &backup->decode_buffer, why);
         if (err != OK)
             return err;
         if (!row.is_edit) /* the index of edited messages is no part of the digest */
