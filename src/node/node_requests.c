@@ -67,8 +67,8 @@ static void answer_request(struct group *group, struct node_call *call)
     if (err == OK)
         call->answer = blob_copy(buf_bytes(&out));
     buf_done(&out);
-    bool has_text = err != OK && why.err != OK;
-    waiter_finish(node, call, err, has_text ? why.text : NULL);
+    bool has_error_detail = err != OK && why.err != OK;
+    waiter_finish(node, call, err, has_error_detail ? why.text : NULL);
 }
 
 void node_request_call(struct group *group, struct node_call *call)

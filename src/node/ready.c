@@ -2,8 +2,8 @@
 /* Takes the output of each group's Raft core (an *update*, struct raft_update) and carries it out. The order within
  * an update matters; labels such as R9 name the safety rules in src/raft/README.md.
  *
- * 1. Truncation, entries and hard state go into the same write batch (R9). The batch gets a *ticket*: a sequence
- *    number that the disk thread reports when the batch is durable.
+ * 1. Truncation, entries and hard state go into the same write batch (R9). The update has a *ticket*: a sequence
+ *    number (update->seq) that the disk thread reports when the batch is durable.
  * 2. Packets whose ticket is durable are sent. The others are held, so that a crash cannot undo a term, vote or
  *    acknowledgement that was sent (R1, R2, R3, R6).
  * 3. Entries that are committed and durable here go to the disk thread to be applied (R10). Linearizable reads get
@@ -35,7 +35,7 @@ enum { READY_US = 100000 };
 
 /* Called when the log has been cut or replaced, and now ends at `last`. After a restart, the node reports that it is
  * ready only when it has applied group->last_at_start, so that index must not lie beyond the log. */
-static void lower_last_at_start(struct group *group, raft_index last)
+static void limit_index_awaited_at_start(struct group *group, raft_index last)
 {
     if (group->last_at_start > last)
         group->last_at_start = last;
@@ -57,7 +57,7 @@ static void truncate_log(struct group *group, raft_index from)
 
     /* A restarted node is ready only when it has applied the log that it started with. It must not wait for the
      * removed entries. */
-    lower_last_at_start(group, from - 1);
+    limit_index_awaited_at_start(group, from - 1);
 
     /* Each Raft configuration in the log also has a row of its own. Remove the rows of the removed entries. */
     while (group->config_rows_count > 0 && group->config_rows[group->config_rows_count - 1] >= from)
@@ -100,7 +100,7 @@ static void finish_incoming_install(struct group *group, const struct raft_updat
 {
     assert(!group_log_is_compacting(group));
     receiver_installed(group, update);
-    lower_last_at_start(group, group->last.index);
+    limit_index_awaited_at_start(group, group->last.index);
     group_log_reset(group);
     checks_forget(group);
 }
@@ -140,15 +140,16 @@ static void add_writes(struct group *group, const struct raft_update *update)
                              &(struct raftlog_state){update->term, update->vote, update->commit});
     }
 
-    /* If update->seq is set, the core waits until these writes are durable, for example to acknowledge the entries.
-     * The disk thread returns the ticket with that number after the sync. */
+    /* An update that writes something has a ticket, and asks for a sync. The core waits for that ticket, for example to
+     * acknowledge the entries. So attach it to the batch, in a struct disk_ticket. */
     if (update->seq != 0) {
         struct disk_ticket *ticket = disk_add_ticket(node);
         ticket->slot = group->slot;
         ticket->seq = update->seq;
 
-        /* The ticket also says what to record in the promise file. The log end in that file normally only grows.
-         * is_rewritten allows it to go back, because a truncation or an install has replaced entries. */
+        /* That struct also says what to record in the promise file: the term, the vote, and the end of the acknowledged
+         * log (update->promised). That end normally only grows. is_rewritten allows it to go back, because a truncation
+         * or an install has replaced entries. */
         ticket->is_rewritten = update->truncate_from != 0 || (update->flags & RAFT_UPDATE_INSTALLED) != 0;
         ticket->promise = (struct promise_row){.term = group->term,
                                                .vote = group->vote,
@@ -345,7 +346,7 @@ static void add_entries_to_apply(struct group *group, raft_index from, raft_inde
             call = waiter_next_command(group, call);
         if (call != NULL && call->priv.index == i) {
             entry.is_wanted = true;
-            stat_observe(&node->stats.commit, now_us - call->priv.started_us);
+            stat_observe(&node->stats.commit, now_us - call->priv.started_us); /* the commit latency */
         }
         disk_add_entry(node, run, entry);
     }
@@ -496,7 +497,8 @@ static void limit_tail_bytes(struct node *node)
 void ready_run(struct node *node)
 {
     /* Carrying out an update can cause the next one. So that no group keeps the loop busy, each gets at most
-     * NODE_TAKES_MAX updates in a turn. A group that has more waits in `later`, and is put back for the next turn. */
+     * NODE_TAKES_MAX updates in a turn, and all together get the time READY_US. A group that has more waits in `later`,
+     * and is put back for the next turn. */
     struct list later;
     list_init(&later);
     uint64_t end_us = node_now_us(node) + READY_US;

@@ -65,10 +65,10 @@ struct pass {
     const char *postponed_by; /* static string: why the last one could not rewrite the tables, or NULL */
 
     uint64_t began_ms;
-    uint64_t target_ms;     /* the cluster time at which the slots had applied their targets */
-    const char *blocked_by; /* static string: what the pass waits for, or NULL */
-    uint32_t last_old_log;  /* RENEWING: the log files up to this number must be deleted */
-    uint64_t clean_ms;      /* CLEAN, SAVING: the cluster time at which the files became clean */
+    uint64_t began_cluster_ms; /* the cluster time at which the slots had applied their targets */
+    const char *blocked_by;    /* static string: what the pass waits for, or NULL */
+    uint32_t last_old_log;     /* RENEWING: the log files up to this number must be deleted */
+    uint64_t clean_ms;         /* CLEAN, SAVING: the cluster time at which the files became clean */
     struct disk_task save;
 
     /* In PASS_REWRITING, the background thread owns the scopes of `parts`, and the fields after parts_count. */
@@ -76,7 +76,7 @@ struct pass {
     struct purge_part *parts; /* owned: what the pass does for each of its slots; has room for all slots */
     uint32_t parts_count;
     struct store_purge files;
-    bool has_keys; /* files has the keys of the pass; there may be none */
+    bool has_key_ranges; /* files has the keys of the pass; there may be none */
     /* kept_by, err and why are the results of store_purge. kept_by says what prevents the deletion of old tables;
      * NULL: nothing. */
     const char *kept_by;
@@ -166,13 +166,13 @@ static void end_pass(struct node *node, struct pass *pass)
     for (uint32_t i = 0; i < node->groups_count; i++)
         purge->slots[i].parts[pass->kind] = NULL;
     store_purge_done(&pass->files);
-    pass->has_keys = false;
+    pass->has_key_ranges = false;
 
     /* Urgent passes must not starve a paused routine pass. So it may now work for as long as this pass has taken, up to
      * NODE_PURGE_TURN_MS. */
     if (pass->kind == PASS_URGENT)
         purge->routine_until_ms = node->now_ms + MIN(node->now_ms - pass->began_ms, (uint64_t)NODE_PURGE_TURN_MS);
-    enter_state(node, pass, PASS_IDLE, NULL);
+    enter_state(node, pass, PASS_IDLE, /* blocked_by */ NULL);
 }
 
 /* ---- IDLE: choosing the slots of a pass ------------------------------------------------------- */
@@ -196,7 +196,7 @@ static void scan_slots(struct node *node)
      * max_records delete records in all slots together. */
     uint64_t max_records = NODE_PURGE_COUNT_MAX;
     for (struct group *group = node->groups; group < node->groups + node->groups_count && !node->is_failed; group++) {
-        purged_index_load(group);
+        purged_index_load(group); /* reads the store only the first time */
         enum err err = purge_due_read(group, purge_slot_of(group));
         if (err == OK && replica_is_complete(group))
             err = purge_counts_read(group, purge_slot_of(group), &max_records);
@@ -256,7 +256,9 @@ static bool includes_slot(const struct pass *pass, const struct group *group)
     return has_unpurged_bytes(slot) && can_purge(group);
 }
 
-/* Adds the slot to the pass that is being planned, and notes how far the slot is purged and counted at this moment. */
+/* Adds the slot to the pass that is being planned. The new part also copies the slot's purged indexes, and its metric
+ * of unpurged deletes (counts.later). end_part subtracts that copy, so that deletes which arrive during the pass stay
+ * in the metric. */
 static void add_part(struct pass *pass, const struct group *group)
 {
     struct purge_slot *slot = purge_slot_of(group);
@@ -274,14 +276,14 @@ static void add_part(struct pass *pass, const struct group *group)
                                 .target = replica_is_complete(group) ? group->applied : 0,
                                 .scope = pass->kind == PASS_URGENT ? PURGE_ERASURES : PURGE_ALL,
                                 .later_at_start = slot->counts.later};
-    assert_in_tests(part->target >= part->before.erased);
+    assert_in_tests(part->target >= part->before.erased); /* the index up to which erasures are purged never falls */
     slot->parts[pass->kind] = part;
 }
 
 /* Begins a pass: chooses its slots, and leaves it paused until choose_working_pass starts its rewrite. */
 static void plan_pass(struct node *node, struct pass *pass)
 {
-    assert(!pass->has_keys); /* rewrite_run would use those of the last pass */
+    assert(!pass->has_key_ranges); /* rewrite_run would use those of the last pass */
     pass->parts_count = 0;
     for (uint32_t i = 0; i < node->groups_count; i++)
         if (includes_slot(pass, &node->groups[i]))
@@ -290,14 +292,14 @@ static void plan_pass(struct node *node, struct pass *pass)
     /* Only a routine pass rewrites in steps, between which an urgent pass can run. */
     pass->files.takes_steps = pass->kind == PASS_ROUTINE;
     pass->began_ms = node->now_ms;
-    pass->target_ms = node_time_ms(node);
+    pass->began_cluster_ms = node_time_ms(node);
     if (pass->kind == PASS_ROUTINE)
         log_info("node", "a routine purge begins", "slots=%" PRIu32, pass->parts_count);
-    enter_state(node, pass, PASS_PAUSED, NULL);
+    enter_state(node, pass, PASS_PAUSED, /* blocked_by */ NULL);
 }
 
-/* Whether an urgent pass should begin. A delete job that erases ends in one slot after another. So while such a job
- * runs, a due pass waits for up to NODE_PURGE_GATHER_MS, to cover all slots at once. */
+/* Whether an urgent pass should begin. An erasure can be a delete job, which finishes its slots one after another. So
+ * while such a job runs, a due pass waits for up to NODE_PURGE_GATHER_MS, to cover all slots at once. */
 static bool is_urgent_pass_ready(struct node *node)
 {
     struct purge *purge = node->purge;
@@ -365,12 +367,13 @@ static void rewrite_run(struct node_background_job *job)
     struct node *node = job->node;
     struct pass *pass = CONTAINER_OF(job, struct pass, rewrite);
 
-    /* The keys are collected only at the first run. Later runs continue the rewrite. */
-    if (!pass->has_keys) {
+    /* The first run collects the key ranges in pass->files. A slot with too many is rewritten as a whole. Later runs
+     * continue the rewrite. */
+    if (!pass->has_key_ranges) {
         uint32_t max_ranges = NODE_PURGE_RANGES_MAX / pass->parts_count;
         for (uint32_t i = 0; i < pass->parts_count; i++)
             purge_add_keys(node->store, node->msg, &pass->parts[i], max_ranges, &pass->files);
-        pass->has_keys = true;
+        pass->has_key_ranges = true;
     }
 
     pass->err = store_purge(node->store, &pass->files, &pass->kept_by, &pass->why);
@@ -420,9 +423,9 @@ static void rewrite_done(struct node_background_job *job)
         /* The tables are clean. The Raft logs are next, each up to the entry that is applied at this moment. */
         for (uint32_t i = 0; i < node->groups_count; i++)
             node->purge->slots[i].shorten_to_index = node->groups[i].applied;
-        enter_state(node, pass, PASS_SHORTENING, NULL);
+        enter_state(node, pass, PASS_SHORTENING, /* blocked_by */ NULL);
     } else if (strcmp(pass->kept_by, STORE_PURGE_PAUSED) == 0) { /* one step is done, and more follow */
-        enter_state(node, pass, PASS_PAUSED, NULL);
+        enter_state(node, pass, PASS_PAUSED, /* blocked_by */ NULL);
     } else {
         /* The old tables are still in use, for example by a snapshot. Wait, and try again. */
         enter_state(node, pass, PASS_TABLES_KEPT, pass->kept_by);
@@ -453,7 +456,7 @@ static void shorten_logs(struct node *node, struct pass *pass)
     }
 
     if (pass->blocked_by == NULL)
-        enter_state(node, pass, PASS_SHORTENED, NULL);
+        enter_state(node, pass, PASS_SHORTENED, /* blocked_by */ NULL);
 }
 
 /* Asks the disk thread to replace all current files of the Raft log. The files are numbered in ascending order, so
@@ -473,7 +476,7 @@ static void check_log_files(struct node *node, struct pass *pass)
     store_get_log_files(node->store, &oldest, &newest);
     if (oldest > pass->last_old_log) {
         pass->clean_ms = node_time_ms(node);
-        enter_state(node, pass, PASS_CLEAN, NULL);
+        enter_state(node, pass, PASS_CLEAN, /* blocked_by */ NULL);
     } else if (ms_in_state(node, pass) > NODE_PURGE_WAIT_MS) { /* the disk was full, or more entries must be copied */
         disk_renew_log(node);
         enter_state(node, pass, PASS_RENEWING, "raft_log");
@@ -486,7 +489,7 @@ static void check_log_files(struct node *node, struct pass *pass)
 static void assert_files_are_clean(const struct node *node, const struct pass *pass)
 {
     /* The rewrite of the tables has run and succeeded, and no old table is left. */
-    assert(pass->has_keys);
+    assert(pass->has_key_ranges);
     assert(pass->err == OK);
     assert(pass->kept_by == NULL);
 
@@ -513,7 +516,7 @@ static void start_save(struct node *node, struct pass *pass)
 
     disk_add_task(node, NODE_DISK_WRITE, &pass->save); /* calls save_done when they are durable */
     disk_want_sync(node);
-    enter_state(node, pass, PASS_SAVING, NULL);
+    enter_state(node, pass, PASS_SAVING, /* blocked_by */ NULL);
 }
 
 /* Does nothing: start_save has already added the purged indexes to the disk job. The task exists so that save_done runs
@@ -531,17 +534,17 @@ static void end_part(const struct pass *pass, const struct group *group)
     const struct purge_part *part = slot->parts[pass->kind];
     purged_index_saved(&slot->purged, part);
 
-    /* The part has purged only the erasures, so other deletes may still be pending. Clearing is_read makes the next
-     * scan read the delete log again, and find out. */
+    /* The part has purged only the erasures, so other deletes may still be pending. Clearing is_read makes scan_slots
+     * read the slot's list of deletes again, and find out. */
     if (part->scope == PURGE_ERASURES) {
         slot->due.is_urgent = slot->due.is_read = false;
         return;
     }
 
     /* The part has purged all deletes, so reset what is due. Any delete that is still unpurged was applied after the
-     * pass began, at target_ms. Keep that time in not_before_ms, as a bound on the age of such deletes. If an install
-     * has begun, there is no bound (0), because it can bring deletes of any age. */
-    slot->due = (struct purge_due){.not_before_ms = replica_is_complete(group) ? pass->target_ms : 0};
+     * pass began, at began_cluster_ms. Keep that time in not_before_ms, as a bound on the age of such deletes. If an
+     * install has begun, there is no bound (0), because it can bring deletes of any age. */
+    slot->due = (struct purge_due){.not_before_ms = replica_is_complete(group) ? pass->began_cluster_ms : 0};
     purge_counts_drop(&slot->counts, part);
 
     /* An urgent pass gets here too if it could not limit itself to the erasures, and has purged all deletes instead.
@@ -553,7 +556,7 @@ static void end_part(const struct pass *pass, const struct group *group)
 static void save_done(struct disk_task *task)
 {
     struct pass *pass = CONTAINER_OF(task, struct pass, save);
-    struct node *node = pass->rewrite.node;
+    struct node *node = pass->rewrite.node; /* a disk_task has no pointer to the node */
     assert(pass->state == PASS_SAVING);
     FAILPOINT("purge.saved");
 

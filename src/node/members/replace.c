@@ -188,7 +188,7 @@ static void propose_replacement(struct node *node, const struct members_row *row
         return;
     }
 
-    assert(node->options.auto_replace);
+    assert(node->options.auto_replace);      /* otherwise plan_replacement fails */
     assert(members_find(table, id) == NULL); /* it has never voted under this id */
     assert(members_find(&next, row->id)->state == MEMBERS_LEAVING);
 
@@ -205,10 +205,10 @@ static void propose_replacement(struct node *node, const struct members_row *row
     members_done(&next);
 }
 
-bool replace_found(struct node *node, uint64_t number, const struct node_found *found)
+bool replace_found(struct node *node, uint64_t probe_number, const struct node_found *found)
 {
     struct membership *membership = node->membership;
-    bool is_probe_of_suspect = membership->suspect_probe != 0 && membership->suspect_probe == number;
+    bool is_probe_of_suspect = membership->suspect_probe != 0 && membership->suspect_probe == probe_number;
     if (!is_probe_of_suspect)
         return false;
     membership->suspect_probe = 0;

@@ -307,7 +307,7 @@ void restored_called_by_relative(struct node *node, const char *name);
 void replace_each_second(struct node *node);
 /* Handles the answer to a probe, and proposes to replace the member if it has lost its disk. Returns false if
  * replace.c did not send that probe. */
-bool replace_found(struct node *node, uint64_t number, const struct node_found *found);
+bool replace_found(struct node *node, uint64_t probe_number, const struct node_found *found);
 /* Raises the alarm node_replaced if this node is replacing an earlier member with its name. */
 void replace_raise_alarm(struct node *node);
 
