@@ -29,9 +29,9 @@ struct edit_state {
     uint64_t message_id;
 };
 
-/* Parses the JSON body of an edit. Stores the new payload in item, the expected version and the origin in edit, and
- * "erase" in *ret_erases. The caller must check item->err too: an invalid payload is reported only there. */
-static enum err read_json_body(struct request *req, struct message_input *item, struct command_edit *edit,
+/* Parses the JSON body of an edit. Stores the new payload in input, the expected version and the origin in edit, and
+ * "erase" in *ret_erases. The caller must check input->err too: an invalid payload is reported only there. */
+static enum err read_json_body(struct request *req, struct message_input *input, struct command_edit *edit,
                                bool *ret_erases, struct why *why)
 {
     static const char *const members[] = {"expected_version", "erase", "reason", "operator"};
@@ -41,18 +41,21 @@ static enum err read_json_body(struct request *req, struct message_input *item, 
             return why_set(why, ERR_BAD_PARAMETER, "'%s' is only allowed in the query if the body is not JSON",
                            members[i]);
 
-    enum err err = jvalue_parse(req->body, /* node_depth */ 1, &req->arena, &body, why);
+    enum err err = jvalue_parse(req->body, /* depth of the tree */ 1, &req->arena, &body, why);
     if (err != OK)
         return err;
-    if (message_input_read_json(req, body, /* with_channel */ false, item) != OK)
-        return OK;
+    if (message_input_read_json(req, body, /* with_channel */ false, input) != OK)
+        return OK; /* the caller finds the error in input->err */
 
     err = json_fields_bool(body, "erase", ret_erases, why);
     if (err == OK)
         err = json_fields_texts(body, delete_origin_given(&edit->origin), why);
     if (err != OK)
         return err;
-    return json_fields_number(body, "expected_version", 1, MESSAGE_VERSION_MAX - 1, &edit->expected_version, NULL, why);
+
+    /* The edit adds 1 to the version, so the highest version cannot be replaced. */
+    return json_fields_number(body, "expected_version", 1, MESSAGE_VERSION_MAX - 1, &edit->expected_version,
+                              /* ret_has */ NULL, why);
 }
 
 /* Builds the edit's command, state->command, from the request. A request has one of two forms. Either the body is JSON,
@@ -61,18 +64,18 @@ static enum err read_command(struct request *req, struct edit_state *state, stru
 {
     struct command *command = &state->command;
     struct command_edit *edit = &command->edit;
-    struct message_input item = {.err = OK};
+    struct message_input input = {.err = OK};
     bool erases = false;
     enum err err = OK;
     if (req->body_form != BODY_IS_RAW)
-        err = read_json_body(req, &item, edit, &erases, why);
-    else if (message_input_read_raw(req, &item) == OK)
+        err = read_json_body(req, &input, edit, &erases, why);
+    else if (message_input_read_raw(req, &input) == OK)
         err = query_number(&req->query, "expected_version", 1, MESSAGE_VERSION_MAX - 1, &edit->expected_version, why);
 
-    /* In both forms, item.err reports an invalid payload, and err any other mistake. */
-    if (item.err != OK) {
-        *why = *item.why;
-        return item.err;
+    /* In both forms, input.err reports an invalid payload, and err any other mistake. */
+    if (input.err != OK) {
+        *why = *input.why;
+        return input.err;
     }
     if (err != OK)
         return err;
@@ -102,11 +105,11 @@ static enum err read_command(struct request *req, struct edit_state *state, stru
     command->flags = erases ? COMMAND_ERASE : 0;
     edit->channel = req->channel;
     edit->seq = req->number;
-    edit->payload = item.message.payload;
-    edit->payload_encoding = item.message.payload_encoding;
-    memcpy(edit->salt, item.message.salt, sizeof(edit->salt));
+    edit->payload = input.message.payload;
+    edit->payload_encoding = input.message.payload_encoding;
+    memcpy(edit->salt, input.message.salt, sizeof(edit->salt)); /* random bytes for the message's hash */
     edit->origin.request_id = bytes_of_string(req->id);
-    access_set_operator(req, &edit->origin);
+    access_set_operator(req, &edit->origin); /* the name of the client's token, if any, overrides "operator" */
     return command_check(command, why);
 }
 
@@ -151,10 +154,10 @@ static void reply_edited(struct request *req, const struct msg_edit_result *resu
     reply_send(req, 200, MEDIA_JSON);
 }
 
-/* Runs when the edit's command has ended. */
+/* Sends the client the result of the edit's command. */
 static void reply_after_command(struct request *req)
 {
-    struct msg_result *result = req->call.result;
+    struct msg_result *result = req->call.result; /* NULL if the call has failed */
     reply_set_applied(req, req->call.applied_index);
     if (reply_calls_error(req))
         return;
@@ -180,6 +183,7 @@ static void check_and_send_edit(struct request *req)
         return;
 
     enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
+    /* Error replies also get the header Lethe-Applied-Index. If the answer has no index, use that of the call. */
     reply_set_applied(req, answer.applied_index != 0 ? answer.applied_index : req->call.applied_index);
     if (err != OK) {
         reply_problem(req, err, &why);
@@ -187,7 +191,7 @@ static void check_and_send_edit(struct request *req)
     }
 
     uint64_t version = message_version(&answer.message.body);
-    bool etag_matches = etag_matches_message(req, &answer.message);
+    bool etag_matches = etag_matches_message(req, &answer.message); /* also true without If-Match */
 
     /* The command needs a version number, even if the client sent only If-Match. If the ETag matches, the client means
      * the current version. If not, the client may be retrying an edit that has succeeded and so changed the ETag.

@@ -114,7 +114,7 @@ static void ask_count(struct slot_scan *scan, uint32_t slot, uint32_t limit, str
  * adds one answer to the sums in update->counted. */
 static enum err add_count(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct rules_update *update = (struct rules_update *)scan;
+    struct rules_update *update = (struct rules_update *)scan; /* scan is its first member */
     struct msg_answer answer;
     struct arena arena;
     arena_init(&arena);

@@ -27,8 +27,9 @@ struct rules_update {
 /* Reads update->all from slot 0, and then runs update->decide. This function and the following ones reply with an
  * error if a slot fails. */
 void rules_update_begin(struct request *req);
-/* Asks slot 0 to store update->all, which the caller has changed, as the next revision, and then calls
- * rules_update_copy. If another request has changed the rules first, reads them again and runs update->decide again. */
+/* Asks slot 0 to store the rules and holds in update->all, which the caller has changed, as the next revision, and then
+ * calls rules_update_copy. If another request has changed the rules first, reads them again and runs update->decide
+ * again. */
 void rules_update_propose(struct request *req);
 /* Sends update->all to the slots other than 0, and then runs update->done. Call it directly for the retry of a
  * change that slot 0 has, but other slots may lack. */

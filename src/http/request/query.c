@@ -42,7 +42,8 @@ static enum err refuse_empty(struct bytes name, struct why *why)
                    (const char *)name.data);
 }
 
-/* Appends a decoded parameter to query, if it is valid, allowed and not repeated. */
+/* Appends a decoded parameter to query, if it is valid, not repeated, and among the space-separated names in
+ * `allowed`. */
 static enum err add_parameter(struct query *query, struct bytes name, struct bytes value, const char *allowed,
                               struct why *why)
 {
@@ -76,7 +77,7 @@ enum err query_parse(struct bytes text, const char *allowed, struct arena *arena
         if (item.len == 0)
             continue;
 
-        /* Split it into name and value. A name without '=' is allowed: it sets a flag. */
+        /* Split off the value, which leaves the name in `item`. A name without '=' is allowed: it sets a flag. */
         const uint8_t *separator = memchr(item.data, '=', item.len);
         if (separator != NULL) {
             value = bytes_of(separator + 1, (size_t)(item.data + item.len - separator) - 1);

@@ -58,8 +58,8 @@ static void continue_after_worker(struct exchange *ex)
         suspend_resume(ex);
 }
 
-/* Handles what other threads have put into the mailbox: new connections, and requests that return from the node or
- * from a worker. */
+/* Handles what other threads have put into the mailbox: new connections, and requests that return from the node or from
+ * a worker thread. */
 static void take_mail(struct loop *loop)
 {
     struct mailbox_item *next = mailbox_take(&loop->mailbox);
@@ -238,6 +238,9 @@ enum err loop_open(struct http *http, struct loop *loop, struct why *why)
     enum err err = mailbox_init(&loop->mailbox, why);
     if (err != OK)
         return err;
+
+    /* The mailbox's descriptor is never read, so it must be edge-triggered. hangups_fd does not wake the loop:
+     * connection.c polls it. */
     if (!add_source(loop, SOURCE_DAEMONS, loop->daemons_fd, EPOLLIN) ||
         !add_source(loop, SOURCE_MAILBOX, loop->mailbox.fd, EPOLLIN | EPOLLET))
         return why_set(why, ERR_IO, "cannot watch an event descriptor: %s", strerror(errno));
