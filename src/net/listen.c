@@ -52,9 +52,9 @@ static enum err handle_hello(struct net_link *link, const struct frame *frame, s
 
     struct net_peer *peer = NULL;
     struct why refusal = {0};
-    err = net_greet_check(link, &hello, /* expected */ NULL, &peer, &refusal);
+    err = net_greet_check(link, &hello, /* expected peer: any */ NULL, &peer, &refusal);
     if (err != OK) {
-        if (peer != NULL)
+        if (peer != NULL) /* the refused sender is a known node */
             net_report_refused(link->net, peer->id, /* is_by_peer */ false, err, refusal.text);
         refuse_link(link, err, &refusal);
     } else if (hello.to == 0) { /* a HELLO without a receiver is a probe, which needs only the reply */
@@ -169,7 +169,7 @@ static void close_oldest_pending(struct net *net)
     struct net_link *oldest = NULL;
     for (struct list *item = net->links.next; item != &net->links; item = item->next) {
         struct net_link *link = CONTAINER_OF(item, struct net_link, item);
-        if (link->is_outgoing || link->was_opened)
+        if (link->is_outgoing || link->was_opened) /* not pending */
             continue;
 
         bool is_unknown_host = !is_from_peer(link);
@@ -251,6 +251,7 @@ static int bind_dual_stack(const struct net_address *any)
     if (fd < 0)
         return -1;
 
+    /* Accepted connections inherit SO_KEEPALIVE. */
     if (setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof(off)) != 0 ||
         setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) != 0 ||
         setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on)) != 0 ||
