@@ -217,7 +217,7 @@ void ctl_channel_path(const struct ctl_channel *channel, const char *suffix, str
 /* Builds a JSON selector from the flags --from-uid, --channel-type and so on. The caller frees it. Validation is
  * left to the server. Prints errors. */
 int ctl_build_selector(const struct ctl *ctl, json_t **ret_selector);
-/* True for y and yes, in any case. */
+/* Returns whether the first word of the line is y or yes, in upper or lower case. */
 bool ctl_is_yes(const char *line);
 
 #endif

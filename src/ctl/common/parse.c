@@ -31,8 +31,8 @@ int ctl_find_node(struct ctl *ctl, const char *text, uint64_t *ret_id)
     if (!name_is_valid(bytes_of_string(text)) || text[strspn(text, "0123456789")] == '\0')
         return parse_number("node", text, 1, UINT16_MAX, ret_id);
 
-    /* A node that is being replaced (state "leaving") and its successor can have the same name. The one that stays
-     * is preferred. */
+    /* A node that is being replaced (state "leaving") and its successor can have the same name. If the request fails,
+     * root is NULL and the loop finds nothing. */
     json_t *root = NULL;
     int code = ctl_get(ctl, "/v1/admin/placement", &root);
     *ret_id = 0;

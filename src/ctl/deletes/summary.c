@@ -4,7 +4,7 @@
  * In a certificate, nodes sign that deleted messages are gone from all files. It has one part for each signing node.
  * All parts describe the same thing, so parts[0] stands for all. That thing is either the `record` of one delete or
  * edit, or a `job` that has deleted the messages of a selection (some users, some channels); the other pointer is
- * NULL.
+ * NULL. Counts and times are stated for each slot, and certificate_sum combines them.
  *
  * The certificate of a job withholds the names of the users, and may withhold those of the channels. `named` has the
  * names that the reader has given and that were verified against the job, or is NULL.
@@ -92,6 +92,7 @@ static void append_users(const struct certificate_job *job, const struct selecti
     } else if (named == NULL) {
         buf_append_string(out, "users whom the certificate does not name; check a name with --from-uid");
     } else {
+        /* from_uid is a list of names. Each step takes one name off the front of `users`. */
         for (struct bytes users = named->from_uid, name; selection_next_user(&users, &name);) {
             client_append_plain(name, out);
             if (users.len > 0) /* one name per line, because a name can have a comma */
@@ -208,7 +209,7 @@ void summary_append(const struct certificate *certificate, const struct selectio
 
 void summary_append_details(const struct certificate *certificate, struct buf *out)
 {
-    static const char *const headings[] = {">NODE", "BUILD", "KEY", "SLOTS"};
+    static const char *const headings[] = {">NODE", "BUILD", "KEY", "SLOTS"}; /* '>' aligns to the right */
     const struct certificate_statement *first = &certificate->parts[0].statement;
     struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
 
