@@ -43,7 +43,7 @@ static enum err set_key_value(const struct flag *flag, const char *pair, struct 
         return why_set(why, ERR_BAD_CONFIG, "--set needs KEY=VALUE, not '%.60s'", pair);
 
     char *key = alloc_string_len(pair, len);
-    enum config_option option = config_table_find(key);
+    enum config_option option = config_table_find(key); /* CONFIG_OPTIONS_COUNT if there is none */
     enum err err = option == CONFIG_OPTIONS_COUNT
                        ? config_table_unknown(key, why)
                        : config_table_set(flag->target, option, pair + len + 1, CONFIG_FLAG, why);
