@@ -14,6 +14,8 @@
  * - The *feed* is one stream of the messages and deletes of many channels.
  * - A *slot* is one shard of the channels, with its own Raft log.
  * - A *cursor* says how far a client has read the feed: one log index for each slot that it *includes*.
+ * - `cluster` is the cluster's id, which is never 0. `filter` is a hash of the feed's filter, and `origin` says where
+ *   the feed began.
  * - A *scan* reads the rows of a slot, when the changes since the cursor are no longer in memory (struct feed_scan).
  */
 #include "msg/feed.h"
@@ -84,7 +86,7 @@ static void read_slots(struct codec *codec, struct feed_cursor *cursor)
 
         /* An even value stands for a run of slots that are not included. */
         if ((word & SLOT_INCLUDED) == 0) {
-            codec_check(codec, word != 0 && word >> 1 <= cursor->slot_count - i);
+            codec_check(codec, word != 0 && (word >> 1) <= cursor->slot_count - i);
             i += word >> 1;
             continue;
         }
@@ -106,7 +108,7 @@ static void origin_and_count_fields(struct codec *codec, struct feed_cursor *cur
 
 void feed_scan_fields(struct codec *codec, struct feed_scan *scan)
 {
-    codec_u8(codec, &scan->phase, /* max */ FEED_NUMBERS);
+    codec_u8(codec, &scan->phase, /* max: the last phase */ FEED_NUMBERS);
     if (scan->phase == FEED_NO_SCAN)
         return;
 

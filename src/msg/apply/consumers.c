@@ -9,6 +9,7 @@
  * - A *consumer* is a named reader of the feed, the stream of the changes of many channels. Its *cursor* says, for each
  *   slot, up to which log index it has confirmed the changes.
  * - `stated` is a consumer as a client's request describes it. Its `cluster` is an id that each restore changes.
+ *   A stored consumer has a member `stated` too, with what the earlier requests have said.
  * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
  * - A *slot value* is a small row that belongs to the whole slot.
  * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
@@ -29,7 +30,7 @@ static enum err read_consumers(struct store *store, uint32_t slot, struct arena 
     *ret = (struct consumers){.count = 0};
 
     store_value_init(&value);
-    enum err err = store_get_slot_value(store, NULL, slot, STORE_SLOT_CONSUMERS, &value, &bytes);
+    enum err err = store_get_slot_value(store, /* snapshot */ NULL, slot, STORE_SLOT_CONSUMERS, &value, &bytes);
     *ret_stored = err == OK ? arena_copy(arena, bytes) : BYTES_NONE;
     store_value_done(&value);
 
@@ -138,12 +139,12 @@ static enum consumer_outcome change_consumers(struct consumers *consumers, const
             .stated = stated, .since_index = entry->index, .created_ms = time_ms, .updated_ms = time_ms};
         break;
     case CONSUMER_CONFIRM:
-        /* Refuse a cursor from before a restore, or from an earlier consumer of the same name. since_index, the log
-         * index at which a consumer was created, tells the two apart. */
+        /* Refuse a cursor from before a restore. Also refuse one from a removed consumer of the same name: that
+         * consumer was created at another log index (since_index). */
         if (!is_current || item->since_index != command->since_index)
             return CONSUMER_OTHER_CURSOR;
         move_cursor(&item->stated, &stated, arena);
-        item->stated.owner = stated.owner;
+        item->stated.owner = stated.owner; /* a consumer without an owner gets one */
         item->updated_ms = time_ms;
         break;
     case CONSUMER_REMOVE:
@@ -170,9 +171,9 @@ enum err consumer_apply(struct msg *msg, struct slot *slot, const struct entry *
     if (entry->result != NULL)
         entry->result->consumer_outcome = outcome;
 
-    /* Record the latest unbroken run of CONSUMER entries: for the entries 11 to 13, run_after is 10 and run_last is 13.
-     * The HTTP handler skips a confirmation that covers only entries of this run. Otherwise an idle consumer would
-     * never stop: each confirmation adds a log entry, which it would have to confirm in turn. */
+    /* Each confirmation adds a log entry, which the consumer would confirm in turn, without end. So the HTTP handler
+     * skips a confirmation that covers only CONSUMER entries. For that, record the latest unbroken run of such entries:
+     * for the entries 11 to 13, run_after is 10 and run_last is 13. */
     if (consumers.run_last + 1 != entry->index)
         consumers.run_after = entry->index - 1;
     consumers.run_last = entry->index;

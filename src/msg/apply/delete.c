@@ -51,7 +51,7 @@ enum {
 enum outcome {
     DELETE_BEYOND_LAST, /* refused: a range ends after the last seq, and the command has no COMMAND_CLAMP */
     DELETE_NOTHING,     /* it asks for no seq up to the last one, or it is outdated (is_outdated) */
-    DELETE_REPEATED,    /* all seqs were deleted before, and no new record is needed; nothing is written */
+    DELETE_REDUNDANT,   /* all seqs were deleted before, and no new record is needed; nothing is written */
     DELETE_NOTED,       /* all seqs were deleted before; only a note is written */
     DELETE_LOGGED,      /* the changes and a record are written */
     DELETE_OUTCOMES
@@ -64,7 +64,7 @@ static const struct {
 } outcomes[DELETE_OUTCOMES] = {
     [DELETE_BEYOND_LAST] = {ERR_END_BEYOND_LAST, false},
     [DELETE_NOTHING] = {OK, false},
-    [DELETE_REPEATED] = {OK, true},
+    [DELETE_REDUNDANT] = {OK, true},
     [DELETE_NOTED] = {OK, true},
     [DELETE_LOGGED] = {OK, true},
 };
@@ -274,20 +274,20 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
 
     struct merge merge = {.row = {.start = range->start, .end = range->end}};
 
-    /* `merge` is the new deleted range; absorb widens it to include a neighbour. The first candidate is the result for
-     * the command's previous range, the last in removal->merged. If that reaches *range, `merge` takes its place. */
-    uint64_t merged_end_seq = removal->merged_count > 0 ? removal->merged[removal->merged_count - 1].end : 0;
+    /* `merge` is the new deleted range; absorb widens it to include a neighbour. One neighbour may not be stored yet:
+     * the previous range that this command has planned. If that overlaps or touches *range, take it out of the plan and
+     * absorb it. */
+    uint64_t previous_end = removal->merged_count > 0 ? removal->merged[removal->merged_count - 1].end : 0;
     uint64_t already_deleted = 0;
-    if (removal->merged_count > 0 && merged_end_seq + 1 >= range->start)
+    if (removal->merged_count > 0 && previous_end + 1 >= range->start)
         absorb(&merge, &removal->merged[--removal->merged_count]);
 
     /* Absorb each stored deleted range that overlaps or touches *range. */
     bool has_old = deleted_ranges_reach(stored, range->start - 1);
     while (has_old && stored->at.start <= range->end + 1) {
         const struct row_deleted *old = &stored->at;
-        /* A stored range that starts at or before merged_end_seq is part of that previous result, and must not be
-         * absorbed twice. */
-        if (old->start > merged_end_seq) {
+        /* The previous planned range has already absorbed the stored ranges up to previous_end. */
+        if (old->start > previous_end) {
             /* If the work limit is reached, cut *range off at the end of `old`. A later command deletes the rest. */
             bool ends_inside = old->end >= range->start && old->end < range->end;
             removal->steps++;
@@ -330,7 +330,7 @@ static enum err compute_changes(struct msg *msg, const struct head *head, struct
     struct deleted_ranges stored;
     uint32_t count = removal->ranges_count, handled_count = 0;
 
-    /* Each edited message in the ranges costs work. If they are too many for one command, edits_find shortens the
+    /* Edited messages may take half of the command's work. If the ranges have more of them, edits_find shortens the
      * ranges and lowers `count`. So it must run first. */
     enum err err = edits_find(msg, head, ranges, &count, STEPS_MAX / 2, &removal->edits, why);
     removal->merged = arena_alloc(&msg->arena, count * sizeof(*removal->merged));
@@ -359,16 +359,18 @@ static enum err compute_changes(struct msg *msg, const struct head *head, struct
     return err;
 }
 
-/* Whether an automatic delete must be ignored. The leader plans such a delete from the channel's retention limits, and
- * the channel or its limits can change before the command is applied. */
+/* Whether an automatic delete must be ignored. The leader plans such a delete when a channel exceeds a limit on its
+ * messages' age, number or size, or on the time since its last message. The command records the state that the leader
+ * saw (planned_for), and that state can change before the command is applied. */
 static bool is_outdated(const struct slot *slot, const struct head *head, const struct command *command)
 {
     if ((command->flags & COMMAND_PLANNED) == 0)
         return false;
 
     const struct command_limits *planned = &command->delete_.planned_for;
-    struct retention now = limits_in_force(slot, head);
-    /* planned->last_seq is set if the channel is to be emptied for being idle. With a newer message, it is not idle. */
+    struct retention limits = limits_in_force(slot, head);
+    /* planned->last_seq is set if the channel is to be emptied because no one writes to it. A newer message cancels
+     * that. */
     if (planned->last_seq != 0 && head->last_seq > planned->last_seq)
         return true;
 
@@ -378,8 +380,8 @@ static bool is_outdated(const struct slot *slot, const struct head *head, const 
     if (has_fewer_messages || has_fewer_bytes)
         return true;
 
-    return now.max_age_ms != planned->max_age_ms || now.max_messages != planned->max_messages ||
-           now.max_bytes != planned->max_bytes || now.max_idle_ms != planned->max_idle_ms;
+    return limits.max_age_ms != planned->max_age_ms || limits.max_messages != planned->max_messages ||
+           limits.max_bytes != planned->max_bytes || limits.max_idle_ms != planned->max_idle_ms;
 }
 
 /* Returns the record that the delete would have. */
@@ -420,31 +422,32 @@ static enum err is_noted_already(struct msg *msg, const struct head *head, const
         return err;
 
     /* Choose how far back to search. A note that only lists ranges always covers the same seqs, so one of any age will
-     * do. A note with a demand covers the messages that were gone when it was written, so it must not be older than the
-     * channel's last delete. Every delete updates head->row.log_index, so start there. */
+     * do. A note with a demand (its last_seq is not 0) covers the messages that were gone when it was written, so it
+     * must not be older than the channel's last delete. Every delete updates head->row.log_index, so start there. */
     uint64_t from_index = note->origin.demand.last_seq != 0 ? head->row.log_index : 0;
     err = store_has_same_request(msg->store, msg->snapshot, head->slot, note, from_index, ret);
     return err == OK ? OK : why_set(why, err, "cannot read the delete log of slot %u", head->slot);
 }
 
 /* Decides what a planned delete writes: its changes and a record (DELETE_LOGGED), only a note (DELETE_NOTED), or
- * nothing (DELETE_REPEATED). `record` is the record that it would write. */
+ * nothing (DELETE_REDUNDANT). `record` is the record that it would write. */
 static enum err choose_outcome(struct msg *msg, const struct head *head, const struct row_delete_record *record,
                                enum outcome *ret, struct why *why)
 {
     if (!record_is_note(record)) {
-        /* Normally the delete is written. There is nothing to write if it has no range, or if an automatic delete of
-         * expired messages finds them gone. An automatic erasure is written even then. */
+        /* The delete has found messages, or is an erasure, or is automatic. It is written, unless it has no range or is
+         * an expiry that finds its messages gone. An erasure is written even if they are gone, because their bytes may
+         * still be in the files. */
         bool is_expiry = !delete_is_requested(&record->origin) && !record->origin.erases;
         bool needs_no_record = record->ranges_count == 0 || (is_expiry && record->deleted_count == 0);
-        *ret = needs_no_record ? DELETE_REPEATED : DELETE_LOGGED;
+        *ret = needs_no_record ? DELETE_REDUNDANT : DELETE_LOGGED;
         return OK;
     }
 
     /* A client's request has found its messages gone. It leaves a note, unless it has left one before. */
     bool is_noted;
     enum err err = is_noted_already(msg, head, record, &is_noted, why);
-    *ret = is_noted ? DELETE_REPEATED : DELETE_NOTED;
+    *ret = is_noted ? DELETE_REDUNDANT : DELETE_NOTED;
     return err;
 }
 
@@ -502,9 +505,8 @@ static void put_merged(struct msg *msg, struct slot *slot, struct head *head, st
     head->row.deleted_bytes += removal->deleted_bytes;
     head->row.deleted_count += removal->deleted_count;
 
-    /* Forgetting an empty channel can take several commands, and row.forgotten says how far they have come. If the
-     * channel has been used again since, that progress is out of date. Reset it, so that the next attempt starts
-     * over. */
+    /* Forgetting an empty channel can take several commands, and row.forgotten says how far they have come. The channel
+     * changes now, so any such attempt must start over. */
     head->row.forgotten = (struct forget_progress){0};
     /* Tell later reads that the open batch has a delete of this channel. */
     head->deleted_batch_no = msg->batch_no;
@@ -537,8 +539,8 @@ static void write_changes(struct msg *msg, struct slot *slot, struct head *head,
 
     put_merged(msg, slot, head, removal);
 
-    /* put_merged has subtracted the size and hash that each message had when it was sent. For edited messages, subtract
-     * the difference to their current version too. */
+    /* put_merged has counted each message with the size and hash that it had when it was sent. Correct both for the
+     * messages that were edited since. */
     uint64_t last_deleted_seq = removal->ranges[removal->ranges_count - 1].end;
     removal->deleted_bytes += edits_remove(msg, slot, head, &removal->edits, last_deleted_seq);
 
@@ -589,7 +591,7 @@ static void set_result(const struct entry *entry, const struct head *head, const
 
 /* Whether a client's request may be meant for a forgotten channel. Such a channel has no row any more, so it looks like
  * one that has never used a seq. */
-static bool may_mean_forgotten(const struct head *head, const struct command *command)
+static bool may_be_for_forgotten_channel(const struct head *head, const struct command *command)
 {
     return head->last_seq == 0 && delete_is_requested(&command->delete_.origin);
 }
@@ -604,7 +606,7 @@ static struct delete_demand demand_of(const struct command_delete *delete_)
 }
 
 /* Whether the command concerns a seq that the channel has used: by one of its ranges, or by its demand. */
-static bool asks_for_seqs(const struct head *head, const struct command *command, const struct removal *removal)
+static bool concerns_used_seqs(const struct head *head, const struct command *command, const struct removal *removal)
 {
     if (removal->ranges_count > 0)
         return true;
@@ -630,20 +632,21 @@ enum err delete_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (err == OK)
         err = normalize_ranges(msg, head, &command->delete_, &removal, why);
 
-    /* An unknown channel may be a forgotten one. It has nothing to delete, but an undo could bring its messages back,
-     * so the request must be recorded. A note would store the channel's name again; forget_seal uses a hash of the name
-     * instead. */
-    if (err == OK && may_mean_forgotten(head, command))
+    /* A forgotten channel looks like one that never had a message, so the code below does nothing for it. But an undo
+     * could bring its messages back. To prevent that, forget_seal records the request under a hash of the channel's
+     * name. A note would store the name itself again. */
+    if (err == OK && may_be_for_forgotten_channel(head, command))
         err = forget_seal(msg, slot, entry, head->channel, demand_of(&command->delete_), why);
     if (err != OK)
         return err;
 
-    /* Decide what to do. A range that ends after the last seq is refused, unless the command allows cutting it. Nothing
-     * happens if the command concerns no used seq, or is an automatic delete whose reason is gone. */
+    /* Decide what to do. A range that ends after the last seq is refused, unless the command allows cutting it. The
+     * command is ignored if the channel never had any of its seqs, or if it is an automatic delete whose reason is
+     * gone. */
     enum outcome outcome = DELETE_NOTHING;
     if (is_beyond_last(head, command)) {
         outcome = DELETE_BEYOND_LAST;
-    } else if (asks_for_seqs(head, command, &removal) && !is_outdated(slot, head, command)) {
+    } else if (concerns_used_seqs(head, command, &removal) && !is_outdated(slot, head, command)) {
         if (head_is_changed_in_batch(msg, head)) /* reads do not see the rows in the open batch */
             err = msg_apply_flush(msg, why);
         if (err == OK)
@@ -669,11 +672,12 @@ enum err delete_check(struct msg *reader, struct slot *slot, const struct comman
     if (err == OK)
         err = normalize_ranges(reader, head, &command->delete_, &removal, why);
 
-    if (err == OK && may_mean_forgotten(head, command))
+    if (err == OK && may_be_for_forgotten_channel(head, command))
         /* The channel is unknown, so it may be a forgotten one. delete_apply would look that up. */
-        err = forget_find(reader->store, reader->snapshot, slot->id, head->channel, &(struct forgotten){0}, why);
-    if (err == OK && !is_beyond_last(head, command) && asks_for_seqs(head, command, &removal))
-        err = plan_delete(reader, head, command, &removal, &(enum outcome){DELETE_NOTHING}, why);
+        err = forget_find(reader->store, reader->snapshot, slot->id, head->channel,
+                          /* unused result */ &(struct forgotten){0}, why);
+    if (err == OK && !is_beyond_last(head, command) && concerns_used_seqs(head, command, &removal))
+        err = plan_delete(reader, head, command, &removal, /* unused result */ &(enum outcome){DELETE_NOTHING}, why);
 
     /* read_totals sets this flag when it works around a damaged row, to report that an entry was applied in spite of
      * damage. A dry run applies nothing, so clear it. */

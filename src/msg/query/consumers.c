@@ -36,8 +36,9 @@ static enum err find_oldest_unconfirmed(struct msg *msg, const struct store_snap
 
         records_read++;
 
-        /* The delete counts if its channel matches the consumer's filter. If the channel's name was erased since, it is
-         * enough that the channel could have matched. */
+        /* The delete counts if its channel matches the consumer's filter. If the channel's name was erased since, the
+         * delete counts unless record->trace, which has what is still known of the channel, rules out the consumer's
+         * filter or id. */
         const struct selection possible_channels = selection_of_record(record->channel, record->trace);
 
         /* To bound the work, give up after RECORDS_MAX records and report the time of the last one. That may overstate
@@ -66,6 +67,6 @@ enum err msg_find_lags(struct msg *msg, uint32_t slot, const struct msg_lags_que
 
     if (err != OK)
         return why_set(why, err, "cannot read the delete log of slot %u", slot);
-    *ret = (struct msg_lags){since_ms, query->count, applied.index};
+    *ret = (struct msg_lags){.since_ms = since_ms, .count = query->count, .applied_index = applied.index};
     return OK;
 }

@@ -9,6 +9,8 @@
  *   the FORGET commands for some channels of a slot (a shard of the channels).
  * - The selection, or selector, is the conditions by which a delete job chooses channels and users.
  * - A candidate is a selected channel without messages.
+ * - A job that selects by user (selection.from_uid) finds its channels through the user rows of those users. A
+ *   candidate's selected_user is one of them who has written in it.
  * - A legal hold forbids all deletes in the channels that it covers.
  * - A view (view.h) reads channels from one snapshot of the store.
  */
@@ -31,10 +33,10 @@ struct forget_planner {
     const struct msg_forgets_query *query;
     struct view view;
     struct arena *arena;
-    uint32_t channels_max;                   /* limit of the channels that one plan examines */
-    struct channel_to_forget *first, **last; /* in arena */
-    struct holds holds;                      /* in arena */
-    struct map *by_name;                     /* owned; channel_key -> struct channel_to_forget */
+    uint32_t channels_max;                       /* limit of the channels that one plan examines */
+    struct channel_to_forget *first, **list_end; /* in arena */
+    struct holds holds;                          /* in arena */
+    struct map *by_name;                         /* owned; channel_key -> struct channel_to_forget */
 };
 
 /* Returns the key of a channel in by_name. It is valid until `space` changes. */
@@ -61,7 +63,8 @@ static enum err add_if_candidate(struct forget_planner *planner, struct channel 
     if (!selection_has_channel(&query->selection, channel))
         return OK;
 
-    /* A send does not write the channel row, so the channel may have messages that the row does not count. */
+    /* A send does not write the channel row, so load the real last seq. If it differs from the row's, the channel has
+     * new messages and is no candidate. */
     enum err err = view_load_row(&planner->view, channel, row, why);
     if (err != OK || planner->view.last_seq != row->last_seq)
         return err;
@@ -69,8 +72,8 @@ static enum err add_if_candidate(struct forget_planner *planner, struct channel 
     struct buf key = BUF_INIT;
     struct channel_to_forget *candidate = arena_alloc(planner->arena, sizeof(*candidate));
     *candidate = (struct channel_to_forget){.channel = {channel.type, arena_copy(planner->arena, channel.id)}};
-    *planner->last = candidate;
-    planner->last = &candidate->next;
+    *planner->list_end = candidate;
+    planner->list_end = &candidate->next;
     map_put(planner->by_name, channel_key(channel, &key), candidate);
     buf_done(&key);
     return OK;
@@ -82,6 +85,8 @@ static enum err find_channels(struct forget_planner *planner, struct msg_forgets
 {
     const struct view *view = &planner->view;
     const struct selection *selection = &planner->query->selection;
+
+    /* An exact channel id serves as a prefix too. add_if_candidate rejects the longer ids. */
     struct bytes prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
     struct store_iter *iter =
         store_iter_channels(view->store, view->snapshot, view->slot, type_filter_get(selection->channel_type), prefix,
@@ -125,7 +130,7 @@ static enum err find_channels_of_users(struct forget_planner *planner, struct ms
         if (err == OK)
             err = add_if_candidate(planner, channel, &row, why);
         else if (err == ERR_NOT_FOUND)
-            err = OK;
+            err = OK; /* there is no channel row to remove */
         else
             why_set(why, err, "cannot read a channel of slot %u", view->slot);
     }
@@ -167,9 +172,9 @@ static enum err find_users(struct forget_planner *planner, struct why *why)
         if (candidate == NULL)
             continue;
 
-        /* If the job selects channels by their users, keep the first such user apart: make_commands adds that user
-         * last. A command can name FORGET_USERS_MAX users, which leaves one less for the others. Users that do not fit
-         * are left for a later plan. */
+        /* A command can name FORGET_USERS_MAX users; the rest are left for a later plan. That plan needs the row of
+         * selected_user to find the channel again. So selected_user stays out of the list for now, and one place is
+         * reserved for it. */
         if (candidate->selected_user.len == 0 && is_selected_user(&planner->query->selection, from_uid))
             candidate->selected_user = arena_copy(planner->arena, from_uid);
         else if (candidate->count < FORGET_USERS_MAX - 1)
@@ -183,7 +188,7 @@ static enum err find_users(struct forget_planner *planner, struct why *why)
     return err == OK ? OK : why_set(why, err, "cannot read the users of slot %u", view->slot);
 }
 
-/* Makes a command for each candidate, unless a legal hold covers it. */
+/* Makes a FORGET command for each candidate that the job may forget. */
 static void make_commands(const struct forget_planner *planner, struct msg_forgets *ret)
 {
     struct command_forget *commands = arena_zero(planner->arena, map_count(planner->by_name) * sizeof(*commands));
@@ -197,9 +202,9 @@ static void make_commands(const struct forget_planner *planner, struct msg_forge
             continue;
         }
 
-        /* A command removes the user rows of the users that it names. If not all users fit, a later plan must find the
-         * channel again, and it does so through the row of selected_user. So add selected_user only to the channel's
-         * final command. */
+        /* A command removes the user rows of the users that it names. A channel with too many users needs several
+         * commands, each from a new plan. Those plans find the channel through the row of selected_user, so only the
+         * final command may remove that row. */
         if (candidate->selected_user.len > 0 && !candidate->has_more_users)
             add_user(planner->arena, candidate, candidate->selected_user);
         commands[ret->count++] = (struct command_forget){.channel = candidate->channel,
@@ -210,7 +215,7 @@ static void make_commands(const struct forget_planner *planner, struct msg_forge
     }
 }
 
-/* Reads what a plan needs of the slot: the applied index, the number of channels, and the legal holds. */
+/* Reads the slot's applied index and legal holds, and chooses how many channels the plan examines. */
 static enum err read_slot(struct forget_planner *planner, struct why *why)
 {
     struct view *view = &planner->view;
@@ -235,7 +240,7 @@ enum err msg_plan_forgets(struct msg *msg, const struct msg_forgets_query *query
         .query = query,
         .view = {.store = msg->store, .snapshot = store_snapshot_new(msg->store), .slot = query->slot},
         .arena = arena,
-        .last = &planner.first,
+        .list_end = &planner.first,
         .by_name = map_new()};
     struct view *view = &planner.view;
     store_value_init(&view->value);

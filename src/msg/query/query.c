@@ -59,7 +59,7 @@ static enum err dispatch_query(struct msg *msg, const struct msg_query *query, s
     case MSG_QUERY_CLIENT_MSG_NO:
         return ask_for_page(msg, query, arena, ret, why);
     case MSG_QUERY_MESSAGE:
-        return msg_get_message(msg, query->channel, query->number, arena, &ret->message, &ret->delete_index,
+        return msg_get_message(msg, query->channel, /* seq */ query->number, arena, &ret->message, &ret->delete_index,
                                &ret->applied_index, why);
     case MSG_QUERY_CHANNEL:
         err = msg_get_channel(msg, query->channel, arena, &ret->channel, why);
@@ -74,7 +74,9 @@ static enum err dispatch_query(struct msg *msg, const struct msg_query *query, s
         ret->applied_index = ret->deletes.applied_index;
         return err;
     case MSG_QUERY_DELETE:
-        err = msg_get_delete(msg, query->slot, query->number, arena, &ret->record, why);
+        /* The answer has the delete's record and its proof, which says whether all nodes have applied the delete and
+         * purged it from their files. */
+        err = msg_get_delete(msg, query->slot, /* log_index */ query->number, arena, &ret->record, why);
         if (err != OK)
             return err;
         return msg_get_proof(msg, query->slot, query->number, purge_scope_of(ret->record.origin.erases), &ret->proof,
