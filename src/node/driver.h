@@ -26,10 +26,11 @@ struct node_boot {
 
 /* Creates a node on an open store: reads the state of its groups and checks their logs. Copies world and options,
  * and borrows store and msg until node_free. Sends nothing. A new cluster's initial state is synced to disk.
+ * `boot` has the settings for starting the Raft groups.
  * Errors: ERR_BAD_CONFIG, ERR_CORRUPT, ERR_DISK_FAILED, ERR_LOG_TOO_SHORT, ERR_WRONG_FORMAT */
 MUST_USE enum err node_new(const struct node_options *options, const struct node_world *world, struct store *store,
                            struct msg *msg, const struct node_boot *boot, struct node **ret_node, struct why *why);
-/* Restores the alarms that world.save_alarms saved. Call it before the first turn.
+/* Restores the alarms that world.save_alarms saved. Call it before the event loop starts.
  * Errors: ERR_BAD_FORMAT   the alarms before the malformed line are restored */
 MUST_USE enum err node_recall_alarms(struct node *node, struct bytes text, struct why *why);
 /* Ends open calls with an error, and frees the node. No disk job or background job may be running. */
@@ -96,9 +97,9 @@ void node_met_relative(struct node *node, node_id peer, const struct cluster_ide
 /* Returns what this node says about its cluster in a handshake. If a cluster meets one that was restored from it,
  * these *standings* decide which of the two must stop. */
 struct cluster_standing node_standing(const struct node *node);
-/* Reports that a node that is not blank has connected to this node, which it knows from its own member table. Call it
- * before anything from that node is passed on, even if the handshake is refused. While a node that is not a member
- * stays connected, repeat the call every few seconds. Do not call it for probes. */
+/* Reports that the node `from` has connected, and regards this node as a member of its cluster, `identity`. Report that
+ * before passing on anything from that node, even if the handshake is refused. While a node that is not a member stays
+ * connected, report it again every few seconds. Do not report probes or blank nodes. */
 void node_called(struct node *node, node_id from, const char *name, const struct cluster_identity *identity);
 /* Returns whether the stored member table has more than one node, or `otherwise` if the store has no readable table. */
 bool node_has_peers(struct store *store, bool otherwise);

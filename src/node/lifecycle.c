@@ -44,7 +44,7 @@ static enum err check_members(const struct node_options *options, struct why *wh
                        NODE_MEMBERS_MAX);
     }
 
-    bool has_self = options->members_count == 0;
+    bool has_self = options->members_count == 0; /* an empty list stands for this node */
     for (uint32_t i = 0; i < options->members_count; i++) {
         const char *name = options->members[i].name;
         has_self |= strcmp(name, options->name) == 0;
@@ -164,6 +164,7 @@ static void driver_free(struct node *node)
     free(node->driver);
 }
 
+/* Creates a group for each slot, and the lists of the groups for which the event loop has work. */
 static void groups_new(struct node *node)
 {
     node->groups_count = node->options.slot_count;
@@ -171,7 +172,6 @@ static void groups_new(struct node *node)
     for (slot_id i = 0; i < node->groups_count; i++)
         group_init(&node->groups[i], node, i);
 
-    /* The lists of groups for which the event loop has work begin empty. */
     list_init(&node->dirty);
     list_init(&node->touched);
     list_init(&node->commits_due);
@@ -204,7 +204,7 @@ static struct node *alloc_node(const struct node_options *options, const struct 
     space_new(node, boot);
     calls_new(node, node_call_table);
 
-    node->catchup = catchup_new(node->groups_count, digest_note_install);
+    node->catchup = catchup_new(node->groups_count, /* called when a copy to a peer begins */ digest_note_install);
     node->checks = checks_new(node->groups_count);
     node->upkeep = upkeep_new(node->groups_count);
     node->purge = purge_new(node->groups_count);
@@ -280,7 +280,7 @@ void node_free(struct node *node)
     mutex_done(&node->view_lock);
     arena_done(&node->scratch);
     free(node->groups);
-    free((void *)(uintptr_t)node->options.members);
+    free((void *)(uintptr_t)node->options.members); /* allocated by copy_options; the casts remove const */
     members_free(node);
     last_backup_free(node);
     free(node);

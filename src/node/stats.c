@@ -8,7 +8,8 @@
  * it; the *member table* says which nodes should. A *handover* is a planned transfer of leadership. An *install*
  * replaces the rows of a replica with those of the leader. A replica is in *amnesia* if it has lost log entries,
  * *quarantined* if its rows are wrong, and *halted* if applying has stopped at a damaged row. A *digest* is a hash
- * of a slot's rows. A *purge* removes the bytes of deleted messages from the files. */
+ * of a slot's rows. A *purge* removes the bytes of deleted messages from the files. A *call* is a request to the
+ * node; an administrative call has its result in call->admin. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -39,6 +40,7 @@ struct views {
 
 static void publish_groups(struct node *node);
 
+/* Allocates the views. */
 void stats_new(struct node *node)
 {
     struct views *views = alloc_zero(sizeof(*views));
@@ -199,9 +201,8 @@ static void update_view(struct group *group, struct node_slot *view)
     struct raft_status status;
     raft_status(group->raft, &status);
 
-    /* During a handover, the slot briefly has no leader. Readers of the view tell that from an outage by
-     * group->handover_ms. Update that time first, because `status` may show a handover that the group has not noted
-     * yet. */
+    /* A slot briefly has no leader during a handover, and that must not look like an outage. If `status` shows that a
+     * handover has just begun, record its time in group->handover_ms, which is published with the view. */
     group_note_leader(group, status.leader, status.term);
 
     view->slot = group->slot;
@@ -222,6 +223,8 @@ static void update_view(struct group *group, struct node_slot *view)
     view->installing = status.installing && group->state != REPLICA_REMOVED;
     view->quarantined = status.quarantined;
     view->diverged = atomic_load(&group->is_diverged);
+
+    /* A slot is undecided if its replicas differ, and no majority of them agrees. */
     view->undecided = status.role == RAFT_LEADER && group->is_undecided;
     bool is_only_voter_halted = replica_is_halted(group) && group_is_only_voter(group); /* no other node can lead */
     view->read_only = view->undecided || is_only_voter_halted;
@@ -256,8 +259,8 @@ static void fill_gauges(struct node *node, struct node_metrics *ret)
     ret->tail_bytes = node->tail_bytes; /* the size of the newest Raft log entries, which are kept in memory */
     ret->log_max_bytes = node->options.log_max_bytes;
 
-    /* ret->overdue has one element for each kind of background work, such as purges or expiry. Each call below stores
-     * its own late work there, if that is later than what the element has. */
+    /* ret->overdue has one element for each kind of background work, such as purges or expiry. The functions below
+     * leave in each element the work that is most overdue. */
     memset(ret->overdue, 0, sizeof(ret->overdue));
     purge_get_metrics(node, ret);
     upkeep_get_overdue(node, ret);
@@ -344,12 +347,11 @@ static void answer_for_replica(struct group *group, struct node_call *call)
     for (enum purge_scope scope = 0; scope < PURGE_SCOPES; scope++)
         item->purged[scope] = purge_get(group, scope);
 
-    /* The answer also has a text, skipped_reason. It names what the next purge waits for, and is otherwise
-     * empty. */
+    /* If something keeps the replica from purging further, tell the leader what it is. */
     const char *reason = status.installing ? "installing" : purge_blocked_by(group);
 
-    /* The leader also asks nodes without a replica, because the slot may have moved away from them. Their text says
-     * whether their files may still have rows of the slot (NODE_FORMER_REPLICA) or not. */
+    /* The leader also asks nodes without a replica, because the slot may have moved away from them. In place of a
+     * reason, such a node says whether its files may still have rows of the slot (NODE_FORMER_REPLICA) or not. */
     if (!atomic_load(&group->holds) && group->state != REPLICA_INSTALLING)
         reason = purge_find_leftover(group) == NULL ? NODE_NO_REPLICA : NODE_FORMER_REPLICA;
     (void)snprintf(item->skipped_reason, sizeof(item->skipped_reason), "%s", reason == NULL ? "" : reason);
@@ -383,10 +385,11 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
         struct node_admin_item *item = &admin->items[i];
         const struct raft_progress_status *peer = group_find_progress(&status, item->node);
 
-        /* A replica that did not answer arrives here with `unheard` set. The result calls that is_silent, and keeps
-         * `unheard` only if the applied index is unknown. Raft replies also carry that index, so use the last one if
-         * the replica has ever replied to this leader. */
+        /* So far, item->unheard marks each replica that did not answer this call. The result has is_silent for that. */
         item->is_silent = item->unheard;
+
+        /* In the result, item->unheard means that the applied index is unknown. But Raft knows that index if the
+         * replica has ever replied to this leader. */
         if (item->unheard && peer != NULL && !peer->unheard) {
             item->unheard = false;
             item->applied = peer->applied;
@@ -396,8 +399,8 @@ static void replicas_answered(struct group *group, struct node_call *call, struc
     add_returning_nodes(group, admin);
     call->admin = admin;
 
-    /* The slot keeps a record of how far all its replicas have come. If the answers show progress, this updates the
-     * record before it ends the call. */
+    /* End the call. If the answers show progress, first update the slot's *proof*: its stored record of how far all
+     * replicas have applied and purged. */
     proof_finish_call(group, call);
 }
 
@@ -452,7 +455,7 @@ static bool is_in_handover(const struct node *node, const struct node_slot *view
 
 /* Returns whether the slot has a leader or is in a leadership transfer. A transfer is not an outage, because calls
  * wait for the next leader. Call it under view_lock. */
-static bool is_led(const struct node *node, const struct node_slot *view, uint64_t now_ms)
+static bool has_leader_or_handover(const struct node *node, const struct node_slot *view, uint64_t now_ms)
 {
     return leader_of(node, view, now_ms) != 0 || is_in_handover(node, view, now_ms);
 }
@@ -461,10 +464,13 @@ static bool is_led(const struct node *node, const struct node_slot *view, uint64
  * replicas are behind. Call it under view_lock. */
 static bool slot_is_degraded(const struct node_slot *view, const struct node *node, uint64_t now_ms)
 {
-    if (!is_led(node, view, now_ms))
+    if (!has_leader_or_handover(node, view, now_ms))
         return true;
     if (view->amnesia || view->installing || view->quarantined)
         return true;
+
+    /* wanted_count comes from the member table. The second number also allows for configured nodes that have not joined
+     * yet. */
     if (view->voters_count < MAX(view->wanted_count, peers_count_wanted_copies(node)))
         return true;
 
@@ -536,7 +542,7 @@ bool node_get_slot(struct node *node, uint32_t slot, struct node_slot *ret)
 
     /* A caller that must not block forbids disk reads on its thread first. store_would_have_waited then tells whether a
      * read was refused, which makes `state` unusable. */
-    ret->has_counts = msg_get_slot_state(node->msg, slot, &state, NULL) == OK && !store_would_have_waited();
+    ret->has_counts = msg_get_slot_state(node->msg, slot, &state, /* why */ NULL) == OK && !store_would_have_waited();
     if (ret->has_counts) {
         ret->delete_log_floor = state.floor;
         ret->delete_log_count = state.delete_log_count;
@@ -561,7 +567,7 @@ bool node_lacks_leader(struct node *node, uint32_t slot)
     mutex_lock(&node->view_lock);
     const struct node_slot *view = &node->driver->views->slots[slot];
     uint64_t now_ms = node_now_us(node) / 1000;
-    bool ret = view->holds && !is_led(node, view, now_ms);
+    bool ret = view->holds && !has_leader_or_handover(node, view, now_ms);
     mutex_unlock(&node->view_lock);
     return ret;
 }
@@ -631,7 +637,7 @@ static void list_peers(struct node *node, uint64_t now_ms, struct node_cluster *
 
         out->leaving = peer->state == MEMBERS_LEAVING;
 
-        /* This node has had no handshake with itself, so its own values come from elsewhere. */
+        /* `peer` has what the other node said in its handshake. This node has no handshake with itself. */
         out->incarnation = out->self ? ret->incarnation : peer->incarnation;
         out->feature_level = out->self ? node->options.feature_level : peer->feature_level;
         out->up = peer_is_up(node, peer, now_ms);
@@ -649,7 +655,7 @@ static void count_slots(const struct node *node, uint64_t now_ms, struct node_cl
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct node_slot *view = &node->driver->views->slots[i];
         node_id leader = leader_of(node, view, now_ms);
-        ret->slots_with_leader += is_led(node, view, now_ms);
+        ret->slots_with_leader += has_leader_or_handover(node, view, now_ms);
         ret->slots_replaying += view->replaying;
         ret->slots_degraded += slot_is_degraded(view, node, now_ms);
 
@@ -657,7 +663,7 @@ static void count_slots(const struct node *node, uint64_t now_ms, struct node_cl
             ret->first_read_only = i;
         ret->slots_read_only += view->read_only;
 
-        /* A read-only slot answers no reads either if its replica here has stopped at damaged rows. */
+        /* Count the slots that can serve neither writes nor reads, because of damaged rows. */
         ret->slots_halted += view->read_only && (view->state == REPLICA_HALTED || view->state == REPLICA_DAMAGED);
 
         /* A slot is uncopyable if damaged rows keep its only copy from being sent to other nodes. */
@@ -710,6 +716,7 @@ void node_get_cluster(struct node *node, struct node_cluster *ret)
     count_slots(node, now_ms, ret);
     mutex_unlock(&node->view_lock);
 
+    /* Halted slots keep the node from serving only if all slots are halted. */
     bool are_all_led = ret->slots_with_leader == ret->slots_total;
     bool is_store_ready = ret->slots_replaying == 0 && ret->slots_halted < ret->slots_total && !ret->is_stalled;
     bool is_accepted = ret->rejection == OK && ret->notice[0] == 0;
@@ -735,7 +742,7 @@ void node_plan_leaders(struct node *node, struct arena *arena, struct node_leade
 
     /* Describe each slot for the planner in `slots`, and count in ret->nodes how many slots each node leads now. */
     for (uint32_t i = 0; i < slots_count; i++) {
-        (void)node_try_get_slot(node, i, view);
+        (void)node_try_get_slot(node, i, view); /* fails only if there is no such slot */
         balance_add_slot(&slots[i], view, ret);
     }
     balance_plan(slots, slots_count, capacity, /* moves_max */ slots_count, ret);
@@ -772,8 +779,9 @@ static void fill_store_metrics(struct node *node, struct node_metrics *ret)
     ret->channel_cache_bytes = channels.bytes;
     ret->channel_cache_limit_bytes = channels.limit_bytes;
 
-    /* The store reports 0 for a value that it does not have. */
     ret->disk_soft_free_bytes = TUNED(node, disk_soft_free_bytes);
+
+    /* The store reports 0 for a value that it does not have. */
     if (store.disk_total_bytes == 0)
         ret->disk_total_bytes = ret->disk_free_bytes = ret->disk_soft_free_bytes = NODE_UNKNOWN;
     if (store.oldest_snapshot_s == 0)
@@ -805,7 +813,8 @@ void node_get_overdue(struct node *node, struct node_overdue ret[NODE_WORKS])
 
 void node_get_metrics(struct node *node, struct node_metrics *ret)
 {
-    /* Begin with the gauges that the loop has published. All other values are read now. */
+    /* Begin with the gauges that the loop has published. All other values are read now: each list, such as
+     * NODE_COUNTERS, expands X once for each of its metrics. */
     mutex_lock(&node->view_lock);
     *ret = node->driver->views->gauges;
     mutex_unlock(&node->view_lock);

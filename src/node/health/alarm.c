@@ -70,7 +70,8 @@ static void set_detail(struct node_alarm *alarm, const char *format, va_list arg
 
 /* Raises the alarm, and sets its detail. An event (is_event) is counted each time, and is saved if its kind is kept.
  * A condition is counted only when it begins. */
-static void raise_with(struct node *node, enum node_alarm_kind kind, bool is_event, const char *format, va_list args)
+static void raise_event_or_condition(struct node *node, enum node_alarm_kind kind, bool is_event, const char *format,
+                                     va_list args)
 {
     uint64_t now_ms = node_time_ms(node);
     struct node_alarm *alarm = &node->alarms->list[kind];
@@ -98,7 +99,7 @@ void alarm_raise(struct node *node, enum node_alarm_kind kind, const char *forma
 {
     va_list args;
     va_start(args, format);
-    raise_with(node, kind, /* is_event */ true, format, args);
+    raise_event_or_condition(node, kind, /* is_event */ true, format, args);
     va_end(args);
 }
 
@@ -106,7 +107,7 @@ void alarm_hold(struct node *node, enum node_alarm_kind kind, const char *format
 {
     va_list args;
     va_start(args, format);
-    raise_with(node, kind, /* is_event */ false, format, args);
+    raise_event_or_condition(node, kind, /* is_event */ false, format, args);
     va_end(args);
 }
 

@@ -34,6 +34,8 @@
  *     its name.
  *   - member table: the cluster's own record of its nodes. The Raft group of slot 0 (node->groups[0]) stores it.
  *   - blank: a node whose data directory belongs to no cluster yet.
+ *   - addable: a missing node that is blank and lists this node too. An *obstacle* is a text that tells the operator
+ *     why a node is not added.
  *   - round: one probe of each missing node, one after the other.
  *   - dispute: the time in which this node refuses writes, because another node has the data of another cluster.
  *   - unknown member: a node that has data of this cluster, although the member table lacks it.
@@ -51,10 +53,10 @@
 #include "sys/log.h"
 
 enum {
-    LISTEN_MS = 3000, /* wait after startup for unknown members, which reconnect every 2 s */
-    YOUNG_MS = 10000, /* how long unknown members are noticed after a blank start; allows for slow DNS */
-    CALL_MS = 10000,  /* how long a call counts; allows for a few failed attempts to connect */
-    ADD_MS = 10000,   /* time limit of the call that adds a node */
+    LISTEN_MS = 3000,       /* wait after startup for unknown members, which reconnect every 2 s */
+    YOUNG_MS = 10000,       /* how long unknown members are noticed after a blank start; allows for slow DNS */
+    CALL_MS = 10000,        /* how long a call counts; allows for a few failed attempts to connect */
+    ADD_TIMEOUT_MS = 10000, /* time limit of the call that adds a node */
     LOG_EVERY_MS = 30000
 };
 
@@ -92,8 +94,8 @@ static void note_obstacle(struct node *node, const char *text)
               LOG_QUOTED(text));
 }
 
-/* Adds all nodes that the last round has found addable, with one change of the table. This node is the only member,
- * so it leads slot 0. */
+/* Adds all nodes that the last round has found addable, with one change of the table. This node is the only member, so
+ * it can change the table itself. */
 static void add_together(struct node *node)
 {
     assert(is_alone(node));
@@ -135,7 +137,7 @@ static void add_one(struct node *node, const struct node_member *member)
     struct node_call *call = alloc(sizeof(*call));
     *call = (struct node_call){.kind = NODE_CALL_MEMBER,
                                .command = node_member_encode(&change),
-                               .deadline_ms = node->now_ms + ADD_MS,
+                               .deadline_ms = node->now_ms + ADD_TIMEOUT_MS,
                                .on_done = on_added,
                                .arg = node};
 
@@ -146,7 +148,9 @@ static void add_one(struct node *node, const struct node_member *member)
     }
 }
 
-/* Adds the nodes that the last round has found addable: all at once if this node is alone, and else the first one. */
+/* Adds nodes that the last round has found addable. A node that is alone adds them all at once. A cluster of several
+ * nodes grows by itself only after a restore, and by one node at a time: it adds the first addable node, unless the
+ * previous request is still open. */
 static void add_found(struct node *node)
 {
     const struct growth *growth = &node->membership->growth;
@@ -254,12 +258,9 @@ static void raise_other_cluster(struct node *node, const char *name, const struc
     buf_done(&text);
 }
 
-/* Reacts to another node that is not blank, while this node believes that it is the only member. Either node may have
- * the wrong data directory. Records a node of this cluster as an unknown member, and begins a dispute with a node of
- * another cluster.
- *
- * `theirs` is the identity of that node's cluster. is_probed says that a probe has found the node; otherwise it has
- * called. */
+/* Reacts to another node that is not blank. That matters only while this node believes that it is the only member:
+ * either node may then have the wrong data directory. `theirs` is the identity of the other node's cluster. is_probed
+ * says that a probe has found the node; otherwise it has called. */
 static void handle_node_with_data(struct node *node, node_id id, const char *name,
                                   const struct cluster_identity *theirs, bool is_probed)
 {
@@ -268,16 +269,16 @@ static void handle_node_with_data(struct node *node, node_id id, const char *nam
     if (!is_alone(node))
         return;
 
-    /* The other node belongs to this cluster, and has an id of its own. Then it may be a member that this node's
-     * table is too old to list. If it has this node's id instead, it runs on a copy of this data directory, and is
-     * treated below like a node of another cluster. */
+    /* A node of this cluster with another id may be a member that this node's table is too old to list. One with the
+     * same id runs on a copy of this data directory, which leads to a dispute below. */
     bool is_copy = cluster_identity_is_same(theirs, ours) && id == node->options.id;
     if (cluster_identity_is_same(theirs, ours) && !is_copy) {
         note_unknown_member(node, id, is_probed);
         return;
     }
 
-    /* A restore has made this cluster from the other one. restored.c handles that case. */
+    /* If a restore has made this cluster from the other one, restored.c alone decides. In the reverse case, this node
+     * has the earlier data, and treats the other cluster like any other. */
     if (cluster_identity_is_later(ours, theirs))
         return;
 
@@ -314,7 +315,7 @@ void node_called(struct node *node, node_id from, const char *name, const struct
         growth->caller_identity = *identity;
     }
 
-    /* If this node believes that it is the only member, the call casts doubt on its data directory. */
+    /* The caller has data, which may show that this node has the wrong data directory. */
     handle_node_with_data(node, from, name, identity, /* is_probed */ false);
     if (cluster_identity_is_relative(&membership->identity, identity))
         restored_called_by_relative(node, name);
@@ -395,9 +396,9 @@ static void finish_round(struct node *node)
     if (may_have_old_directory || node->membership->restored.is_stopped || node->is_failed)
         return;
 
-    /* An operator may have restored this node from a backup by mistake, while the original cluster still runs.
-     * Adding a node would make the restored cluster win over the original one (restored.c). So first give the
-     * original nodes time to call: may_serve is set when that wait after startup is over. */
+    /* An operator may have restored this node by mistake, while the original cluster still runs. As long as this node
+     * is unused, it exits when an original node calls. Once it has added a node, it stops the original nodes instead.
+     * So add none during the wait after startup (until may_serve), which gives them time to call. */
     if (node->membership->restored.is_unused && !growth->may_serve)
         return;
 
@@ -432,8 +433,8 @@ bool grow_found(struct node *node, uint64_t number, const struct node_found *fou
     return true;
 }
 
-/* Starts a round, unless one is running, no node is missing, or this cluster does not grow by itself. Returns
- * whether a probe is pending. */
+/* Starts a round if a node is missing and no round is running. Only a single node or a restored cluster does so.
+ * Returns whether a probe is pending. */
 static bool start_round(struct node *node)
 {
     struct growth *growth = &node->membership->growth;
@@ -495,6 +496,7 @@ static bool detect_old_directory(struct node *node)
         return true;
     }
 
+    /* The log is applied, and the table still lacks the member. So the data directory is old. */
     (void)snprintf(text, sizeof(text),
                    "node %u is a member of this cluster, but the data directory of this node "
                    "is from a time before that",
@@ -555,8 +557,8 @@ void grow_tick(struct node *node)
     struct growth *growth = &node->membership->growth;
     end_obsolete_dispute(node);
 
-    /* growth->caller names a node with data that called this node around its first start (node_called). Once this
-     * node belongs to a cluster, the two can be compared: a caller from another cluster starts a dispute. */
+    /* growth->caller names a node with data that called this node around its first start (node_called). Once this node
+     * belongs to a cluster, start a dispute if the caller belongs to another one. */
     if (growth->caller[0] != 0 && !members_is_blank(node))
         check_earlier_caller(node);
 
