@@ -9,7 +9,7 @@
 enum { USERS_FILE_MAX_BYTES = 2 * SELECTION_USERS_MAX_BYTES }; /* leaves room for line ends */
 
 /* Returns a line without what editors on Windows add: a byte order mark before it, and a carriage return after it. */
-static struct bytes trim_line(struct bytes line)
+static struct bytes strip_bom_and_cr(struct bytes line)
 {
     line = utf8_skip_mark(line);
     if (line.len > 0 && line.data[line.len - 1] == '\r')
@@ -47,11 +47,11 @@ static int read_users(const char *path, json_t **ret_users)
 
     json_t *users = json_array();
     for (struct bytes lines = buf_bytes(&text), line; code == CTL_OK && selection_next_user(&lines, &line);) {
-        const char *mistake = find_mistake(trim_line(line));
+        const char *mistake = find_mistake(strip_bom_and_cr(line));
         if (mistake != NULL)
             code = ctl_fail(CTL_USAGE, "%s: line %zu %s", path, json_array_size(users) + 1, mistake);
         else
-            json_array_append_new(users, jtree_bytes(trim_line(line)));
+            json_array_append_new(users, jtree_bytes(strip_bom_and_cr(line)));
     }
     buf_done(&text);
 

@@ -10,6 +10,7 @@
  * - An alarm is a problem that a node reports, and a job is work that runs in the background.
  * - The overview holds the server's replies for one refresh, and the counts that are made from them.
  *
+ * A table heading that begins with ">" aligns its column to the right.
  * An int result is an exit code (enum ctl_exit). */
 #include "base/alloc.h"
 #include "ctl/common/jobs.h"
@@ -73,8 +74,8 @@ static void add_to_totals(const struct ctl_replica *replica, void *arg)
         return;
     }
 
-    /* This replica is not up to date. Count its slot as lagging, but only once: replicas arrive slot by slot, so a slot
-     * that was counted is that of the last element of totals->lagging. A placeholder is no evidence of lag. */
+    /* This replica is not up to date, so its slot lags. Count each slot once: replicas arrive slot by slot, so it is
+     * enough to compare with the previous lagging replica. A placeholder is no evidence of lag. */
     bool is_new_slot = totals->lagging_count == 0 || totals->lagging[totals->lagging_count - 1].slot != replica->slot;
     if (is_new_slot && !is_leaderless && !is_unseen)
         totals->lagging_slots++;
@@ -85,7 +86,7 @@ static void add_to_totals(const struct ctl_replica *replica, void *arg)
 }
 
 /* Orders replicas that receive a copy first, and then by lag, the largest first. */
-static int compare_lagging(const void *a, const void *b)
+static int compare_worst_first(const void *a, const void *b)
 {
     const struct ctl_replica *one = a, *two = b;
     bool one_receives_copy = one->transfer_total > 0, two_receives_copy = two->transfer_total > 0;
@@ -132,7 +133,7 @@ static int overview_fetch(struct ctl *ctl, struct overview *overview)
     ctl_each_replica(overview->slots, add_to_totals, &overview->totals);
     if (overview->totals.lagging_count > 0)
         qsort(overview->totals.lagging, overview->totals.lagging_count, sizeof(*overview->totals.lagging),
-              compare_lagging);
+              compare_worst_first);
 
     overview->nodes = json_object_get(overview->cluster, "nodes");
 
@@ -171,7 +172,7 @@ static void append_log_sums(const json_t *root, struct buf *out)
 }
 
 /* Appends the line "replicas": how many are up in the slot that has the fewest, and how many a slot should have. */
-static void append_replicas_up(const json_t *cluster, struct buf *out)
+static void append_replicas_line(const json_t *cluster, struct buf *out)
 {
     const json_t *copies = json_object_get(cluster, "copies");
     uint64_t up = jtree_get_u64(copies, "up_count", 0), wanted = jtree_get_u64(copies, "wanted_count", 0);
@@ -389,7 +390,8 @@ static void append_nodes(const struct overview *overview, struct buf *out)
     }
 }
 
-/* Appends a table of the replicas that are not up to date, if there are any. Without --wide, it has only the worst. */
+/* Appends a table of the replicas that are not up to date, if there are any. They are already sorted, the worst first.
+ * Without --wide, the table has only the first rows. TRANSFER is the progress of a copy to the replica. */
 static void append_lagging(const struct overview *overview, struct buf *out)
 {
     static const char *const headings[] = {">SLOT", ">NODE", "ROLE", "STATE", ">LAG", "TRANSFER"};
@@ -432,7 +434,7 @@ static void append_overview(const struct overview *overview, struct buf *out)
     buf_printf(out, "slots     %" PRIu64 ": %" PRIu64 " with a leader, %" PRIu64 " degraded\n", overview->slots_total,
                overview->slots_with_leader, overview->degraded_slots);
 
-    append_replicas_up(overview->cluster, out);
+    append_replicas_line(overview->cluster, out);
     append_lag(&overview->totals, out);
     append_backup(overview->cluster, out);
     append_log_sums(overview->slots, out);
@@ -519,14 +521,14 @@ static int refresh(struct ctl *ctl, struct buf *out)
 int ctl_run_status(struct ctl *ctl)
 {
     int code = CTL_OK;
-    bool is_terminal = isatty(STDOUT_FILENO) == 1 && !ctl->is_json;
+    bool is_text_on_terminal = isatty(STDOUT_FILENO) == 1 && !ctl->is_json;
     uint64_t default_count = ctl->flags.has_watch ? UINT64_MAX : 1;
     uint64_t refreshes_left = ctl->flags.has_count ? ctl->flags.count : default_count;
 
     for (bool is_first = true; refreshes_left > 0; is_first = false) {
         uint64_t begun_ms = clock_mono_ms();
         struct buf out = BUF_INIT;
-        if (is_terminal && ctl->flags.has_watch)
+        if (is_text_on_terminal && ctl->flags.has_watch)
             fputs(CLEAR_SCREEN, stdout); /* ctl_write flushes stdout below, and reports a failure */
         else if (!is_first && !ctl->is_json)
             buf_append_string(&out, "\n");
