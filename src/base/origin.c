@@ -37,7 +37,7 @@ static bool is_lower_hex(const uint8_t *at, size_t len)
 }
 
 /* Whether the text is a valid trace-id or parent-id: lower-case hex digits that are not all 0. */
-static bool is_hex_id(const uint8_t *at, size_t len)
+static bool is_nonzero_lower_hex(const uint8_t *at, size_t len)
 {
     bool has_nonzero_digit = false;
     for (size_t i = 0; i < len; i++)
@@ -47,7 +47,7 @@ static bool is_hex_id(const uint8_t *at, size_t len)
 
 bool origin_is_trace(struct bytes text)
 {
-    return text.len == ORIGIN_TRACE_BYTES && is_hex_id(text.data, text.len);
+    return text.len == ORIGIN_TRACE_BYTES && is_nonzero_lower_hex(text.data, text.len);
 }
 
 bool origin_read_traceparent(struct bytes header, char ret_trace[ORIGIN_TRACE_BYTES + 1])
@@ -71,7 +71,7 @@ bool origin_read_traceparent(struct bytes header, char ret_trace[ORIGIN_TRACE_BY
 
     if (at[TRACE_AT - 1] != '-' || at[PARENT_AT - 1] != '-' || at[FLAGS_AT - 1] != '-')
         return false;
-    if (!is_hex_id(at + TRACE_AT, ORIGIN_TRACE_BYTES) || !is_hex_id(at + PARENT_AT, PARENT_BYTES))
+    if (!is_nonzero_lower_hex(at + TRACE_AT, ORIGIN_TRACE_BYTES) || !is_nonzero_lower_hex(at + PARENT_AT, PARENT_BYTES))
         return false;
     if (!is_lower_hex(at + FLAGS_AT, 2))
         return false;
