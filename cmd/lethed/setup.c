@@ -75,9 +75,9 @@ bool setup_take_cluster(struct config *config)
     options.dir = config->data_dir;
     options.read_only = true;
     if (store_open(&options, &store, NULL) != OK)
-        return false; /* the caller reports why the node could not open it */
+        return false; /* the caller reports its earlier error from node_start */
 
-    /* Replace only the values that are defaults. What the operator has set stays. */
+    /* Replace only the values that the operator has not set. cluster_id is the option 'cluster.name'. */
     const struct store_identity *identity = store_identity(store);
     if (config->sources[CONFIG_OPTION_cluster_id] == CONFIG_DEFAULT) {
         free((char *)config->cluster_id);
