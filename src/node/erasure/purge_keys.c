@@ -36,38 +36,41 @@ enum {
 };
 
 /* Adds the key ranges of the messages that one delete has removed. If there are many, adds one that spans them all. */
-static void add_record(slot_id slot, const struct row_delete_record *record, struct store_purge *files)
+static void add_record(slot_id slot, const struct row_delete_record *record, struct store_purge *purge)
 {
     if (record->ranges_count > RECORD_RANGES_MAX) {
         struct range span = {record->ranges[0].start, record->ranges[record->ranges_count - 1].end};
         assert_in_tests(span.start <= span.end); /* else the range would purge nothing */
-        store_purge_add_messages(files, slot, record->channel, span);
+        store_purge_add_messages(purge, slot, record->channel, span);
         return;
     }
 
     for (uint32_t i = 0; i < record->ranges_count; i++) {
         assert_in_tests(record->ranges[i].start <= record->ranges[i].end);
-        store_purge_add_messages(files, slot, record->channel, record->ranges[i]);
+        store_purge_add_messages(purge, slot, record->channel, record->ranges[i]);
     }
 }
 
-/* Adds the key ranges of the pending deletes to `files`: those of one channel, or of all channels if `channel` is
- * NULL. Returns false if some may be missing: there are `max` ranges or more, a record's channel has lost its name
- * so that its keys are unknown, or the delete log cannot be read. */
+/* Adds the key ranges of the pending deletes to `purge`: those of one channel, or of all channels if `channel` is
+ * NULL. Returns false if some may be missing: there are `max` ranges or more, a record has no channel name, or the
+ * delete log cannot be read. */
 static bool add_deletes(struct store *store, const struct purge_part *part, const struct channel *channel, uint32_t max,
-                        struct store_purge *files)
+                        struct store_purge *purge)
 {
-    uint32_t limit = files->ranges_count + max;
+    uint32_t limit = purge->ranges_count + max;
     struct store_iter *iter =
-        store_iter_delete_log(store, NULL, part->slot, channel, part->before.index + 1, part->target);
+        store_iter_delete_log(store, /* snapshot */ NULL, part->slot, channel, part->before.index + 1, part->target);
     bool has_channel_name = true;
-    while (has_channel_name && files->ranges_count < limit && store_iter_next(iter)) {
+    while (has_channel_name && purge->ranges_count < limit && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
+
+        /* When a channel is removed together with its name, its records lose the name too. The keys of its messages are
+         * then unknown. The ranges of such a record are useless, but harmless. */
         has_channel_name = record->channel.id.len > 0;
-        add_record(part->slot, record, files);
+        add_record(part->slot, record, purge);
     }
 
-    return store_iter_done(iter) == OK && has_channel_name && files->ranges_count < limit;
+    return store_iter_done(iter) == OK && has_channel_name && purge->ranges_count < limit;
 }
 
 /* Whether the slot has a purge marker of this kind above the log index `purged`, that is, bytes of that kind to
@@ -96,20 +99,20 @@ static bool has_unrecorded_rows(struct store *store, const struct purge_part *pa
 
 /* Adds the old versions of rows that contain names, which can be personal data. Nothing records whose names these are,
  * so even a pass for erasures takes them all. Returns false if a row cannot be read. */
-static bool add_names(struct store *store, const struct purge_part *part, struct store_purge *files)
+static bool add_names(struct store *store, const struct purge_part *part, struct store_purge *purge)
 {
     raft_index erased = part->before.erased;
 
     /* Removed rows that say where a user has written, or that a user is blocked. */
     if (is_marked(store, part, STORE_SLOT_NAMES_REMOVED, erased))
-        store_purge_add_names(files, part->slot);
+        store_purge_add_names(purge, part->slot);
 
     /* Former retention rules and legal holds, which are in the column family STORE_SLOTS. */
     if (is_marked(store, part, STORE_SLOT_VALUES_REPLACED, erased))
-        store_purge_add_family(files, part->slot, STORE_SLOTS);
+        store_purge_add_family(purge, part->slot, STORE_SLOTS);
 
     /* The rows that delete jobs had before they ended. */
-    return store_purge_add_jobs(store, files, part->slot, erased) == OK;
+    return store_purge_add_jobs(store, purge, part->slot, erased) == OK;
 }
 
 /* ---- the channels of erasures ----------------------------------------------------------------- */
@@ -134,31 +137,31 @@ static bool has_other_deletes(struct store *store, struct msg *msg, const struct
 /* Adds the pending deletes of these channels, which share the limit of `max` ranges. If some ranges of a channel may
  * be missing, adds all seqs of that channel. */
 static void add_channels(struct store *store, struct msg *msg, const struct purge_part *part,
-                         const struct erased_channels *channels, uint32_t max, struct store_purge *files)
+                         const struct erased_channels *channels, uint32_t max, struct store_purge *purge)
 {
     const struct range all_seqs = {1, UINT64_MAX};
     uint32_t max_of_each = MIN(max / MAX(channels->count, 1), (uint32_t)CHANNEL_RANGES_MAX);
     for (uint32_t i = 0; i < channels->count; i++)
-        if (!add_deletes(store, part, &channels->items[i], max_of_each, files))
-            store_purge_add_messages(files, part->slot, channels->items[i], all_seqs);
+        if (!add_deletes(store, part, &channels->items[i], max_of_each, purge))
+            store_purge_add_messages(purge, part->slot, channels->items[i], all_seqs);
 
     /* If the delete log lacks records of pending deletes, any channel may lack ranges. Check that last, because another
      * thread can remove records during the loop above. */
     if (!has_all_records(msg, part))
         for (uint32_t i = 0; i < channels->count; i++)
-            store_purge_add_messages(files, part->slot, channels->items[i], all_seqs);
+            store_purge_add_messages(purge, part->slot, channels->items[i], all_seqs);
 }
 
 /* Adds the pending deletes of the channels that the part's erasures cover. Returns false if the part should take all
  * deletes instead: these channels are not known for certain, or no other channel has anything to purge. */
 static bool add_erasures(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
-                         struct store_purge *files)
+                         struct store_purge *purge)
 {
     struct erased_channels channels;
     bool are_known = erased_channels_find(store, part, max, &channels);
     bool saves_work = are_known && has_other_deletes(store, msg, part, &channels);
     if (saves_work)
-        add_channels(store, msg, part, &channels, max, files);
+        add_channels(store, msg, part, &channels, max, purge);
     erased_channels_done(&channels);
 
     /* Another thread may meanwhile have removed rows that the search needed, so this check comes last. */
@@ -170,29 +173,29 @@ static bool add_erasures(struct store *store, struct msg *msg, const struct purg
 /* Adds the pending deletes of all channels, and expired dedup rows. Returns false if the ranges may not cover all
  * deleted bytes. */
 static bool add_all_deletes(struct store *store, struct msg *msg, const struct purge_part *part, uint32_t max,
-                            struct store_purge *files)
+                            struct store_purge *purge)
 {
     if (is_marked(store, part, STORE_SLOT_EXPIRED, part->before.index))
-        store_purge_add_family(files, part->slot, STORE_DEDUP);
-    return add_deletes(store, part, /* channel */ NULL, max, files) && has_all_records(msg, part);
+        store_purge_add_family(purge, part->slot, STORE_DEDUP);
+    return add_deletes(store, part, /* channel */ NULL, max, purge) && has_all_records(msg, part);
 }
 
 void purge_add_keys(struct store *store, struct msg *msg, struct purge_part *part, uint32_t max,
-                    struct store_purge *files)
+                    struct store_purge *purge)
 {
     /* Every pass purges the old rows that contain names, such as those of users. is_enough stays true while the
      * ranges are certain to cover all that must be purged. */
-    bool is_enough = add_names(store, part, files);
+    bool is_enough = add_names(store, part, purge);
 
     /* Prefer the channels of the erasures, and else take the pending deletes of all channels. */
-    if (part->scope == PURGE_ERASURES && !add_erasures(store, msg, part, max, files))
+    if (part->scope == PURGE_ERASURES && !add_erasures(store, msg, part, max, purge))
         part->scope = PURGE_ALL;
     if (part->scope == PURGE_ALL)
-        is_enough &= add_all_deletes(store, msg, part, max, files);
+        is_enough &= add_all_deletes(store, msg, part, max, purge);
 
     /* As the last resort, take all rows of the slot. */
     if (!is_enough || has_unrecorded_rows(store, part)) {
         part->scope = PURGE_ALL;
-        store_purge_add_slot(files, part->slot);
+        store_purge_add_slot(purge, part->slot);
     }
 }

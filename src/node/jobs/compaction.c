@@ -20,13 +20,13 @@ struct compaction {
     atomic_bool may_be_queued; /* the loop must look in the job table for a queued compaction. Thread: any */
 
     bool is_running;
-    char job[NODE_JOB_ID_BYTES];
+    char job_id[NODE_JOB_ID_BYTES];
     int first, current, end; /* enum store_family: the job covers [first, end), and has reached `current` */
 
-    bool is_busy; /* the background thread owns the fields below */
+    bool is_in_background; /* the background thread owns the fields below */
     struct node_background_job work;
     uint64_t before_bytes[STORE_FAMILIES], after_bytes;
-    bool is_cut_short;
+    bool is_stopped_by_shutdown;
     enum err err;
     struct why why;
 };
@@ -38,11 +38,11 @@ struct compaction *compaction_new(void)
 
 void compaction_free(struct compaction *compaction)
 {
-    assert(compaction == NULL || !compaction->is_busy);
+    assert(compaction == NULL || !compaction->is_in_background);
     free(compaction);
 }
 
-/* Compacts the current family, and measures its size before and after. Thread: background */
+/* Compacts the current family, and then measures its size. Thread: background */
 static void family_run(struct node_background_job *work)
 {
     struct compaction *compaction = work->node->compaction;
@@ -50,8 +50,8 @@ static void family_run(struct node_background_job *work)
     enum store_family family = (enum store_family)compaction->current;
     compaction->err = OK;
 
-    /* Compacting one family also changes the sizes of the others. So the job takes all "before" sizes at its start.
-     * It first flushes the rows that are still in memory to files. */
+    /* Measure all "before" sizes at the start of the job, because compacting one family can change the sizes of the
+     * others. The sizes count only files, so first flush the rows that are still in memory. */
     if (compaction->current == compaction->first) {
         compaction->err = store_flush(store, &compaction->why);
         for (int i = 0; i < STORE_FAMILIES; i++)
@@ -59,7 +59,7 @@ static void family_run(struct node_background_job *work)
     }
 
     if (compaction->err == OK) {
-        compaction->err = store_compact(store, family, &compaction->is_cut_short, &compaction->why);
+        compaction->err = store_compact(store, family, &compaction->is_stopped_by_shutdown, &compaction->why);
         compaction->after_bytes = store_family_bytes(store, family);
     }
 }
@@ -69,8 +69,8 @@ static void end_job(struct node *node, enum node_job_state state, const char *te
 {
     struct compaction *compaction = node->compaction;
     compaction->is_running = false;
-    jobs_end(node->job_table, compaction->job, state, text, node_time_ms(node));
-    log_info("node", "compaction ended", "job=%s families=%d state=%s", compaction->job,
+    jobs_end(node->job_table, compaction->job_id, state, text, node_time_ms(node));
+    log_info("node", "compaction ended", "job=%s families=%d state=%s", compaction->job_id,
              compaction->current - compaction->first, node_job_state_slug(state));
 }
 
@@ -78,12 +78,12 @@ static void end_job(struct node *node, enum node_job_state state, const char *te
 static void continue_job(struct node *node)
 {
     struct compaction *compaction = node->compaction;
-    if (jobs_is_cancelled(node->job_table, compaction->job)) {
+    if (jobs_is_cancelled(node->job_table, compaction->job_id)) {
         end_job(node, NODE_JOB_CANCELLED, NULL);
     } else if (compaction->current == compaction->end) {
         end_job(node, NODE_JOB_DONE, NULL);
     } else {
-        compaction->is_busy = true;
+        compaction->is_in_background = true;
         background_submit(node, &compaction->work);
     }
 }
@@ -94,14 +94,14 @@ static void family_done(struct node_background_job *work)
 {
     struct node *node = work->node;
     struct compaction *compaction = node->compaction;
-    assert(compaction->is_running && compaction->is_busy);
-    compaction->is_busy = false;
+    assert(compaction->is_running && compaction->is_in_background);
+    compaction->is_in_background = false;
 
     if (compaction->err != OK) {
         end_job(node, NODE_JOB_FAILED, compaction->why.text);
         return;
     }
-    if (compaction->is_cut_short) {
+    if (compaction->is_stopped_by_shutdown) {
         end_job(node, NODE_JOB_FAILED, "the node stops");
         return;
     }
@@ -110,17 +110,17 @@ static void family_done(struct node_background_job *work)
                                  .family = store_family_name((enum store_family)compaction->current),
                                  .before_bytes = compaction->before_bytes[compaction->current],
                                  .after_bytes = compaction->after_bytes};
-    jobs_add_item(node->job_table, compaction->job, &item);
+    jobs_add_item(node->job_table, compaction->job_id, &item);
 
     compaction->current++;
-    jobs_report(node->job_table, compaction->job, (uint64_t)(compaction->current - compaction->first));
+    jobs_report(node->job_table, compaction->job_id, (uint64_t)(compaction->current - compaction->first));
     continue_job(node);
 }
 
 /* Called instead of family_done if the node stops first. */
 static void family_forget(struct node_background_job *work)
 {
-    work->node->compaction->is_busy = false;
+    work->node->compaction->is_in_background = false;
 }
 
 void compaction_turn(struct node *node)
@@ -131,9 +131,9 @@ void compaction_turn(struct node *node)
     if (!atomic_exchange(&compaction->may_be_queued, false))
         return;
 
-    /* The job may have been cancelled while it was queued. */
+    /* Get the id and the target of the job that node_start_compaction has queued, unless it was cancelled since. */
     int64_t target;
-    if (!jobs_begin(node->job_table, NODE_JOB_COMPACTION, node_time_ms(node), compaction->job, &target))
+    if (!jobs_begin(node->job_table, NODE_JOB_COMPACTION, node_time_ms(node), compaction->job_id, &target))
         return;
 
     /* The job's target is the family to compact, or STORE_FAMILIES for all. The job compacts the families in [first,
@@ -146,7 +146,7 @@ void compaction_turn(struct node *node)
     compaction->work = (struct node_background_job){
         .lane = NODE_BACKGROUND_COMPACTION, .run = family_run, .done = family_done, .forget = family_forget};
 
-    log_info("node", "compaction started", "job=%s family=%s", compaction->job,
+    log_info("node", "compaction started", "job=%s family=%s", compaction->job_id,
              is_all ? "all" : store_family_name((enum store_family)family));
     continue_job(node);
 }
@@ -186,7 +186,7 @@ enum err node_start_compaction(struct node *node, const char *family, char *ret_
     err = jobs_add(node->job_table, NODE_JOB_COMPACTION, wanted, families_count, node_time_ms(node), ret_id, why);
     if (err == OK) {
         atomic_store(&node->compaction->may_be_queued, true);
-        node->world.wake(node->world.arg);
+        node->world.wake(node->world.arg); /* the event loop then calls compaction_turn */
     }
     return err;
 }

@@ -19,7 +19,7 @@ enum err members_boot(struct node *node, struct why *why)
     struct membership *membership = alloc_zero(sizeof(*membership));
     node->membership = membership;
 
-    /* calls/ needs this function. It is a lower layer, and so may reach members/ only through a pointer. */
+    /* src/node/calls is a lower layer, and so may call members_may_be_former_replica only through a pointer. */
     node->may_be_former_replica = members_may_be_former_replica;
     membership->slots = alloc_array(node->groups_count, sizeof(struct slot_membership));
 
@@ -47,10 +47,11 @@ void members_start(struct node *node)
     /* If this node is a slot's only voter, it can serve without any other node. But its data directory may be an old
      * copy from before the cluster grew. So it first gives other nodes time to connect, and grow.c sets may_serve
      * afterwards. The wait is pointless if every slot needs other voters, or if this node does not listen for peers. */
-    bool can_serve_alone = false;
+    bool could_serve_old_data = false;
     for (uint32_t i = 0; i < node->groups_count; i++)
-        can_serve_alone |= group_is_only_voter(&node->groups[i]);
-    node->membership->growth.may_serve = !can_serve_alone || node->options.listen[0] == 0;
+        could_serve_old_data |= group_is_only_voter(&node->groups[i]);
+    bool must_wait_for_peers = could_serve_old_data && node->options.listen[0] != '\0';
+    node->membership->growth.may_serve = !must_wait_for_peers;
 
     /* Decide whether this node refuses requests for now, and whether it must first look for its old cluster because
      * it was restored from a backup. Tell the operator if it replaces a member that has lost its disk. */
@@ -101,21 +102,22 @@ void members_get_overdue(const struct node *node, struct node_metrics *ret)
 {
     const struct membership *membership = node->membership;
 
-    /* The time within which a stale replica must leave the disk: the deadline for erasures, plus the usual delay
-     * between the removal of a replica and its purge. */
+    /* After a slot has moved away, its replica here is *stale*: it gets no updates, and so keeps messages that were
+     * deleted meanwhile. It must leave the disk within the deadline for erasures, plus the usual delay between the
+     * removal of a replica and its purge. */
     int64_t allowed_ms = (int64_t)node->options.erase_deadline_ms + NODE_PURGE_DROPPED_MS;
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct slot_membership *slot = &membership->slots[i];
 
-        /* If the operation is stuck (note_stuck_operation), report the delay for each slot that is not settled. Of
-         * all delays that are offered for one kind of work, *ret keeps the longest. */
+        /* An operation counts as a job in the metrics. Offer its delay for each slot that is not settled. It has a
+         * delay only while note_stuck_operation finds it stuck. Of all delays that are offered for one kind of work,
+         * *ret keeps the longest. */
         if (slot->settled_revision != membership->table.revision)
             overdue_offer_owed(ret, NODE_WORK_JOB, (int32_t)i, &membership->operation, node->now_ms);
 
-        /* After a slot has moved away, its replica here is *stale*: it gets no updates, and so keeps messages that
-         * were deleted meanwhile. Report by how much the erasure (purge) of the replica is late. The value is
+        /* Report by how much the erasure (purge) of a stale replica is late. The value is
          * negative while there is still time. */
-        bool is_stale = slot->stale.blocked_by != NULL;
+        bool is_stale = slot->stale.blocked_by != NULL; /* the cause of the delay, set by removal_each_second */
         if (is_stale) {
             int64_t due_for_ms = (int64_t)node->now_ms - slot->stale.since_ms - allowed_ms;
             overdue_offer(ret, NODE_WORK_PURGE, (int32_t)i, due_for_ms, slot->stale.blocked_by);

@@ -25,7 +25,8 @@ struct peer;
 
 /* Reads the cluster identity and the member table from the store. Call it before the groups are booted. */
 MUST_USE enum err members_boot(struct node *node, struct why *why);
-/* Derives the peers, and the slots that this node holds, from the member table. Call it after the groups are booted. */
+/* Derives the peers, and the slots that this node holds, from the member table, and decides whether the node may serve
+ * requests yet. Call it after the groups are booted. */
 void members_start(struct node *node);
 void members_free(struct node *node);
 /* Called in the turn that takes the command of a client, before the disk gets its log entry. */

@@ -12,8 +12,8 @@
  * is cancelled within that time, the replica is reused and needs no new copy. Then one batch removes the slot's state
  * and log, and writes an install marker (marker_of_removed). Unapplied entries are removed too, because this node would
  * never learn of deletes of their messages. The empty log begins at the leader's commit position, which is at least as
- * recent as the old log's end. So the node grants no vote that it would have refused before. The state is written
- * before the log; if a crash leaves log entries behind, the removal is repeated.
+ * recent as the old log's end. So the node grants no vote that it would have refused before. The store writes the state
+ * of a batch before its log. If a crash in between leaves log entries behind, the removal is repeated.
  *
  * The Raft core is then recreated from the store, as after a restart. It counts as installing: it does not campaign,
  * acknowledge or serve. If the slot returns, the replica receives a full install like a new node.
@@ -50,7 +50,7 @@ enum {
     STALE_MS = 30000       /* see is_stale */
 };
 
-/* Whether the member table assigns the slot only to other nodes, and this node is still a member. */
+/* Whether the member table assigns the slot only to other nodes, although this node stays in the cluster. */
 static bool is_placed_elsewhere(const struct group *group)
 {
     const struct node *node = group->node;
@@ -127,8 +127,8 @@ static bool is_confirmed(const struct group *group, const struct node_call *call
     return ret_commit->index >= status.last.index;
 }
 
-/* Acts on the leader's answer. A confirmation begins the removal, or makes it due if it comes at least
- * leave_delay_ms after the first one. A denial cancels the removal. */
+/* Acts on the leader's answer. The first confirmation starts a wait of leave_delay_ms. A confirmation after that wait
+ * makes the removal due. A denial cancels the removal. */
 static void handle_answer(struct group *group, const struct node_call *call)
 {
     struct node *node = group->node;
@@ -226,7 +226,8 @@ void replica_has_left(struct group *group, struct node_call *call)
         return;
     }
 
-    /* is_confirmed reads this answer on the node that has asked. */
+    /* Answer with the revision, the log index of the configuration, and the term and index of the last committed entry.
+     * The asking node checks them in is_confirmed(). */
     struct buf buf = BUF_INIT;
     buf_put_le64(&buf, revision);
     buf_put_le64(&buf, status.config_pos.index);
@@ -288,27 +289,31 @@ static void on_removed(struct group *group, enum err err, const char *text)
         return;
     }
 
-    members_config_changed(group);
-    disk_report(node); /* the new core does not know the state of the disk yet */
+    members_config_changed(group); /* the new core has loaded its configuration from the store */
+    disk_report(node);             /* the new core does not know the state of the disk yet */
     group_touch(group);
 }
 
-/* Adds to batch the replacement of the replica's log by an empty one, and a matching term, vote and commit index.
+/* Adds to batch the replacement of the replica's log by an empty one, and a matching *hard state*: Raft's term, vote
+ * and commit index. `status` describes the replica before its removal.
  *
  * A node votes only for a candidate whose log is at least as recent as its own. With a log that ends at 0, it would
  * vote for any. So the empty log begins at the leader's commit position, which is at least as recent as the old log. */
 static void reset_log(struct group *group, const struct raft_status *status, struct store_batch *batch)
 {
-    struct raft_pos commit = membership_of(group)->commit;
-    assert_in_tests(commit.index > 0); /* a leader has committed at least its own first entry */
-    /* Raft's *hard state* (term, vote and commit index) must not be behind the new log. Only a faulty leader sends
-     * the index 0; the log and the hard state then stay as they are. */
+    struct raft_pos leader_commit = membership_of(group)->commit;
+
+    /* A leader has committed at least its own first entry, so only a faulty one sends the index 0. A test build then
+     * aborts. Any other build keeps the log and the hard state as they are. */
+    assert_in_tests(leader_commit.index > 0);
     struct raftlog_state hard = {status->term, status->vote, status->commit};
-    if (commit.index > 0) {
-        store_reset_log(batch, group->slot, commit.index, commit.term);
-        if (commit.term > status->term) /* this node has not voted in that term */
-            hard = (struct raftlog_state){.term = commit.term};
-        hard.commit = commit.index;
+    if (leader_commit.index > 0) {
+        store_reset_log(batch, group->slot, leader_commit.index, leader_commit.term);
+
+        /* The hard state must not be behind the new log. */
+        if (leader_commit.term > status->term) /* this node has not voted in that term */
+            hard = (struct raftlog_state){.term = leader_commit.term};
+        hard.commit = leader_commit.index;
     }
     store_put_hard_state(batch, group->slot, &hard);
 }
@@ -330,10 +335,10 @@ static void remove_replica(struct group *group)
     FAILPOINT("leave.begin");
 
     set_removal(group, REMOVAL_NONE); /* the confirmations are used up; group->state tracks the rest */
-    /* Remove the log: first the applied entries, and then the rest. */
+
+    /* Remove the applied entries, with the stored Raft configurations that only they need. Then empty the log. */
     struct store_batch *batch = disk_batch(node);
     group_log_remove_applied(group, batch);
-
     reset_log(group, &status, batch);
 
     /* Remove the marks that say that the slot's data or log is damaged, because both are removed now. */
@@ -372,8 +377,8 @@ static bool is_stale(const struct group *group)
 
 void removal_each_second(struct node *node)
 {
-    bool may_remove = true; /* one removal per second, because each makes RocksDB rewrite SST files */
-    if (node_rejection(node) != OK)
+    bool may_remove = true;         /* one removal per second, because each makes RocksDB rewrite SST files */
+    if (node_rejection(node) != OK) /* the cluster does not accept this node */
         return;
 
     for (uint32_t i = 0; i < node->groups_count; i++) {

@@ -23,9 +23,9 @@ enum {
 
 /* What is known about the rules in one slot. */
 struct copy {
-    uint64_t revision; /* the slot is known to have at least this revision */
-    bool is_open;      /* a call to the slot has not ended yet */
-    struct owed owed;  /* since when the slot has lacked the newest revision */
+    uint64_t revision;  /* the slot is known to have at least this revision */
+    bool has_open_call; /* a call to the slot has not ended yet */
+    struct owed owed;   /* since when the slot has lacked the newest revision */
 };
 
 struct rule_copies {
@@ -64,7 +64,7 @@ static void end_call(struct copy_call *sent, bool is_applied)
         copy->owed.blocked_by = NULL;
     }
 
-    copy->is_open = false;
+    copy->has_open_call = false;
     sent->copies->open_count--;
     free(sent);
 }
@@ -84,19 +84,19 @@ static void send_copy(struct node *node, struct rule_copies *copies, slot_id slo
     sent->revision = copies->revision;
     sent->call = (struct node_call){.kind = NODE_CALL_COMMAND,
                                     .slot = slot,
-                                    /* Copy the command, because proposing modifies it. */
+                                    /* Copy the command, because the call modifies it. */
                                     .command = blob_copy(blob_bytes(copies->command)),
                                     .deadline_ms = node->now_ms + CALL_MS,
                                     .on_done = on_done,
                                     .arg = sent};
 
-    copies->slots[slot].is_open = true;
+    copies->slots[slot].has_open_call = true;
     copies->open_count++;
-    if (node_submit(node, &sent->call, NULL) != OK)
+    if (node_submit(node, &sent->call, /* why */ NULL) != OK)
         end_call(sent, /* is_applied */ false);
 }
 
-/* On the leader of slot 0, sends the rules to the slots that are not known to have them. */
+/* Called once a second. On the leader of slot 0, sends the rules to the slots that are not known to have them. */
 void rule_copies_second(struct node *node)
 {
     struct rule_copies *copies = node->upkeep->rule_copies;
@@ -118,7 +118,7 @@ void rule_copies_second(struct node *node)
             return;
 
         const struct copy *copy = &copies->slots[copies->next_slot];
-        if (copy->revision < copies->revision && !copy->is_open) {
+        if (copy->revision < copies->revision && !copy->has_open_call) {
             send_copy(node, copies, copies->next_slot);
             begun++;
         }
