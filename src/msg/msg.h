@@ -99,20 +99,21 @@ MUST_USE enum err msg_get_changes(struct msg *msg, const struct msg_changes_quer
  * msg/feed.h). Errors: ERR_BAD_PARAMETER if the progress is invalid or ahead of the slot; ERR_UNKNOWN_HISTORY */
 MUST_USE enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct arena *arena,
                                struct feed_batch *ret, struct why *why);
-/* Reads one message.
+/* Reads one message. *ret_applied_index is the last log index that the slot had applied at the time of the read.
+ * ret_delete_index and ret_applied_index may be NULL.
  * Errors: ERR_SEQ_NOT_FOUND  no message has ever had this seq
- *         ERR_SEQ_DELETED    *ret_delete_index is the log index of the delete, or 0 if its record was removed */
+ *         ERR_SEQ_DELETED    *ret_delete_index is the log index of the delete, or 0 if that is no longer known */
 MUST_USE enum err msg_get_message(struct msg *msg, struct channel channel, uint64_t seq, struct arena *arena,
                                   struct msg_message *ret, uint64_t *ret_delete_index, uint64_t *ret_applied_index,
                                   struct why *why);
 /* Returns those messages of query->seqs that are not deleted, in ascending order and without duplicates. ret->deleted
- * has the deleted seqs. */
+ * has the deleted seqs. If the answer is full, ask again with ret->next_seq in query->number. */
 MUST_USE enum err msg_get_seqs(struct msg *msg, const struct msg_query *query, struct arena *arena,
                                struct msg_page *ret, struct why *why);
 /*
- * Finds messages of the channel by client_msg_no. With from_uid, it uses the dedup rows, and so finds only messages
- * within the dedup window. Without from_uid, it scans the messages of all senders, newest first. One call scans at most
- * 2,000 messages or 4 MiB, so an answer can be empty and still have `more`.
+ * Finds the channel's messages whose client_msg_no is in query->names. With query->from_uid, it uses the dedup rows,
+ * and so finds only messages within the dedup window. Without from_uid, it scans the messages of all senders, newest
+ * first. One call scans at most 2,000 messages or 4 MiB, so an answer can be empty and still have `more`.
  */
 MUST_USE enum err msg_find_client_msg_no(struct msg *msg, const struct msg_query *query, struct arena *arena,
                                          struct msg_page *ret, struct why *why);

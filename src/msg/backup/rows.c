@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Helpers that reading, checking and restoring backups share: decoding and counting rows, and sets of seqs.
+ * A slot is a shard of the channels, a seq is the number of a message in its channel, and a family is a kind of rows.
  *
  * A `struct ranges` is a set of numbers, stored as ascending ranges that include both of their ends. */
 #include "msg/backup/rows.h"
 
 #include <string.h>
 
-enum err backup_row_decode(struct backup_row *row, uint32_t slot, struct buf *ranges, struct why *why)
+enum err backup_row_decode(struct backup_row *row, uint32_t slot, struct buf *memory, struct why *why)
 {
     const struct chunk_row *raw = &row->raw;
     enum err err;
@@ -16,7 +17,7 @@ enum err backup_row_decode(struct backup_row *row, uint32_t slot, struct buf *ra
     if (row->is_edit)
         err = store_edit_decode(slot, raw->key, raw->value, &row->decoded);
     else
-        err = store_row_decode((enum store_family)raw->family, raw->key, raw->value, ranges, &row->decoded);
+        err = store_row_decode((enum store_family)raw->family, raw->key, raw->value, memory, &row->decoded);
 
     if (err != OK)
         return why_set(why, err, "cannot decode a row of slot %u: %s", slot, err_sentence(err));

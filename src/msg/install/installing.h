@@ -127,8 +127,8 @@ MUST_USE enum err source_add_changes(struct chunk_writer *writer, struct why *wh
 MUST_USE enum err source_add_changed_users(struct chunk_writer *writer, struct why *why);
 /* Finds where the messages of a channel that were stored after the log index `base` begin. *ret_first_new_seq is the
  * seq of the first of them, and *ret_last_old_seq that of the last message stored up to `base`. Each is 0 if there is
- * no such message. last_seq: the channel's last seq if the caller knows it, which saves the costliest read; otherwise
- * MSG_SEQ_MAX. */
+ * no such message. last_seq: the channel's last seq if the caller knows it, which makes the first read cheaper;
+ * otherwise MSG_SEQ_MAX. */
 MUST_USE enum err source_find_suffix(struct msg_source *source, struct channel_rows rows, uint64_t base,
                                      uint64_t last_seq, uint64_t *ret_first_new_seq, uint64_t *ret_last_old_seq,
                                      struct why *why);

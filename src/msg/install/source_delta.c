@@ -3,18 +3,19 @@
  * Produces the rows of a delta.
  *
  * The receiver has applied the log up to index A, the base. The snapshot of the source is at index T, the target. After
- * the values of the slot, a delta sends what has changed in between:
+ * the slot-wide values, a delta sends what has changed in between:
  *
- * 1. STEP_RECORDS: the delete records in (A, T].
+ * 1. STEP_RECORDS: the delete records in (A, T]. Each says what one delete has removed.
  * 2. STEP_CHANGES: for each changed channel, in key order:
  *      PART_DELETED_RANGES  each deleted range that contains a seq deleted in (A, T], a new hole or a new skipped seq
  *      PART_MESSAGES        the older messages edited after A; then those stored after A, each with its dedup row
- *      PART_ROW             the channel row
- *      PART_DEDUP_SCAN      A deleted message does not lead to its dedup row. So if a message stored after A may have
+ *      PART_DEDUP_ROW       only if a chunk has ended between a message and its dedup row: that row
+ *      PART_ROW             the channel row, which has the channel's metadata
+ *      PART_DEDUP_SCAN      A dedup row's key is computed from its message. So if a message stored after A may have
  *                           been deleted, PART_MESSAGES sends no dedup rows, and this part finds them by a scan.
  * 3. STEP_CHANGED_USERS: the user rows and the rows of delete jobs written after A, found by a scan. No row says which
- *    user rows were removed, because that would keep their names. So if a job has ended after A, or DROP_SENDERS has
- *    removed a row, all user rows are sent, and the receiver removes its own first.
+ *    user rows were removed, because that would keep the users' names. So if a job has ended after A, or the row of a
+ *    user without messages was dropped, all user rows are sent, and the receiver removes its own first.
  *
  * A channel has changed if its row or its last message was written after A. Testing this takes one seek per channel.
  * Within a channel, seqs are in log order, so the messages after A are the last ones. An exponential search from the
@@ -190,7 +191,8 @@ static void add_start(struct delta_changes *changes, uint64_t start)
 
 /* Adds the starts of new holes and skipped seqs to the window. They have no delete records, but they are only ever
  * created at the end of a channel. So the new ones lie after last_old_seq, the last message that was stored up to the
- * base. This adds every deleted range from there on: sending one too many does no harm. */
+ * base. This adds every deleted range that lies after both that message and the start of the window: sending one too
+ * many does no harm. */
 static enum err add_starts_of_holes(struct msg_source *source, struct channel_rows rows, struct why *why)
 {
     struct delta_changes *changes = &source->changes;
@@ -204,9 +206,9 @@ static enum err add_starts_of_holes(struct msg_source *source, struct channel_ro
     return err == OK ? OK : source_fault(source, err, "deleted ranges", why);
 }
 
-/* Loads the window, which tells which deleted ranges of a channel must be sent. It gets the first seq of each range
- * that was deleted since the base. To limit memory, it keeps only the lowest CHANGES_WINDOW such seqs above `after`.
- * Also raises changes->max_deleted_seq to the highest seq deleted since the base, for needs_dedup_scan. */
+/* Loads the window, which tells which deleted ranges of a channel must be sent. The window has the first seq of each
+ * range that was deleted since the base. To limit memory, it keeps only the lowest CHANGES_WINDOW such seqs above
+ * `after`. Also raises changes->max_deleted_seq to the highest seq deleted since the base, for needs_dedup_scan. */
 static enum err load_window(struct msg_source *source, struct channel_rows rows, uint64_t after, struct why *why)
 {
     struct delta_changes *changes = &source->changes;
@@ -254,7 +256,7 @@ static enum err load_changes(struct msg_source *source, struct channel channel, 
     changes->window_after = 0;
     changes->has_deleted_ranges = row->deleted_count > 0;
 
-    enum err err = source_find_suffix(source, rows_of(source, channel, row), source->base, MSG_SEQ_MAX,
+    enum err err = source_find_suffix(source, rows_of(source, channel, row), source->base, /* last_seq */ MSG_SEQ_MAX,
                                       &changes->first_new_seq, &changes->last_old_seq, why);
 
     /* Each delete writes the channel row. If that is not above the base, the receiver has all deleted ranges. */
@@ -338,7 +340,8 @@ static enum err add_dedup_row(struct chunk_writer *writer, struct channel channe
     struct msg_source *source = writer->source;
 
     /* Find the generation that has the dedup row: the last one that began before the message was stored. The id of a
-     * generation is the log index at which it began. The result is generations[i - 1]; i is 0 if it has expired. */
+     * generation is the log index at which it began. After the loop, it is generations[i - 1], or has expired if i is
+     * 0. */
     uint64_t stored_index = message_id_log_index(row->message_id);
     uint32_t i = source->state.generations_count;
     while (i > 0 && source->state.generations[i - 1].id >= stored_index)
@@ -382,7 +385,7 @@ static enum err add_pending_dedup_row(struct chunk_writer *writer, struct channe
     return err;
 }
 
-/* Adds the messages that were stored up to the base, and edited after it. */
+/* Adds the messages that the receiver already has, but that were edited after the base. */
 static enum err add_edited_messages(struct chunk_writer *writer, struct channel channel, struct why *why)
 {
     struct msg_source *source = writer->source;
@@ -412,9 +415,10 @@ static enum err add_messages(struct chunk_writer *writer, struct channel channel
 {
     struct msg_source *source = writer->source;
     const struct delta_changes *changes = &source->changes;
-    if (changes->first_new_seq == 0)
+    if (changes->first_new_seq == 0) /* no new messages */
         return OK;
 
+    /* Begin at the first new message, or after the last one that an earlier chunk has sent. */
     uint64_t from = writer->at.number >= changes->first_new_seq ? writer->at.number + 1 : changes->first_new_seq;
     struct store_iter *iter = store_iter_messages(source->store, source->snapshot, source->slot, channel, from,
                                                   MSG_SEQ_MAX, /* descending */ false);
@@ -461,32 +465,34 @@ static bool receiver_needs(const struct msg_source *source, const struct store_r
     return may_have_removed_rows || user_row_changed_index(&row->user_channel) > source->base;
 }
 
-/* Adds the rows of `range` after the cursor that the receiver needs. `what` names them in an error. *ret_more: it
- * has stopped early, so that no iterator stays open for long; call it again. */
+/* Reads the rows of `range` from the cursor on, and adds those that the receiver needs. `what` names them in an error.
+ * One call reads a limited number of rows, so that no iterator stays open for long. *ret_more says whether it has
+ * reached that limit. */
 static enum err scan_rows(struct chunk_writer *writer, struct store_raw_range range, const char *what, bool *ret_more,
                           struct why *why)
 {
     struct msg_source *source = writer->source;
     range.slot = source->slot;
     range.after = bytes_of(writer->at.key, writer->at.key_len);
-    struct store_raw *raw = store_raw_open(source->store, source->snapshot, &range);
+    struct store_raw *iter = store_raw_open(source->store, source->snapshot, &range);
 
     enum err err = OK;
     uint32_t rows_read = 0;
-    while (rows_read < ROWS_PER_ITERATOR && store_raw_next(raw)) {
+    while (rows_read < ROWS_PER_ITERATOR && store_raw_next(iter)) {
         struct store_row row;
         rows_read++;
-        err = store_row_decode(range.family, store_raw_key(raw), store_raw_value(raw), /* extra */ NULL, &row);
+        err = store_row_decode(range.family, store_raw_key(iter), store_raw_value(iter), /* extra */ NULL, &row);
         if (err != OK)
             break;
 
-        if (receiver_needs(source, &row) && !source_add(writer, range.family, store_raw_key(raw), store_raw_value(raw)))
+        if (receiver_needs(source, &row) &&
+            !source_add(writer, range.family, store_raw_key(iter), store_raw_value(iter)))
             break;
-        cursor_set_key(&writer->at, store_raw_key(raw));
+        cursor_set_key(&writer->at, store_raw_key(iter));
     }
 
     *ret_more = rows_read == ROWS_PER_ITERATOR;
-    enum err iter_err = store_raw_done(raw);
+    enum err iter_err = store_raw_done(iter);
     err = err == OK ? iter_err : err;
     return err == OK ? OK : source_fault(source, err, what, why);
 }
@@ -606,8 +612,8 @@ static enum err check_changed(struct msg_source *source, struct channel channel,
     return probe_message(source, rows_of(source, channel, row), source->base, MSG_SEQ_MAX, &seq, ret, why);
 }
 
-/* Adds the changed channels that follow the channel in *after, and moves *after along. *ret_more: it has stopped
- * early, so that no iterator stays open for long; call it again. */
+/* Adds the changed channels that follow the channel in *after, and moves *after along. One call reads a limited number
+ * of channels, so that no iterator stays open for long. *ret_more says whether it has reached that limit. */
 static enum err add_next_channels(struct chunk_writer *writer, struct install_cursor *after, bool *ret_more,
                                   struct why *why)
 {
@@ -652,7 +658,7 @@ static enum err continue_channel(struct chunk_writer *writer, struct why *why)
     if (err == ERR_NOT_FOUND)
         err = why_set(why, ERR_BAD_FORMAT, "the cursor is at a channel that slot %u does not have", source->slot);
     else if (err != OK)
-        source_fault(source, err, "channels", why);
+        (void)source_fault(source, err, "channels", why); /* only fills *why */
     else
         err = add_channel(writer, &row, why);
     store_value_done(&value);

@@ -7,7 +7,7 @@
  * - A seq is the number of a message in its channel: 1, 2, 3, ...
  * - client_msg_no is an id that a sender gives a message. The code also calls it a "name".
  * - A dedup row lets a retried send be recognized by its sender and client_msg_no. A generation is the dedup rows of
- *   one period of time, which expire together.
+ *   one period of time, which expire together. The dedup window is the time for which they are kept.
  * - A view (view.h) is the state of one channel in one snapshot of the store. Its bounds are its first and last seq and
  *   the time and totals at the last seq. A visible message is one that is not deleted.
  * - A deleted range is a permanent row that says which consecutive seqs are deleted. Ranges that touch are merged.
@@ -168,7 +168,8 @@ static enum err pick_seq(struct picker *picker, uint64_t seq, struct why *why)
     if (picker->deleted_ranges.iter == NULL)
         deleted_ranges_open(&picker->deleted_ranges, view_rows(view), (struct range){seq, view->last_seq});
     if (deleted_ranges_has(&picker->deleted_ranges, seq)) {
-        if (skipped_in(view->row.skipped, (struct range){seq, seq}) == 0)
+        bool is_skipped = skipped_in(view->row.skipped, (struct range){seq, seq}) != 0;
+        if (!is_skipped)
             ranges_add(&picker->deleted, seq, seq);
         return OK;
     }
@@ -231,8 +232,8 @@ enum err msg_get_seqs(struct msg *msg, const struct msg_query *query, struct are
 }
 
 /* ---- by client_msg_no -------------------------------------------------------------------------- */
-/* Adds the messages that query->from_uid has sent with the client_msg_no query->names[0]. Each generation can have one
- * dedup row for this pair, which gives the seq of a message. */
+/* Adds the messages that query->from_uid has sent with the client_msg_no query->names[0]. A query with a sender has
+ * only this one name. Each generation can have one dedup row for this pair, which gives the seq of a message. */
 static enum err pick_from_dedup(struct picker *picker, const struct msg_query *query, struct why *why)
 {
     struct view *view = picker->view;
@@ -251,7 +252,7 @@ static enum err pick_from_dedup(struct picker *picker, const struct msg_query *q
         else if (err == ERR_NOT_FOUND)
             err = OK;
         else if (err != OK)
-            err = view_fault(view, err, "a dedup row", /* seq */ 0, why);
+            err = view_fault(view, err, "a dedup row", /* seq: unknown */ 0, why);
     }
     return err;
 }
@@ -263,12 +264,12 @@ static int compare_names(const void *left, const void *right)
 
 /* Adds the messages of any sender whose client_msg_no is in query->names. A dedup row cannot be looked up without
  * knowing the sender, so this reads the messages of the channel instead, the newest first. */
-static enum err pick_from_rows(struct picker *picker, const struct msg_query *query, struct why *why)
+static enum err pick_by_scan(struct picker *picker, const struct msg_query *query, struct why *why)
 {
     struct view *view = picker->view;
     struct bytes *names = arena_alloc(picker->arena, query->names_count * sizeof(*names));
     memcpy(names, query->names, query->names_count * sizeof(*names));
-    qsort(names, query->names_count, sizeof(*names), compare_names);
+    qsort(names, query->names_count, sizeof(*names), compare_names); /* for bsearch */
 
     /* Read one page of messages, down from query->number, where the previous answer has stopped (0: from the
      * newest). The page has its own arena, because only the matches are kept. */
@@ -310,7 +311,7 @@ enum err msg_find_client_msg_no(struct msg *msg, const struct msg_query *query, 
     struct picker picker;
     picker_init(&picker, &view, arena);
     if (query->names_count != 0)
-        err = query->from_uid.len != 0 ? pick_from_dedup(&picker, query, why) : pick_from_rows(&picker, query, why);
+        err = query->from_uid.len != 0 ? pick_from_dedup(&picker, query, why) : pick_by_scan(&picker, query, why);
     err = picker_end(&picker, err, ret, why);
     view_close(&view);
     return err;
