@@ -9,7 +9,7 @@
  * - A *seq* is the number of a message in its channel.
  * - A *log index* is the number of an entry in a slot's Raft log.
  * - A *delete record* says what one delete has removed, when and why; these records form the *delete log*.
- * - The *blocks* are the rows of its index by seq: a block of *level* n stands for 2^n seqs (delete_log.c).
+ * - *Blocks* are rows that index the delete log by seq: a block of *level* n stands for 2^n seqs (delete_log.c).
  * - A *dedup row* lets a slot recognize a retried send, and a *generation* is the dedup rows of one period, which
  *   expire together.
  * - A *delete job* deletes the messages that match a selection, in many channels.
@@ -325,7 +325,7 @@ bool key_dedup_parse(struct bytes key, uint64_t *ret_generation, struct channel 
     if (end == NULL || end - reader.at > CHANNEL_ID_MAX_BYTES)
         return false;
     ret_channel->id = reader_bytes(&reader, (size_t)(end - reader.at));
-    (void)reader_u8(&reader);
+    (void)reader_u8(&reader); /* the 0x00 */
 
     ret_id->high = reader_be64(&reader);
     ret_id->low = reader_be64(&reader);
@@ -369,7 +369,7 @@ void key_user(struct store_key *ret, uint32_t slot, struct bytes from_uid)
     assert(from_uid.len <= KEY_NAMES_MAX_BYTES);
     ret->len = 0;
     add_be16(ret, slot);
-    add_u8(ret, USERS_CHANNEL);
+    add_u8(ret, USERS_CHANNEL); /* the kind of row */
 
     if (from_uid.len == 0)
         return; /* the prefix of all users */
@@ -386,7 +386,7 @@ void key_user_channel(struct store_key *ret, uint32_t slot, struct bytes from_ui
 
 bool key_user_channel_parse(struct bytes key, struct bytes *ret_from_uid, struct channel *ret_channel)
 {
-    /* The key is: be16 slot, u8 kind, be16 length of from_uid, from_uid, u8 type, channel id, 0x00. */
+    /* The key is: be16 slot, u8 kind of row, be16 length of from_uid, from_uid, u8 channel type, channel id, 0x00. */
     struct reader reader = reader_of(key);
     (void)reader_be16(&reader); /* the slot */
     if (reader_u8(&reader) != USERS_CHANNEL)

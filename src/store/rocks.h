@@ -237,8 +237,8 @@ typedef void rocks_tombstone_visitor(void *arg, struct bytes start, struct bytes
 MUST_USE enum err rocks_visit_range_tombstones(const char *path, uint64_t bytes, rocks_tombstone_visitor *visit,
                                                void *arg, struct why *why);
 
-/* rocks_selftest.c. Tests the search and the purge in a scratch database, in the subdirectory STORE_PURGE_TEST. Does
- * nothing once the test has passed. `rocks` must be open for writing. Thread: one at a time.
+/* rocks_selftest.c. Tests that a purge finds and removes deleted rows. Uses a scratch database in the subdirectory
+ * STORE_PURGE_TEST. Does nothing once the test has passed. `rocks` must be open for writing. Thread: one at a time.
  * Errors: ERR_NOT_SUPPORTED  a purge does not work with this RocksDB
  *         ERR_DISK_FULL      the disk has no space for the test
  *         ERR_IO             the test could not be run for another reason */

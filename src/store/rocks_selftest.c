@@ -3,7 +3,7 @@
  *
  * A purge relies on things that RocksDB does not promise: on its performance counters, on the format of its tables, and
  * on when it begins a new MANIFEST. The library can be built without the counters, and can be replaced after Lethe was
- * built. The search (rocks_garbage.c) would then take "nothing counted" for "clean", and the node would sign a false
+ * built. The search (rocks_garbage.c) could then give wrong results, and the node could sign a false
  * certificate of erasure. So no purge runs before this test has passed:
  *
  *   1. Create a scratch database with the options of the real one, and plant each kind of garbage in a slot of its own.
@@ -62,7 +62,7 @@ static void put_row(struct engine *engine, struct engine_batch *batch, enum samp
 }
 
 /* Writes the batch, empties it, and flushes its rows to a table of their own. */
-static enum err write_table(struct engine *engine, struct engine_batch *batch, struct why *why)
+static enum err move_batch_to_table(struct engine *engine, struct engine_batch *batch, struct why *why)
 {
     enum err err = engine->ops->write(engine, batch, /* sync */ false, why);
     engine->ops->batch_clear(batch);
@@ -83,7 +83,7 @@ static enum err plant_samples(struct engine *engine, struct why *why)
     put_row(engine, batch, OLD_VERSION, "a", secret);
     put_row(engine, batch, RANGE_TOMBSTONE, secret, secret);
     put_row(engine, batch, DELETED_ROW, secret, secret);
-    enum err err = write_table(engine, batch, why);
+    enum err err = move_batch_to_table(engine, batch, why);
 
     if (err == OK) {
         /* Turn every row that has the secret into garbage. The secret sorts before "z", so the range covers its row.
@@ -93,7 +93,7 @@ static enum err plant_samples(struct engine *engine, struct why *why)
                                 key_of(&end, RANGE_TOMBSTONE, "z"));
         ops->batch_delete(engine, batch, STORE_MESSAGES, key_of(&key, LONE_TOMBSTONE, secret));
         ops->batch_delete(engine, batch, STORE_MESSAGES, key_of(&key, DELETED_ROW, secret));
-        err = write_table(engine, batch, why);
+        err = move_batch_to_table(engine, batch, why);
     }
     ops->batch_free(batch);
     return err;
@@ -103,7 +103,8 @@ static enum err plant_samples(struct engine *engine, struct why *why)
 /* Checks that the search finds garbage in the slot of a sample, or none if the sample is LIVE_ROWS. */
 static enum err check_search(struct rocks *scratch, enum sample sample, struct why *why)
 {
-    /* The search needs a purge with the slot's keys and a snapshot, as rocks_purge would prepare it. */
+    /* The search needs a purge with the slot's keys, a snapshot and its sequence number, as rocks_purge would prepare
+     * it. */
     struct store_purge purge = {.engine = &scratch->engine};
     store_purge_add_family(&purge, sample, STORE_MESSAGES);
     purge.change = rocksdb_get_latest_sequence_number(scratch->db);
@@ -126,8 +127,8 @@ static enum err check_search(struct rocks *scratch, enum sample sample, struct w
 }
 
 /* ---- the purge ---------------------------------------------------------------------------------- */
-/* Purges until the tables are rewritten. It does not wait until RocksDB has deleted the old files: closing the database
- * does that. So the test needs no time limit, which a slow disk could exceed. */
+/* Does step 3: repeats rocks_purge until the tables are rewritten. It does not wait until RocksDB has deleted the old
+ * files: closing the database does that. So the test needs no time limit, which a slow disk could exceed. */
 static enum err purge_samples(struct rocks *scratch, struct why *why)
 {
     struct store_purge purge = {0};
@@ -135,9 +136,9 @@ static enum err purge_samples(struct rocks *scratch, struct why *why)
         store_purge_add_family(&purge, sample, STORE_MESSAGES);
 
     enum err err = OK;
-    const char *kept;
+    const char *unused_reason;
     for (int i = 0; err == OK && !purge.is_rewritten && i < PURGE_CALLS_MAX; i++)
-        err = rocks_purge(&scratch->engine, &purge, &kept, why);
+        err = rocks_purge(&scratch->engine, &purge, &unused_reason, why);
     if (err == OK && !purge.is_rewritten)
         err = why_set(why, ERR_NOT_SUPPORTED, UNFIT "its compactions keep deleted rows");
 
@@ -150,7 +151,7 @@ static enum err check_file(const char *db_path, const char *name, struct why *wh
 {
     struct buf contents = BUF_INIT;
     char *path = store_path_in(db_path, name);
-    enum err err = file_read(path, SCRATCH_BYTES, &contents, why);
+    enum err err = file_read(path, /* max_bytes */ SCRATCH_BYTES, &contents, why);
     if (err == OK && contents.len > 0 && memmem(contents.data, contents.len, secret, strlen(secret)) != NULL)
         err = why_set(why, ERR_NOT_SUPPORTED, UNFIT "a purge leaves deleted bytes in the file %s", name);
 
