@@ -145,6 +145,7 @@ void election_own_vote(struct raft *raft)
 
 void election_count(struct raft *raft, node_id voter, bool yes)
 {
+    /* A ballot is 1 for yes, -1 for no, and 0 until the voter answers. */
     bool has_answered = ballot_of(raft, voter) != 0;
     if (!member_is_voter(member_config(raft), voter) || has_answered)
         return;

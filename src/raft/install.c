@@ -42,6 +42,7 @@ void install_list_needs(struct raft *raft)
         if (p->is_applying && !p->ordered)
             continue;
 
+        /* If the driver makes no offer, list the peer again after a heartbeat interval. */
         p->retry_tick = raft->tick + raft->options.heartbeat_ticks;
         out_install_need(raft, p);
     }
@@ -96,8 +97,8 @@ void install_succeed(struct raft *raft, struct progress *p, raft_index target_in
     p->match = target_index;
     p->next = target_index + 1;
 
-    /* `boot` counts the peer's starts. Remember it, to tell later whether the peer has restarted since it had
-     * `match`. */
+    /* `boot` counts the peer's starts. Remember it, to tell later whether the peer has restarted since this
+     * acknowledgement. */
     p->match_boot = p->boot;
     end_install(p);
 
@@ -130,7 +131,7 @@ void raft_install_failed(struct raft *raft, node_id to, uint64_t session)
 }
 
 /* The argument of match_without. */
-struct without {
+struct excluded_peer {
     const struct raft *raft;
     node_id peer;
 };
@@ -139,8 +140,8 @@ struct without {
  * result of quorum_index is then the last entry that a majority has without this peer. */
 static uint64_t match_without(const void *arg, node_id voter)
 {
-    const struct without *without = arg;
-    return voter == without->peer ? 0 : replicate_match(without->raft, voter);
+    const struct excluded_peer *excluded = arg;
+    return voter == excluded->peer ? 0 : replicate_match(excluded->raft, voter);
 }
 
 enum err raft_order_install(struct raft *raft, node_id peer)
@@ -148,14 +149,14 @@ enum err raft_order_install(struct raft *raft, node_id peer)
     if (raft->role != RAFT_LEADER)
         return ERR_NOT_LEADER;
     struct progress *p = member_peer(raft, peer);
-    if (p == NULL || p->offered)
+    if (p == NULL || p->offered) /* an install runs from its offer on */
         return ERR_IGNORED;
 
     /* The peer acknowledges nothing during the install. So the other voters must form a majority that has all committed
      * entries, or the group could stop permanently. others_index is the last entry that a majority has if the peer is
      * not counted. */
-    struct without without = {raft, peer};
-    raft_index others_index = quorum_index(member_config(raft), match_without, &without);
+    struct excluded_peer excluded = {raft, peer};
+    raft_index others_index = quorum_index(member_config(raft), match_without, &excluded);
     if (others_index == 0 || others_index < raft->commit) /* 0: there is no majority without the peer */
         return ERR_BUSY;
 

@@ -250,7 +250,7 @@ bool transfer_may_lead(const struct progress *p);
 /* Adds the peers that need an install, and can get one now, to the next update. */
 void install_list_needs(struct raft *raft);
 void install_send_offer(struct raft *raft, struct progress *p);
-void install_succeed(struct raft *raft, struct progress *p, raft_index at);
+void install_succeed(struct raft *raft, struct progress *p, raft_index target_index);
 /* Ends the peer's install as failed, and sets the time of the next attempt. */
 void install_fail(struct raft *raft, struct progress *p);
 

@@ -250,9 +250,9 @@ enum err raft_transfer(struct raft *raft, node_id to);
 /* Starts a change to the voters and learners of target, which must not be a joint configuration. Only one change
  * runs at a time. */
 enum err raft_change_config(struct raft *raft, const struct raft_config *target);
-/* Makes the leader request a full install of the peer. Errors: ERR_IGNORED if an install is running or the peer is
- * not a member; ERR_BUSY if the other voters alone are not a majority that has all committed entries. With two
- * voters they never are, so make the peer a learner first. */
+/* Makes the leader request a full install of the peer. Errors: ERR_NOT_LEADER; ERR_IGNORED if an install is running or
+ * the peer is not a member; ERR_BUSY if the other voters alone are not a majority that has all committed entries. With
+ * two voters they never are, so make the peer a learner first. */
 enum err raft_order_install(struct raft *raft, node_id peer);
 void raft_persisted(struct raft *raft, uint64_t seq); /* all tickets up to seq are durable */
 /* Reports that the entries up to index are applied. Ignored during an install, which replaces the state. */
