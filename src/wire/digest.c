@@ -45,7 +45,7 @@ enum err digest_decode(struct bytes body, struct arena *arena, const struct wire
     struct codec codec = codec_reader(body, arena);
     const struct wire_digest *digests = NULL;
     uint32_t count = 0;
-    CODEC_ARRAY(&codec, digests, count, DIGESTS_MAX, digest_fields);
+    CODEC_ARRAY(&codec, digests, count, DIGESTS_MAX, digest_fields); /* sets digests and count */
 
     if (!codec_is_done(&codec))
         return why_set(why, ERR_BAD_FORMAT, "invalid digests of %zu bytes", body.len);

@@ -117,26 +117,27 @@ void cluster_identity_encode_row(struct buf *buf, const struct cluster_identity 
     buf_done(&table);
 }
 
-enum err cluster_identity_decode_row(struct bytes row, struct cluster_identity *ret, struct members *ret_first,
+enum err cluster_identity_decode_row(struct bytes row, struct cluster_identity *ret, struct members *ret_founders,
                                      struct why *why)
 {
-    struct codec codec = codec_reader(row, NULL);
+    struct codec codec = codec_reader(row, /* arena */ NULL);
     struct cluster_identity identity;
-    struct members first = {0};
+    struct members founders = {0};
     struct bytes table;
 
+    /* Read the two parts of the row: the identity, and the encoded table of the founders. */
     cluster_identity_fields(&codec, &identity);
     codec_block(&codec, &table, MEMBERS_MAX_BYTES);
     if (!codec_is_done(&codec) || cluster_identity_is_none(&identity))
         return why_set(why, ERR_BAD_FORMAT, "an invalid identity of the cluster, %zu bytes", row.len);
 
     if (table.len > 0) {
-        enum err err = members_decode(table, &first, why);
+        enum err err = members_decode(table, &founders, why);
         if (err != OK)
             return err;
     }
 
     *ret = identity;
-    *ret_first = first;
+    *ret_founders = founders;
     return OK;
 }

@@ -60,10 +60,10 @@ void cluster_identity_fields(struct codec *codec, struct cluster_identity *ident
  * is empty if the cluster began with existing data, or if this node was added later. */
 void cluster_identity_encode_row(struct buf *buf, const struct cluster_identity *identity, const struct members *first);
 /* Decodes the database row in which a node records which cluster it belongs to. *ret gets the cluster's identity.
- * *ret_first gets the members that have founded the cluster, or an empty table if the row does not list them. The
- * caller frees *ret_first with members_done.
+ * *ret_founders gets the members that have founded the cluster, or an empty table if the row does not list them. The
+ * caller frees *ret_founders with members_done.
  * Errors: ERR_BAD_FORMAT, ERR_WRONG_FORMAT  damaged or invalid data */
-MUST_USE enum err cluster_identity_decode_row(struct bytes row, struct cluster_identity *ret, struct members *ret_first,
-                                              struct why *why);
+MUST_USE enum err cluster_identity_decode_row(struct bytes row, struct cluster_identity *ret,
+                                              struct members *ret_founders, struct why *why);
 
 #endif
