@@ -24,7 +24,7 @@ enum { LIMITED_RULES_MAX = 16 };
 struct rules {
     struct rules_update update; /* must be the first member */
     struct retention_rule rule; /* PUT: the rule of the request. DELETE: the rule that is removed */
-    bool removes, is_dry_run;
+    bool is_delete, is_dry_run;
 };
 
 /* ---- reading ---------------------------------------------------------------------------------- */
@@ -50,7 +50,7 @@ static uint32_t find_rule(const struct retention_rules *all, struct bytes name, 
 }
 
 /* Writes a rule as a JSON object, without the closing brace. */
-static void write_rule(struct buf *out, const struct retention_rule *rule)
+static void write_rule_unclosed(struct buf *out, const struct retention_rule *rule)
 {
     buf_put_u8(out, '{');
     jwrite_member_string(out, "name", rule->name);
@@ -73,7 +73,7 @@ static void reply_rule(struct request *req, const struct retention_rule *rule)
         return;
     }
 
-    write_rule(&req->out, rule);
+    write_rule_unclosed(&req->out, rule);
     buf_put_u8(&req->out, '}');
     reply_send(req, 200, MEDIA_JSON);
 }
@@ -87,7 +87,7 @@ static void reply_list(struct request *req)
         if (check_rule_access(req, &all.items[i], /* why */ NULL) != OK)
             continue;
         jwrite_comma(&req->out);
-        write_rule(&req->out, &all.items[i]);
+        write_rule_unclosed(&req->out, &all.items[i]);
         buf_put_u8(&req->out, '}');
     }
     buf_append_string(&req->out, "]}");
@@ -102,11 +102,12 @@ void rules_run(struct request *req)
 
 /* ---- the dry run ------------------------------------------------------------------------------ */
 /* Replies to the dry run of a PUT, with the rule and the number of messages that it would delete now.
- * held_message_count counts further messages that exceed its limits, but are protected by a legal hold. */
+ * held_message_count counts further messages that exceed its limits, but are under a legal hold, which forbids
+ * deletes. */
 static void reply_dry_run(struct request *req)
 {
     const struct rules *state = req->state;
-    write_rule(&req->out, &state->rule);
+    write_rule_unclosed(&req->out, &state->rule);
     jwrite_member_bool(&req->out, "dry_run", true);
     jwrite_member_u64(&req->out, "message_count", state->update.counted.messages);
     jwrite_member_u64(&req->out, "channel_count", state->update.counted.channels);
@@ -123,7 +124,7 @@ static void reply_after_change(struct request *req)
     const struct rules *state = req->state;
     bool exists = state->rule.name.len > 0;
     if (exists)
-        log_info("http", state->removes ? "removed a retention rule" : "set a retention rule", "rule=%.*s token=%s",
+        log_info("http", state->is_delete ? "removed a retention rule" : "set a retention rule", "rule=%.*s token=%s",
                  (int)req->name.len, (const char *)req->name.data, req->caller.name == NULL ? "-" : req->caller.name);
     reply_rule(req, exists ? &state->rule : NULL);
 }
@@ -157,7 +158,7 @@ static void change_list(struct request *req, struct rules *state, uint32_t at, b
     uint32_t rest_start = drops_old ? at + 1 : at;
     for (uint32_t i = 0; i < at; i++)
         items[count++] = all->items[i];
-    if (!state->removes)
+    if (!state->is_delete)
         items[count++] = state->rule;
     for (uint32_t i = rest_start; i < all->count; i++)
         items[count++] = all->items[i];
@@ -176,7 +177,7 @@ static enum err check_permission(struct request *req, const struct retention_rul
         return why_set(why, ERR_FORBIDDEN,
                        "a token for all channels has set the rule '%.*s', and only such a token can change it",
                        (int)req->name.len, (const char *)req->name.data);
-    if (state->removes)
+    if (state->is_delete)
         return OK;
 
     if (old == NULL)
@@ -205,29 +206,29 @@ static void finish_without_rule(struct request *req)
     rules_update_copy(req);
 }
 
-/* Carries out a PUT or DELETE of the rule named req->name, after the list was read from slot 0. state->removes is true
- * for a DELETE. If another request changes the list first, this function runs again with the new list. */
+/* Carries out a PUT or DELETE of the rule named req->name, after the list was read from slot 0. If another request
+ * changes the list first, this function runs again with the new list. */
 static void put_or_delete_rule(struct request *req)
 {
     struct rules *state = req->state;
     struct why why = {.err = OK};
     bool exists;
-    uint32_t at = find_rule(&state->update.all, req->name, &exists);
+    uint32_t at = find_rule(&state->update.all, req->name, &exists); /* where the rule is, or belongs */
     const struct retention_rule *old = exists ? &state->update.all.items[at] : NULL;
     bool is_visible = exists && check_rule_access(req, old, /* why */ NULL) == OK;
 
     enum err err = check_permission(req, old, is_visible, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
-    } else if (state->removes && is_visible) {
+    } else if (state->is_delete && is_visible) {
         remove_rule(req, at);
-    } else if (state->removes) { /* 404: the rule does not exist, or the caller may not see it */
+    } else if (state->is_delete) { /* 404: the rule does not exist, or the caller may not see it */
         finish_without_rule(req);
     } else if (state->is_dry_run) {
         rules_update_count(req, &(struct msg_rules_query){.counts = true, .rule = state->rule}, reply_dry_run);
     } else {
         change_list(req, state, at, /* drops_old */ exists);
-        rules_update_propose(req);
+        rules_update_propose(req); /* stores the list; the reply follows once all slots have a copy */
     }
 }
 
@@ -286,6 +287,6 @@ void rule_put_run(struct request *req)
 void rule_delete_run(struct request *req)
 {
     struct why why = {.err = OK};
-    new_state(req)->removes = true;
+    new_state(req)->is_delete = true;
     begin_change(req, retention_check_name(req->name, &why), &why);
 }
