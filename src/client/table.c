@@ -140,7 +140,7 @@ void client_table_free(struct client_table *table)
 void client_table_print(const struct client_table *table, struct buf *out)
 {
     size_t widths[COLUMNS_MAX] = {0};
-    assert(table->cells_count % table->columns == 0); /* the last row is complete */
+    assert(table->cells_count % table->columns == 0);
 
     /* Each column is as wide as its widest cell. */
     for (size_t i = 0; i < table->cells_count; i++) {
@@ -184,7 +184,7 @@ struct client_plural client_plural(uint64_t count, const char *noun)
     int len = (int)strlen(noun);
     const char *ending = count == 1 ? "" : "s";
 
-    /* "entry" becomes "entries", but "key" becomes "keys". */
+    /* "entry" becomes "entries", but a noun in -ay, -ey, -oy or -uy keeps its y: "keys". */
     bool has_consonant_y = len >= 2 && noun[len - 1] == 'y' && strchr("aeou", noun[len - 2]) == NULL;
     if (count != 1 && has_consonant_y) {
         len--;

@@ -50,8 +50,8 @@ static json_t *rule_body(const struct ctl_flags *flags, bool is_dry_run)
 }
 
 /* Handles `counts`, the reply to a dry run. With --dry-run, prints how many messages the change would delete.
- * Otherwise asks for confirmation, unless there are none. Held messages are those that a legal hold protects for
- * now. */
+ * Otherwise asks `question` if it would delete any, and returns CTL_NOT_CONFIRMED if the user declines. Held messages
+ * are those that a legal hold protects for now. */
 static int show_or_confirm(struct ctl *ctl, const json_t *counts, const char *question)
 {
     uint64_t messages = jtree_get_u64(counts, "message_count", 0),
@@ -95,7 +95,8 @@ int ctl_run_retention_set(struct ctl *ctl)
     return ctl_named_show(ctl, &rules, CLIENT_PUT, rule_body(&ctl->flags, /* is_dry_run */ false));
 }
 
-/* Sends the request that replaces the limits of the channel with those of the flags. The caller frees *ret_reply. */
+/* Sends the request that replaces the limits of the channel with those of the flags. A limit whose flag is not given is
+ * left out of the body. The caller frees *ret_reply. */
 static int put_limits(struct ctl *ctl, const struct ctl_channel *channel, bool is_dry_run, json_t **ret_reply)
 {
     const struct ctl_flags *flags = &ctl->flags;

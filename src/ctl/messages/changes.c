@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The command `changes`: shows the change feed of all matching channels. When the stream breaks off, it is resumed
- * at the last cursor, so nothing is lost, but some events can be shown twice. A server that cannot read some slots
- * may be cut off from the cluster, so the command then switches to the next server.
+/* The command `changes`: shows the change feed of all matching channels. With --follow, a broken stream is resumed at
+ * the last cursor, so nothing is lost, but some events can be shown twice. A server that cannot read some slots may be
+ * cut off from the cluster, so the command then switches to the next server.
  *
  * Terms: the change feed is a stream with one line of JSON for each event: a message, an edit or a delete. It also
  * has `cursor` events, with an opaque string that says how far it has been read. A slot is a shard of the channels. */
@@ -152,7 +152,7 @@ static void switch_server(struct feed_printer *printer, const char *server)
 }
 
 /* Sends one request for the feed, whose events on_data prints until the stream ends. Sets printer->code if the command
- * must fail. Otherwise the caller calls again, unless printer->is_finished. */
+ * must fail. Switches to the next server if this one cannot read some slots. */
 static void read_stream(struct feed_printer *printer)
 {
     struct client_reply reply;

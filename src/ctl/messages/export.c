@@ -55,17 +55,17 @@ static int write_pending(struct export *export)
 }
 
 /* Adds export->line to the output, which is written in blocks of about WRITE_BYTES. */
-static int queue_line_buffer(struct export *export)
+static int output_lines(struct export *export)
 {
     buf_append_bytes(&export->pending, buf_bytes(&export->line));
     return export->pending.len >= WRITE_BYTES ? write_pending(export) : CTL_OK;
 }
 
 /* Ends the line of a message in export->line, adds it to the output, and counts the message. */
-static int queue_message_line(struct export *export)
+static int end_and_output_message(struct export *export)
 {
     buf_append_string(&export->line, "\n");
-    int code = queue_line_buffer(export);
+    int code = output_lines(export);
     if (code == CTL_OK)
         export->message_count++;
     return code;
@@ -99,10 +99,11 @@ static int append_channel_end(struct export *export, bool is_gap)
     json_t *reply = NULL;
 
     /* Both facts are in the server's description of the channel. `export --all` already has a description from listing
-     * the channels, export->listed. Fetch a new one if there is none, or if it ends at another seq than the export. */
-    bool is_listing_current = jtree_get_u64(export->listed, "last_seq", 0) == export->to_seq;
-    int code = is_listing_current ? CTL_OK : get_channel(export, &reply);
-    const json_t *channel = is_listing_current ? export->listed : reply;
+     * the channels, export->listed. Use it if it ends at the same seq as the export, and otherwise fetch a new one. A
+     * description that is missing, or cannot be fetched, is NULL, and its numbers read as 0. */
+    bool can_use_listing = jtree_get_u64(export->listed, "last_seq", 0) == export->to_seq;
+    int code = can_use_listing ? CTL_OK : get_channel(export, &reply);
+    const json_t *channel = can_use_listing ? export->listed : reply;
 
     const json_t *import_position = json_object_get(channel, "import_position");
     uint64_t time_ms = jtree_get_u64(channel, "last_timestamp", 0);
@@ -153,10 +154,10 @@ static void write_item(const struct ctl_item *item, void *arg)
 
     buf_append_string(line, "}");
     if (item->gap == NULL) {
-        export->code = queue_message_line(export);
+        export->code = end_and_output_message(export);
     } else {
         buf_append_string(line, "\n");
-        export->code = queue_line_buffer(export);
+        export->code = output_lines(export);
     }
 }
 
@@ -183,6 +184,7 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
     export->to_seq = flags->has_to_seq ? flags->to_seq : 0;
 
     for (bool more = true; export->code == CTL_OK && more;) {
+        /* If the request fails, root stays NULL, which reads as an empty last page. */
         struct jvalue *root = NULL;
         make_page_path(export, channel, from_seq, export->to_seq);
         export->code = ctl_get_messages(export->ctl, buf_string(&export->path), &root);
@@ -204,7 +206,7 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
         if (!more && next_seq <= export->to_seq)
             write_item(&(struct ctl_item){.start = next_seq, .end = export->to_seq, .gap = "skipped"}, export);
 
-        more = more && next_seq <= export->to_seq;
+        more = more && next_seq <= export->to_seq; /* further pages may have only messages beyond the export's end */
         from_seq = next_seq;
         client_json_free(root);
         client_progress_set(&export->progress, export->message_count);
@@ -214,7 +216,7 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
     if (export->code != CTL_OK)
         return export->code;
     int code = ctl_export_limits(export->ctl, channel, export->listed, &export->line);
-    return code == CTL_OK ? queue_line_buffer(export) : code;
+    return code == CTL_OK ? output_lines(export) : code;
 }
 
 /* The callback for each item of the reply to /v1/channels: exports that channel. */
@@ -257,7 +259,7 @@ static int export_all(struct export *export)
     bool are_holds_denied = false;
     int code = is_whole_cluster ? ctl_export_holds(export->ctl, &export->line, &are_holds_denied) : CTL_OK;
     if (code == CTL_OK)
-        code = queue_line_buffer(export); /* the holds, if any */
+        code = output_lines(export); /* the holds, if any */
 
     if (code == CTL_OK)
         code = export_matching_channels(export);
@@ -273,7 +275,7 @@ static int export_all(struct export *export)
         return code;
     buf_clear(&export->line);
     code = ctl_export_settings(export->ctl, &export->line);
-    return code == CTL_OK ? queue_line_buffer(export) : code;
+    return code == CTL_OK ? output_lines(export) : code;
 }
 
 /* Initializes *export, and opens --file if it is given. close_output must follow, also after an error. */
@@ -319,7 +321,7 @@ int ctl_run_export(struct ctl *ctl)
     struct export export;
     struct why why = {0};
     bool has_channel = ctl->words_count == 1;
-    if (has_channel == ctl->flags.is_all)
+    if (has_channel == ctl->flags.is_all) /* both or neither */
         return ctl_fail(CTL_USAGE, "give a channel or --all");
     if (has_channel && (ctl->flags.has_channel_type || ctl->flags.channel_prefix != NULL))
         return ctl_fail(CTL_USAGE, "--channel-type and --channel-prefix need --all, not a channel");
@@ -367,7 +369,7 @@ static int write_streamed(struct export_download *stream, const struct jvalue *m
     }
 
     buf_append_string(line, "}");
-    return queue_message_line(&stream->export);
+    return end_and_output_message(&stream->export);
 }
 
 /* Handles a line of the stream: a message with its cursor, or the last line, which has the total. */
@@ -405,7 +407,7 @@ static bool on_data(struct bytes data, void *arg)
     while (data.len > 0 && stream->code == CTL_OK) {
         const uint8_t *end = memchr(data.data, '\n', data.len);
         size_t len = end != NULL ? (size_t)(end - data.data) : data.len;
-        size_t used = len + (end != NULL);
+        size_t used = len + (end != NULL); /* with the newline, if any */
         buf_append(&stream->partial_line, data.data, len);
         data = bytes_of(data.data + used, data.len - used);
         if (end == NULL)
@@ -421,14 +423,13 @@ static bool on_data(struct bytes data, void *arg)
 /* Sends one request of `messages export`, which resumes at stream->cursor if there is one. on_data writes the messages
  * as they arrive.
  *
- * Returns true if the export is complete (stream->is_done), or if the caller may retry because the stream broke or the
- * server was busy. *problem then has the error text to print if the caller gives up. Returns false, with stream->code
- * set, after any other error. */
+ * Returns false, with stream->code set, after a fatal error. A broken stream or a busy server is not fatal:
+ * stream->is_done then stays false, and *problem has the text to print if the caller does not retry. */
 static bool read_stream(struct export_download *stream, struct buf *problem)
 {
     struct export *export = &stream->export;
     struct client_reply reply;
-    struct why why = {.text = "the reply ended early"};
+    struct why why = {.text = "the reply ended early"}; /* for a stream that ends without an error or a total */
     client_reply_init(&reply);
 
     buf_clear(&export->path);
@@ -472,7 +473,8 @@ static int run_stream(struct export_download *stream)
     uint64_t last_message_ms = clock_mono_ms();
     for (;;) {
         uint64_t messages_before = export->message_count;
-        if (!read_stream(stream, &problem) || stream->is_done)
+        bool has_fatal_error = !read_stream(stream, &problem);
+        if (has_fatal_error || stream->is_done)
             break;
 
         uint64_t now_ms = clock_mono_ms();
@@ -506,15 +508,15 @@ int ctl_run_messages_export(struct ctl *ctl)
         return code;
 
     struct export_download stream = {.code = CTL_OK};
-    jtree_append_take(&stream.selector, selector);
+    jtree_append_take(&stream.selector, selector); /* serializes and frees it */
     code = open_output(&stream.export, ctl);
     if (code == CTL_OK)
         code = run_stream(&stream);
     code = close_output(&stream.export, code);
 
     if (code != CTL_OK && stream.is_begun)
-        ctl_fail(code, "the export is incomplete: it has %s",
-                 client_plural(stream.export.message_count, "message").text);
+        (void)ctl_fail(code, "the export is incomplete: it has %s",
+                       client_plural(stream.export.message_count, "message").text);
 
     buf_done(&stream.partial_line);
     buf_done(&stream.cursor);

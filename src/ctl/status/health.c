@@ -12,8 +12,9 @@
 
 enum { POLL_MS = 200, ASK_TIMEOUT_MS = 3000 };
 
-/* Asks one server whether it is alive, or with asks_ready, whether it is ready. Appends "ok" or the problem,
- * preceded by the server's URL if shows_url is set. Returns the exit code. */
+/* Asks the server with the index `server` whether it is alive, or with asks_ready, whether it is ready. Appends "ok" or
+ * the problem, preceded by the server's URL if shows_url is set. `reply` is only a buffer, which the caller can reuse.
+ * Returns the exit code. */
 static int ask_health(struct ctl *ctl, size_t server, bool asks_ready, bool shows_url, struct client_reply *reply,
                       struct buf *out)
 {
@@ -38,33 +39,33 @@ static int ask_health(struct ctl *ctl, size_t server, bool asks_ready, bool show
     return code;
 }
 
-/* Asks each server once whether it is alive, or with --ready, ready, and prints the answers. The first failure
- * decides the exit code. */
+/* Asks each server once whether it is alive (with --ready: whether it is ready), and prints the answers. The first
+ * failure decides the exit code. */
 static int ask_all(struct ctl *ctl)
 {
     struct client_reply reply;
-    struct buf out = BUF_INIT, state = BUF_INIT;
+    struct buf out = BUF_INIT, answer = BUF_INIT;
     json_t *servers = json_array(), *root = JTREE_OBJECT({"servers", servers});
     int code = CTL_OK;
     client_reply_init(&reply);
 
     for (size_t i = 0; i < client_servers_count(ctl->client); i++) {
-        buf_clear(&state);
-        int server_code = ask_health(ctl, i, ctl->flags.is_ready, /* shows_url */ !ctl->is_json, &reply, &state);
+        buf_clear(&answer);
+        int server_code = ask_health(ctl, i, ctl->flags.is_ready, /* shows_url */ !ctl->is_json, &reply, &answer);
         code = code == CTL_OK ? server_code : code;
 
         json_array_append_new(servers,
                               JTREE_OBJECT({"server", jtree_text(client_server(ctl->client, i))},
                                            {"ok", json_boolean(server_code == CTL_OK)},
-                                           {"detail", server_code == CTL_OK ? NULL : jtree_bytes(buf_bytes(&state))}));
-        buf_printf(&out, "%s\n", buf_string(&state));
+                                           {"detail", server_code == CTL_OK ? NULL : jtree_bytes(buf_bytes(&answer))}));
+        buf_printf(&out, "%s\n", buf_string(&answer));
     }
 
-    int write_code = ctl->is_json ? ctl_write_tree(ctl, root, "servers") : ctl_write(buf_bytes(&out));
+    int write_code = ctl->is_json ? ctl_write_tree(ctl, root, /* list */ "servers") : ctl_write(buf_bytes(&out));
     json_decref(root);
     client_reply_done(&reply);
     buf_done(&out);
-    buf_done(&state);
+    buf_done(&answer);
     return code == CTL_OK ? write_code : code;
 }
 
@@ -163,18 +164,19 @@ static bool check_health(struct ctl *ctl, struct buf *why)
 /* Polls until the cluster is healthy. --wait limits the whole wait. */
 static int wait_until_healthy(struct ctl *ctl)
 {
-    struct client_line line;
+    struct client_line progress;
     struct buf why = BUF_INIT;
     uint64_t until_ms = clock_mono_ms() + ctl->flags.wait_ms;
-    client_line_start(&line, ctl->flags.is_quiet);
+    client_line_start(&progress, ctl->flags.is_quiet);
 
     bool is_healthy = check_health(ctl, &why);
     while (!is_healthy && clock_mono_ms() + POLL_MS < until_ms) {
-        client_line_set(&line, /* state */ buf_string(&why), /* text */ buf_string(&why));
+        /* The text also serves as the state, so that each change of it is shown at once. */
+        client_line_set(&progress, /* state */ buf_string(&why), /* text */ buf_string(&why));
         ctl_sleep_ms(POLL_MS);
         is_healthy = check_health(ctl, &why);
     }
-    client_line_end(&line);
+    client_line_end(&progress);
 
     const char *text = is_healthy ? "{\"healthy\":true}" : "{\"healthy\":false}";
     int code = CTL_OK;
