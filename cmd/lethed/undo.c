@@ -32,7 +32,7 @@ enum err undo_ids_add(struct undo_ids *ids, struct bytes id, struct why *why)
 {
     /* An id such as 3-17 names a delete. Anything else must name a job. */
     uint64_t slot, log_index;
-    if (number_parse_pair(id, UINT64_MAX, &slot, &log_index) && slot <= UINT32_MAX) {
+    if (number_parse_pair(id, /* max */ UINT64_MAX, &slot, &log_index) && slot <= UINT32_MAX) {
         ids->deletes = alloc_grow(ids->deletes, ids->deletes_count, &ids->deletes_capacity, sizeof(*ids->deletes));
         ids->deletes[ids->deletes_count++] = (struct msg_delete_id){(uint32_t)slot, log_index};
         return OK;
@@ -69,7 +69,7 @@ static enum err add_line(struct undo_ids *ids, struct bytes line, struct why *wh
     struct arena arena;
     const struct jvalue *record;
     arena_init(&arena);
-    enum err err = jvalue_parse(line, /* node_depth */ 1, &arena, &record, NULL);
+    enum err err = jvalue_parse(line, /* node_depth */ 1, &arena, &record, /* why */ NULL);
     if (err == OK)
         err = add_record(ids, record, why);
     else
@@ -179,7 +179,8 @@ static void print_reason(const struct msg_kept *kept)
         printf("edited after the last backup from before the delete");
         break;
     case MSG_KEPT_NAME_USED:
-        /* After the channel was removed, a later request has used the same channel name. */
+        /* The messages could return only into a new channel with the same name. But a later request for that name may
+         * cover them too, or has taken their place. */
         printf("the channel was forgotten, and its name was then deleted, forgotten or imported into");
         break;
     case MSG_KEPT_SHORT_LOG:
@@ -215,8 +216,8 @@ static void print_kept(const struct restore_report *report)
         printf("If such a delete or job was a part of the mistake, for example a retry, add it with --undo.\n");
 }
 
-/* Lists the channels in which a retention limit will delete again some of the messages that the undo has brought
- * back. */
+/* Lists the channels in which the undo has brought back messages that exceed a limit on age, number or size
+ * (retention). The node will delete these again, unless a legal hold forbids it. */
 static void print_expiring(const struct restore_report *report)
 {
     bool has_heading = false;
