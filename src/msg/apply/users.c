@@ -4,7 +4,8 @@
  *
  * The first message of a user in a channel writes the user row. Two caches spare later messages the lookup:
  * `user_filter` has hashes of the (channel, user) pairs whose row exists and is not idle, and `known_users` has the
- * rows that were read or written since the last flush. A message clears the mark of an idle row (senders.c).
+ * rows that were read or written since the last flush. A third cache, in ahead.c, has pairs that have no row. A message
+ * clears the mark of an idle row (senders.c).
  *
  * A job (jobs.c) covers the messages of the log entries before its BEGIN command. While it runs, the next message of
  * one of its users in a channel writes the user row again, with a higher log index. So END can remove exactly the rows
@@ -13,7 +14,8 @@
  *
  * Terms:
  * - An *idle* row is marked for removal, because the user has no message left in the channel.
- * - A *job* deletes the messages that match a *selection* (users, channels, a time), in the background.
+ * - A *job* deletes the messages that match a *selection* (users, channels, a time), in the background. The
+ *   selection's from_uid is a list of users.
  * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
  * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
  * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
@@ -87,7 +89,7 @@ static struct hash128 pair_hash(const struct msg *msg, uint32_t slot, struct cha
     len += from_uid.len;
 
     /* The secret key keeps clients from making collisions. The epoch lets users_clear_caches empty the filter at once:
-     * after it is raised, no stored hash matches any more. */
+     * after it is raised, no stored hash matches any more. The filter is optional. */
     const struct user_filter *filter = msg->user_filter;
     uint64_t seed = filter == NULL ? 0 : filter->key + atomic_load(&filter->epoch);
     return hash128_of(bytes_of(key, len), seed);
@@ -216,7 +218,7 @@ static uint32_t *job_user_count(const struct msg *msg, struct bytes from_uid)
 }
 
 /* Returns the log index of the user's latest running job; 0: none. */
-static uint64_t last_job_index(const struct msg *msg, const struct slot *slot, struct bytes from_uid)
+static uint64_t running_job_index(const struct msg *msg, const struct slot *slot, struct bytes from_uid)
 {
     /* Most senders have no job. The counts tell that without a search. */
     if (slot->user_jobs_count == 0 || *job_user_count(msg, from_uid) == 0)
@@ -252,8 +254,8 @@ enum err user_look_up(struct msg *msg, struct slot *slot, const struct head *hea
     /* Usually it is enough to know from the filter that the row exists. But while a job of the user runs,
      * user_update_row must compare the row's log index with that of the job, so the row itself is needed. */
     struct hash128 hash = pair_hash(msg, slot->id, head->channel, from_uid);
-    if (last_job_index(msg, slot, from_uid) == 0 && filter_has(msg, hash)) {
-        set_just_handled(msg, head, from_uid);
+    if (running_job_index(msg, slot, from_uid) == 0 && filter_has(msg, hash)) {
+        set_just_handled(msg, head, from_uid); /* user_update_row has nothing to write */
         return OK;
     }
     if (find_known(msg, hash) != NULL)
@@ -293,7 +295,7 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
     set_just_handled(msg, head, from_uid);
 
     /* job_index is the log index at which the user's latest running job began, or 0 if there is no such job. */
-    uint64_t job_index = last_job_index(msg, slot, from_uid);
+    uint64_t job_index = running_job_index(msg, slot, from_uid);
     struct hash128 hash = pair_hash(msg, slot->id, head->channel, from_uid);
     struct known_user *known = find_known(msg, hash);
     if (known == NULL) {
@@ -306,8 +308,8 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
 
     /* Write the row in three cases: it does not exist, it is idle, or it is older than the user's running job. The job
      * removes such older rows when it ends, but the new message still needs its row. */
-    bool is_written_since_job = known->exists && known->row.log_index >= job_index;
-    if (is_written_since_job && !known->row.is_idle)
+    bool survives_jobs = known->exists && known->row.log_index >= job_index;
+    if (survives_jobs && !known->row.is_idle)
         return;
 
     assert_in_tests(user_row_changed_index(&known->row) <= index);
@@ -321,9 +323,9 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
     assert_in_tests(!absent_has(msg, hash));
     known->exists = true;
 
-    /* A row that was merely idle keeps its log_index, because the row's id (user_row_id) is derived from it, and ended
-     * jobs may have stored that id. */
-    if (!is_written_since_job)
+    /* A new row, or one that the job would remove, gets this entry's log index. A row that was merely idle keeps its
+     * own: the row's id (user_row_id) is derived from it, and ended jobs may have stored that id. */
+    if (!survives_jobs)
         known->row.log_index = index;
     if (known->row.is_idle) {
         known->row.is_idle = false;
@@ -405,10 +407,11 @@ enum err user_channels_list(struct store *store, uint32_t slot, const struct row
 {
     uint32_t count = 0;
     for (struct bytes users = job->selection.from_uid, name; count < count_max && selection_next_user(&users, &name);) {
-        struct store_iter *iter = store_iter_user_channels(store, NULL, slot, name, (struct channel){0});
+        struct store_iter *iter =
+            store_iter_user_channels(store, /* snapshot */ NULL, slot, name, /* from the start */ (struct channel){0});
         while (count < count_max && store_iter_next(iter)) {
-            struct bytes from_uid;
-            const struct row_user_channel *found = store_iter_user_channel_row(iter, &from_uid);
+            struct bytes unused_uid;
+            const struct row_user_channel *found = store_iter_user_channel_row(iter, &unused_uid);
             if (is_selected_row(job, store_iter_channel(iter), found)) {
                 buf_put_le64(ids, user_row_id(found));
                 count++;
@@ -431,7 +434,8 @@ enum err user_channels_remove(struct store *store, struct store_batch *batch, ui
         return OK;
 
     for (struct bytes users = job->selection.from_uid, name; selection_next_user(&users, &name);) {
-        struct store_iter *iter = store_iter_user_channels(store, NULL, slot, name, (struct channel){0});
+        struct store_iter *iter =
+            store_iter_user_channels(store, /* snapshot */ NULL, slot, name, /* from the start */ (struct channel){0});
         while (store_iter_next(iter)) {
             struct bytes from_uid;
             const struct row_user_channel *found = store_iter_user_channel_row(iter, &from_uid);

@@ -8,8 +8,8 @@
 
 /* Creates the cache of the (channel, user) pairs that have a user row. Each pair takes 8 of the `bytes`. */
 struct user_filter *user_filter_new(const struct store *store, uint64_t bytes);
-/* Call it before each append. It keeps the cache msg->known_users small: once its rows are in the store, they are
- * dropped from it, and msg->user_filter only remembers that they exist. */
+/* Call it before each log entry that appends messages. It keeps the cache msg->known_users small: once its rows are in
+ * the store, they are dropped from it, and msg->user_filter only remembers that they exist. */
 void users_begin_entry(struct msg *msg);
 void users_clear_caches(struct msg *msg); /* call it after user rows were removed or installed */
 /* Removes one pair from the caches, and keeps the others. Call it when an entry that is not an append changes the

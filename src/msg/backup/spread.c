@@ -3,13 +3,14 @@
  * block, the retention rules and legal holds, and the seq base (STORE_SLOT_SEQ_BASE).
  *
  * The slots of a backup are read at different times, so a change can be in some slots and not yet in others. These
- * changes are all monotonic: a job begins and may be cancelled, a block ends, a revision rises. So the most advanced
- * state in any slot is the newest. A first pass finds it, and a second pass writes it.
+ * changes are all monotonic: a job begins and may be cancelled, a block ends, the revision of the rules rises. So the
+ * most advanced state in any slot is the newest. A first pass finds it, and a second pass writes it.
  *
  * Terms: A job deletes the messages that its selection describes, and has a row in every slot. It may also block a
  * user from sending. When it ends, the names in its selection are withheld: removed from the row. A legal hold
  * protects channels from all deletes. The seq base is the seq after which new channels begin. The digest is the sum
- * of the hashes of a slot's rows. */
+ * of the hashes of a slot's rows. The retention rules say when messages expire. The applied index of a slot is the
+ * number of the last entry of its log that its rows reflect. */
 #include <stdlib.h>
 
 #include "msg/apply/expiry.h"
@@ -33,7 +34,7 @@ struct spread {
     struct store_batch *batch; /* owned */
     struct arena arena;        /* owned; the jobs and the rules */
     struct map *by_id;         /* owned; of the jobs */
-    struct spread_job *jobs, **last_job;
+    struct spread_job *jobs, **jobs_tail;
     struct retention_rules rules;
     uint64_t now_ms;
     struct msg_spread_result result;
@@ -59,9 +60,9 @@ static void note_job(struct spread *spread, const struct row_delete_job *row)
     bool is_new = job == NULL;
     if (is_new) {
         job = arena_alloc(&spread->arena, sizeof(*job));
-        *job = (struct spread_job){.blocks = true};
-        *spread->last_job = job;
-        spread->last_job = &job->next;
+        *job = (struct spread_job){.blocks = true}; /* until a row says otherwise */
+        *spread->jobs_tail = job;
+        spread->jobs_tail = &job->next;
         map_put(spread->by_id, row->job, job);
     }
 
@@ -194,17 +195,19 @@ static void begin_job(struct spread *spread, struct spread_job *job)
 /* Replaces a slot value (a small row about the whole slot) of the current slot, and updates the digest. */
 static enum err put_slot_value(struct spread *spread, enum store_slot_key key, const struct buf *new, struct why *why)
 {
-    struct store_value value;
+    struct store_value old_buffer;
     struct bytes old = BYTES_NONE;
     struct hash128 *digest = &spread->applied.digest;
-    store_value_init(&value);
-    enum err err = store_get_slot_value(spread->store, /* snapshot */ NULL, spread->slot, key, &value, &old);
+    store_value_init(&old_buffer);
+    enum err err = store_get_slot_value(spread->store, /* snapshot */ NULL, spread->slot, key, &old_buffer, &old);
 
+    /* If the slot has no such row yet, `old` stays empty. A read error can wait until the end: the batch and the digest
+     * are then never written. */
     *digest = hash128_sub(*digest, msg_slot_value_hash(spread->slot, key, old));
     *digest = hash128_add(*digest, msg_slot_value_hash(spread->slot, key, buf_bytes(new)));
     store_put_slot_value(spread->batch, spread->slot, key, buf_bytes(new));
 
-    store_value_done(&value);
+    store_value_done(&old_buffer);
     return err == OK || err == ERR_NOT_FOUND ? OK : why_set(why, err, "cannot read a value of slot %u", spread->slot);
 }
 
@@ -256,18 +259,19 @@ static enum err update_slot(struct spread *spread, uint64_t known_ms, struct are
             begin_job(spread, job);
     }
 
-    /* Deleted messages stay in the store's files until a purge rewrites them. A job is certified as erased only after
-     * each slot has run a purge, so write the marker that asks for one. */
+    /* Deleted messages stay in the store's files until a purge rewrites them. The cluster certifies that a job's
+     * messages are gone only after each slot has run a purge, so write the marker that asks for one. */
     if (spread->jobs != NULL)
-        store_put_purge_marker(spread->batch, spread->slot, STORE_SLOT_REMAINS,
-                               (struct row_purge_marker){spread->applied.index, spread->now_ms});
+        store_put_purge_marker(
+            spread->batch, spread->slot, STORE_SLOT_REMAINS,
+            (struct row_purge_marker){.log_index = spread->applied.index, .time_ms = spread->now_ms});
 
     store_put_applied(spread->batch, spread->slot, &spread->applied);
     return store_write(spread->store, spread->batch, /* sync */ false, why);
 }
 
 /* Checks that a hold with this name can be added. */
-static enum err check_hold(const struct holds *holds, struct bytes name, struct why *why)
+static enum err check_can_add_hold(const struct holds *holds, struct bytes name, struct why *why)
 {
     bool exists;
     (void)holds_find(holds, name, &exists);
@@ -292,7 +296,7 @@ enum err msg_spread_check_hold(struct store *store, struct bytes hold, struct wh
     arena_init(&arena);
     enum err err = rules_read(store, /* snapshot */ NULL, /* slot */ 0, &arena, &rules, why);
     if (err == OK)
-        err = check_hold(&rules.holds, hold, why);
+        err = check_can_add_hold(&rules.holds, hold, why);
     arena_done(&arena);
     return err;
 }
@@ -302,11 +306,13 @@ enum err msg_spread_check_hold(struct store *store, struct bytes hold, struct wh
 static enum err add_hold(struct spread *spread, struct bytes name, struct why *why)
 {
     struct retention_rules *rules = &spread->rules;
-    enum err err = check_hold(&rules->holds, name, why);
+    enum err err = check_can_add_hold(&rules->holds, name, why);
     if (err != OK)
         return err;
 
     rules->revision++;
+
+    /* A hold without a channel filter covers all channels. */
     const struct hold hold = {.name = name,
                               .reason = bytes_of_string("set by lethed restore --hold"),
                               .set_ms = spread->now_ms,
@@ -323,7 +329,7 @@ enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_
     struct arena scratch;
     uint32_t slot_count = store_identity(store)->slot_count;
     enum err err = OK;
-    spread.last_job = &spread.jobs;
+    spread.jobs_tail = &spread.jobs;
     arena_init(&spread.arena);
     arena_init(&scratch);
 
@@ -343,7 +349,7 @@ enum err msg_spread(struct store *store, const uint64_t *known_ms, uint64_t now_
     if (err == OK && hold.len > 0)
         err = add_hold(&spread, hold, why);
 
-    /* Second pass: write it to each slot. */
+    /* Second pass: write it to each slot. spread.slot, the current slot, starts at 0. */
     for (; err == OK && spread.slot < slot_count; spread.slot++) {
         err = update_slot(&spread, known_ms[spread.slot], &scratch, why);
         arena_clear(&scratch);

@@ -39,7 +39,7 @@ enum err source_fault(const struct msg_source *source, enum err err, const char 
     return why_set(why, err, "cannot read the %s of slot %u for an install", what, source->slot);
 }
 
-/* The visitor of find_first_base. The index of ended jobs ascends by the log index of their last change
+/* The visitor of find_lowest_delta_base. The index of ended jobs ascends by the log index of their last change
  * (entry->number), so the last call leaves the highest one in *changed_index. */
 static bool note_last_job_change(void *changed_index, const struct job_entry *entry)
 {
@@ -48,7 +48,7 @@ static bool note_last_job_change(void *changed_index, const struct job_entry *en
 }
 
 /* Sets first_base, the lowest base from which a delta is possible, and job_changed_index. */
-static enum err find_first_base(struct msg_source *source, struct why *why)
+static enum err find_lowest_delta_base(struct msg_source *source, struct why *why)
 {
     /* A delta needs the delete records since the base. And it cannot report that a channel was removed together with
      * its name (FORGET), because no row names that channel any more. */
@@ -71,11 +71,11 @@ enum err msg_source_open(struct msg *msg, uint32_t slot, struct msg_source **ret
 
     enum err err = store_get_applied(source->store, source->snapshot, slot, &source->applied);
     if (err != OK)
-        source_fault(source, err, "applied index", why);
+        source_fault(source, err, "applied index", why); /* fills *why */
     else
         err = slot_read_state(source->store, source->snapshot, slot, &source->state, why);
     if (err == OK)
-        err = find_first_base(source, why);
+        err = find_lowest_delta_base(source, why);
 
     if (err != OK) {
         msg_source_close(source);
@@ -110,6 +110,8 @@ enum err msg_source_start(struct msg_source *source, enum msg_install_kind kind,
     assert(source->kind == 0); /* a source is started only once */
     assert(kind == MSG_INSTALL_DELTA || kind == MSG_INSTALL_FULL);
     assert(kind == MSG_INSTALL_DELTA || base == 0);
+
+    /* A delta must report all deletes since its base. The slot knows them only since first_base. */
     if (kind == MSG_INSTALL_DELTA && (base < source->first_base || base > source->applied.index)) {
         return why_set(why, ERR_CONFLICT,
                        "cannot make a delta of slot %u since %" PRIu64 ": deletes are known since %" PRIu64
@@ -129,7 +131,8 @@ bool source_add(struct chunk_writer *writer, enum store_family family, struct by
     const struct chunk_out *chunk = writer->chunk;
     struct chunk_row row = {(uint8_t)family, key, value};
 
-    /* The first row of a chunk may exceed the limits. Otherwise a large row could never be sent. */
+    /* The first row of a chunk may exceed the limits. Otherwise a large row could never be sent. Besides the
+     * writer's limits, the chunk format has its own, which chunk_out_add checks. */
     bool is_over_limit =
         chunk->head.rows.count >= writer->max_rows || chunk->rows.len + key.len + value.len > writer->max_bytes;
     if (is_over_limit && !chunk_out_is_empty(chunk))
@@ -160,6 +163,7 @@ enum err source_add_values(struct chunk_writer *writer, struct why *why)
         if (keys[i] <= writer->at.number)
             continue;
 
+        /* row.small gets the bytes of the value. They stay in the buffer source->value. */
         struct store_row row = {.family = STORE_SLOTS, .slot = source->slot, .number = keys[i]};
         enum err err =
             store_get_slot_value(source->store, source->snapshot, source->slot, keys[i], &source->value, &row.small);
@@ -251,7 +255,8 @@ static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_has_
     }
 
     /* The next seq is not deleted, so look it up directly. If it does not exist, all messages of this channel have been
-     * sent. Any other result means that the iterator has failed at a message that may be needed. */
+     * sent. Any other result means that the iterator has failed at a message that may be needed. That counts as
+     * damage even if this lookup succeeds. */
     err =
         store_get_message(source->store, source->snapshot, source->slot, channel, cursor_seq + 1, &source->value, &row);
     if (err == ERR_NOT_FOUND)
@@ -282,7 +287,7 @@ static enum err add_rows_of_step(struct chunk_writer *writer, struct why *why)
     switch ((enum install_step)writer->at.step) {
     case STEP_VALUES:
         return source_add_values(writer, why);
-    case STEP_MESSAGES:
+    case STEP_MESSAGES: /* from here on, the steps of a full install */
         return source_add_messages(writer, why);
     case STEP_CHANNELS:
         return add_family(writer, STORE_CHANNELS, why);
@@ -294,7 +299,7 @@ static enum err add_rows_of_step(struct chunk_writer *writer, struct why *why)
         return add_family(writer, STORE_DEDUP, why);
     case STEP_USERS:
         return add_family(writer, STORE_USERS, why);
-    case STEP_RECORDS:
+    case STEP_RECORDS: /* from here on, the steps of a delta */
         return source_add_records(writer, why);
     case STEP_CHANGES:
         return source_add_changes(writer, why);
@@ -319,6 +324,7 @@ static void enter_next_step(struct install_cursor *at)
     else
         at->step++;
 
+    /* Clear the fields that say how far a step has come. */
     at->part = 0;
     at->number = at->generation = 0;
     at->id_len = at->key_len = 0;
@@ -385,7 +391,8 @@ enum err msg_source_end(const struct msg_source *source, struct bytes cursor, st
         return why_set(why, ERR_BAD_FORMAT, "this install of slot %u is not complete", source->slot);
 
     ret->target = (struct raft_pos){.term = source->applied.term, .index = source->applied.index};
-    ret->digest = source->applied.digest;
+    ret->digest = source->applied.digest; /* the sum of the hashes of the slot's rows */
+    /* The frame has the number of rows of each family. Its unused counts are 0. */
     memset(ret->counts, 0, sizeof(ret->counts));
     memcpy(ret->counts, at.counts, sizeof(at.counts));
     ret->counts_count = STORE_FAMILIES;

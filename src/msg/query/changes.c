@@ -5,11 +5,12 @@
  *
  * 1. Deletes and edits. They normally come from the delete log. If records after the position were already removed,
  * they come from a scan of the deleted ranges, which are permanent, and of the index of edited messages. The records
- * of a forgotten channel cannot be found by name. But such a channel is either gone, or all its earlier seqs are in
- * the deleted range that starts at 1. An edited message is sent only for its last edit. So an answer that ends
- * midway depends on entries after its position, and records that in seen_index.
+ * of a forgotten channel cannot be found by name, so its reader is told to drop all its seqs. A message that was edited
+ * several times is sent once, in its current version.
  *
  * 2. New messages. They are read as a page (page.c).
+ *
+ * lookup->at is the position as it moves. If the answer becomes full, its flag `more` tells the reader to ask again.
  *
  * Each delete and edit writes the channel row. So two point reads, of that row and of the next seq, show that a
  * channel has not changed.
@@ -36,7 +37,8 @@ enum {
     RECORDS_MAX = 2000, /* delete records that one answer reads for a channel */
     /* towards max_bytes, an edited message that is read but not returned counts as 1/16 of its size */
     UNSENT_EDIT_DIVISOR = 16,
-    ITEM_BYTES = 128 /* what a changed channel or a delete record counts towards max_bytes, without its ranges */
+    ITEM_OVERHEAD_BYTES =
+        128 /* what a changed channel or a delete record counts towards max_bytes, without its ranges */
 };
 
 /* A growing array of ranges in an arena, in any order. */
@@ -60,8 +62,8 @@ struct changes_lookup {
     struct msg_position at;     /* its position after what the answer has so far */
     struct msg_message *edited; /* change->edited */
     uint32_t edited_capacity;
-    /* deleted: the ranges for change->deleted. recorded: the ranges of change->records */
-    struct range_list deleted, recorded;
+    /* deleted: the ranges for change->deleted. covered_by_records: the ranges of change->records */
+    struct range_list deleted, covered_by_records;
 };
 
 /* ---- ranges ------------------------------------------------------------------------------------- */
@@ -100,6 +102,8 @@ static struct range_list range_list_without(const struct range_list *list, const
                                             struct arena *arena)
 {
     struct range_list ret = {0};
+
+    /* Both lists ascend, so one pass is enough: i runs through `list`, and k through `others`. */
     for (uint32_t i = 0, k = 0; i < list->count; i++) {
         /* `rest` is the part of this range that is still to be compared with `others`. */
         struct range rest = list->items[i];
@@ -130,7 +134,7 @@ static void add_deleted_seqs(struct changes_lookup *lookup, uint64_t start, uint
 static bool is_full(const struct changes_lookup *lookup)
 {
     return lookup->bytes >= lookup->max_bytes || lookup->change->edited_count >= MSG_CHANGE_EDITS_MAX ||
-           lookup->deleted.count + lookup->recorded.count >= MSG_PAGE_MAX_DELETED;
+           lookup->deleted.count + lookup->covered_by_records.count >= MSG_PAGE_MAX_DELETED;
 }
 
 /* ---- the reader's position ---------------------------------------------------------------------- */
@@ -190,6 +194,8 @@ static enum err check_unchanged(struct changes_lookup *lookup, bool *ret, struct
     struct view *view = &lookup->view;
     const struct msg_position *at = &lookup->at;
     *ret = false;
+
+    /* The test needs the channel row, and a valid seq after the reader's. */
     if (!view->exists || at->seq == MSG_SEQ_MAX)
         return OK;
 
@@ -233,7 +239,8 @@ static enum err add_forgotten_seqs(struct changes_lookup *lookup, struct why *wh
         return err;
 
     /* Find the last seq of the forgotten channel. at->seq is not enough, because a client can also hold later messages
-     * that it has sent itself. With a slot_base of 0, forget_seq_base gives exactly that last seq. It reads through a
+     * that it has sent itself. The slot keeps that seq under a pseudonym of the channel, made with name_key.
+     * forget_seq_base returns it, if the slot's own starting seq (slot_base) is left out. That function reads through a
      * struct msg, so give it one with this query's snapshot. */
     struct msg snapshot_reader = {.store = view->store, .snapshot = view->snapshot};
     uint64_t forgotten_last_seq = 0;
@@ -363,25 +370,25 @@ static void add_delete_record(struct changes_lookup *lookup, const struct row_de
     struct msg_change *change = lookup->change;
     bool wants_record = lookup->query->wants_records;
     for (uint32_t i = 0; i < row->ranges_count; i++)
-        range_list_add(wants_record ? &lookup->recorded : &lookup->deleted, lookup->arena, row->ranges[i]);
+        range_list_add(wants_record ? &lookup->covered_by_records : &lookup->deleted, lookup->arena, row->ranges[i]);
     lookup->bytes += row->ranges_count * sizeof(struct range);
     if (!wants_record)
         return;
 
-    struct msg_delete_record *records = (struct msg_delete_record *)change->records;
+    struct msg_delete_record *records = (struct msg_delete_record *)change->records; /* const only for callers */
     if (change->records_count == *capacity)
         records = arena_grow(lookup->arena, records, change->records_count, capacity, sizeof(*records));
     struct msg_delete_record *record = &records[change->records_count++];
     delete_record_copy(lookup->arena, lookup->view.slot, row, record);
     change->records = records;
-    lookup->bytes += ITEM_BYTES + row->channel.id.len + fields_len(delete_origin_fields(&record->origin));
+    lookup->bytes += ITEM_OVERHEAD_BYTES + row->channel.id.len + fields_len(delete_origin_fields(&record->origin));
 }
 
 /* Adds the deletes and edits that the delete log has between the reader's position and through_index. */
 static enum err read_records(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
-    uint32_t capacity = 0;
+    uint32_t records_capacity = 0;
     if (lookup->at.index >= lookup->through_index)
         return OK;
 
@@ -401,7 +408,7 @@ static enum err read_records(struct changes_lookup *lookup, struct why *why)
         if (delete_is_edit(&row->origin) && row->ranges_count > 0)
             err = add_edited_message(lookup, row->ranges[0].start, row->log_index);
         else if (!record_is_note(row)) /* a note records a request that found nothing to delete */
-            add_delete_record(lookup, row, &capacity);
+            add_delete_record(lookup, row, &records_capacity);
         lookup->at.index = row->log_index;
     }
 
@@ -423,7 +430,7 @@ static bool may_have_deletes_or_edits(const struct changes_lookup *lookup)
 static enum err add_unrecorded_deletes(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
-    if (view->last_seq == 0)
+    if (view->last_seq == 0) /* the channel does not exist, or has never had a message */
         return add_forgotten_seqs(lookup, why);
     if (!may_have_deletes_or_edits(lookup))
         return OK;
@@ -454,7 +461,8 @@ static enum err add_unrecorded_deletes(struct changes_lookup *lookup, struct why
 }
 
 /* Phase 1: adds the deletes and edits since the reader's position. If `more` is not set afterwards, the reader has all
- * of them up to through_index. Also sets change->start, the position before the first delete record. */
+ * of them up to through_index. Also sets change->start, the position before the first delete record. A stream
+ * sends an answer as several events, and derives their positions from it. */
 static enum err read_deletes(struct changes_lookup *lookup, struct why *why)
 {
     struct msg_position *at = &lookup->at;
@@ -462,7 +470,8 @@ static enum err read_deletes(struct changes_lookup *lookup, struct why *why)
     /* An answer has the current version of each edited message, even if it becomes full and ends at an earlier log
      * index. If the reader's next query went to a replica that lags, it could get an older version again. To prevent
      * that, seen_index says how far a replica must have applied the log to serve this reader. The log index of the
-     * channel row is far enough, because each delete and edit writes that row. */
+     * channel row is far enough, because each delete and edit writes that row. It is capped at through_index, because
+     * the answer reports no later entry. */
     if (may_have_deletes_or_edits(lookup))
         at->seen_index = MAX(at->seen_index, MIN(lookup->view.row.log_index, lookup->through_index));
 
@@ -507,6 +516,8 @@ static enum err read_page(struct changes_lookup *lookup, uint64_t to, struct why
 
     for (uint32_t i = 0; i < page.deleted_count; i++)
         add_deleted_seqs(lookup, page.deleted[i].start, page.deleted[i].end);
+
+    /* Count the messages towards max_bytes. message_bytes takes a row, so wrap each body in one. */
     for (uint32_t i = 0; i < page.messages_count; i++)
         lookup->bytes += message_bytes(&(struct row_message){.body = page.messages[i].body});
 
@@ -523,12 +534,14 @@ static enum err leave_gap(struct changes_lookup *lookup, struct why *why)
 {
     struct view *view = &lookup->view;
     uint64_t limit = lookup->query->limit, seq = 0;
+
+    /* Each seq up to last_seq is either deleted or a visible message. */
     bool all_messages_fit = view->last_seq - view->row.deleted_count <= limit;
     bool new_seqs_fit = lookup->at.seq + limit >= view->last_seq;
     if (all_messages_fit || new_seqs_fit)
         return OK;
 
-    /* Find the newest of the messages that are left out. */
+    /* Find the newest of the messages that are left out: number limit + 1, counted from the end. */
     enum err err = view_find_newest(view, limit + 1, &seq, why);
     if (err == OK && seq > lookup->at.seq) {
         lookup->change->gap = (struct range){MAX(lookup->at.seq + 1, view->first_seq), seq};
@@ -569,7 +582,7 @@ static void remove_duplicate_edits(struct changes_lookup *lookup)
 }
 
 /* Clears the fields of a position that have no effect, so that its encoded form is short. */
-static void clear_unused_fields(struct msg_position *position)
+static void normalize_position(struct msg_position *position)
 {
     if (position->scan_seq == 0)
         position->scan_index = 0;
@@ -584,25 +597,25 @@ static enum err finish_answer(struct changes_lookup *lookup, const struct msg_re
     struct msg_position *at = &lookup->at;
 
     /* An answer reports deletes as whole records, or as plain ranges in `deleted`. Sort these ranges, and remove the
-     * seqs that the records already cover (`recorded`). */
+     * seqs that the records already cover. */
     range_list_merge(&lookup->deleted);
-    range_list_merge(&lookup->recorded);
-    if (lookup->recorded.count > 0)
-        lookup->deleted = range_list_without(&lookup->deleted, &lookup->recorded, lookup->arena);
+    range_list_merge(&lookup->covered_by_records);
+    if (lookup->covered_by_records.count > 0)
+        lookup->deleted = range_list_without(&lookup->deleted, &lookup->covered_by_records, lookup->arena);
 
-    clear_unused_fields(&change->start);
-    clear_unused_fields(at);
+    normalize_position(&change->start);
+    normalize_position(at);
     remove_duplicate_edits(lookup);
     change->next = *at;
 
-    bool is_new_reader = reader->position.history != at->history;
+    bool is_new_reader = reader->position.history != at->history; /* it has given history 0 */
     bool has_deletes_or_edits = lookup->deleted.count > 0 || change->records_count > 0 || change->edited_count > 0;
     bool has_new_seqs = at->seq > change->start.seq;
     change->is_changed = is_new_reader || has_deletes_or_edits || has_new_seqs || change->more;
     if (!change->is_changed)
         return OK;
 
-    lookup->bytes += ITEM_BYTES;
+    lookup->bytes += ITEM_OVERHEAD_BYTES;
     change->deleted = lookup->deleted.items;
     change->deleted_count = lookup->deleted.count;
     change->first_seq = lookup->view.first_seq;
@@ -644,14 +657,16 @@ static enum err answer_reader(struct changes_lookup *lookup, const struct msg_re
         return OK;
     }
 
+    /* `next` is the position after the whole answer, and `start` the one before its delete records and new messages. */
     *ret = (struct msg_change){.start = *given, .next = *given};
     lookup->change = ret;
-    lookup->deleted = lookup->recorded = (struct range_list){0};
+    lookup->deleted = lookup->covered_by_records = (struct range_list){0};
     lookup->edited = NULL;
     lookup->edited_capacity = 0;
 
     /* A reader without a position holds nothing. It needs no earlier delete, and so starts at through_index. */
-    lookup->at = given->history != 0 ? *given : (struct msg_position){history, .index = lookup->through_index};
+    lookup->at =
+        given->history != 0 ? *given : (struct msg_position){.history = history, .index = lookup->through_index};
 
     /* A replica that is behind the reader sends nothing: it may still have a message that the reader has dropped. */
     ret->is_behind = msg_position_min_index(given) > view->applied.index;
@@ -667,9 +682,11 @@ static enum err answer_reader(struct changes_lookup *lookup, const struct msg_re
 
     /* There is nothing to send. Only the log index of the position advances. */
     if (is_unchanged) {
-        ret->next = (struct msg_position){history, MAX(given->index, lookup->through_index), .seq = given->seq,
+        ret->next = (struct msg_position){.history = history,
+                                          .index = MAX(given->index, lookup->through_index),
+                                          .seq = given->seq,
                                           .seen_index = given->seen_index};
-        clear_unused_fields(&ret->next);
+        normalize_position(&ret->next);
         ret->start = ret->next;
         return OK;
     }
@@ -702,7 +719,8 @@ enum err msg_get_changes(struct msg *msg, const struct msg_changes_query *query,
     view_close(&lookup.view);
 
     if (err == OK)
-        *ret = (struct msg_changes){items, count, lookup.bytes, applied_index};
+        *ret =
+            (struct msg_changes){.items = items, .count = count, .bytes = lookup.bytes, .applied_index = applied_index};
     return err;
 }
 
@@ -713,6 +731,6 @@ struct msg_position msg_change_during(const struct msg_change *change, struct ms
      * much. In change->start that field is 0 unless it is above `index`, so take the higher of the two. */
     if (given.history != 0)
         given.seen_index = MAX(change->start.seen_index, change->start.index);
-    clear_unused_fields(&given);
+    normalize_position(&given);
     return given;
 }
