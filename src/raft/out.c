@@ -24,8 +24,9 @@
 #include "raft/internal.h"
 
 enum {
-    OUT_MIN = 4,   /* the first capacity of an outbox's arrays */
-    OUT_KEEP = 64, /* arrays of entries or reads up to this capacity are never freed while the outbox is in use */
+    OUT_MIN = 4, /* the first capacity of an outbox's arrays */
+    OUT_KEEP_CAPACITY =
+        64, /* arrays of entries or reads up to this capacity are never freed while the outbox is in use */
     OUT_KEEP_PACKETS = 16 /* the same for packets */
 };
 
@@ -95,7 +96,7 @@ struct raft_packet *out_reply(struct raft *raft, uint8_t kind, const struct raft
     struct raft_packet *ret = out_packet(raft, kind, request->from);
     ret->to_boot = request->from_boot;
     ret->number = request->number;
-    ret->flags |= out_unfit_flags(raft);
+    ret->flags |= out_unfit_flags(raft); /* for example, amnesia or damage */
 
     /* A node accepts no entries until its install is finished, so the leader must know of that install. It may not, if
      * an earlier leader began it. So each reply carries the install's id (session). */
@@ -165,7 +166,7 @@ void out_free_arrays(struct outbox *out)
  * so that a burst does not hold memory for ever. */
 static void clear_outbox(struct outbox *out)
 {
-    if (out->entries_capacity > OUT_KEEP && out->entries_count < out->entries_capacity / 4) {
+    if (out->entries_capacity > OUT_KEEP_CAPACITY && out->entries_count < out->entries_capacity / 4) {
         free(out->entries);
         out->entries = NULL;
         out->entries_capacity = 0;
@@ -175,7 +176,7 @@ static void clear_outbox(struct outbox *out)
         out->packets = NULL;
         out->packets_capacity = 0;
     }
-    if (out->reads_capacity > OUT_KEEP && out->reads_count < out->reads_capacity / 4) {
+    if (out->reads_capacity > OUT_KEEP_CAPACITY && out->reads_count < out->reads_capacity / 4) {
         free(out->reads);
         out->reads = NULL;
         out->reads_capacity = 0;
@@ -187,14 +188,15 @@ static void clear_outbox(struct outbox *out)
 }
 
 /* ---- entries to apply ------------------------------------------------------------------------- */
-/* Returns the last index that may be handed to the driver to apply now, or raft->handed if there is nothing to hand
- * out. An entry is applied only when it is committed and durable on this node (R10). */
-static raft_index apply_limit(const struct raft *raft)
+/* Returns the last entry that is ready to be applied: it is committed, and durable on this node (R10). Returns
+ * raft->handed if the driver can get no entry now. Otherwise hand_out_entries decides how many of the ready entries
+ * fit into apply_max_bytes. */
+static raft_index last_ready_to_apply(const struct raft *raft)
 {
-    raft_index limit = raft->commit;
-    if (limit > raft->log.durable)
-        limit = raft->log.durable;
-    if (raft->installing || raft->suspect || limit <= raft->handed)
+    raft_index last_ready = raft->commit;
+    if (last_ready > raft->log.durable)
+        last_ready = raft->log.durable;
+    if (raft->installing || raft->suspect || last_ready <= raft->handed)
         return raft->handed;
 
     /* The entries that are handed out and not yet applied may have apply_max_bytes in all. Hand out nothing if even the
@@ -205,24 +207,24 @@ static raft_index apply_limit(const struct raft *raft)
     bool is_driver_applying = raft->handed > raft->applied;
     if (is_driver_applying && applying_bytes + next_entry_bytes > raft->options.apply_max_bytes)
         return raft->handed;
-    return limit;
+    return last_ready;
 }
 
 /* Lists the next entries to apply in the update, as far as apply_max_bytes allows. */
 static void hand_out_entries(struct raft *raft, struct raft_update *update)
 {
-    raft_index limit = apply_limit(raft);
+    raft_index last_ready = last_ready_to_apply(raft);
     update->apply_from = raft->handed + 1;
     update->apply_to = raft->handed; /* an empty range so far */
-    if (limit == raft->handed)
+    if (last_ready == raft->handed)
         return;
 
-    /* The entries that the driver is still applying use up a part of the limit. Hand out as many entries as fit into
-     * the rest, but at least one. */
+    /* The entries that the driver is still applying use up a part of apply_max_bytes. Hand out as many entries as fit
+     * into the rest, but at least one. */
     uint64_t applying_bytes = raft_log_bytes(&raft->log, raft->applied, raft->handed);
     uint64_t max_bytes = raft->options.apply_max_bytes;
     uint64_t room_bytes = applying_bytes < max_bytes ? max_bytes - applying_bytes : 0;
-    update->apply_to = raft_log_fit(&raft->log, raft->handed + 1, limit, room_bytes);
+    update->apply_to = raft_log_fit(&raft->log, raft->handed + 1, last_ready, room_bytes);
     raft->handed = update->apply_to;
 }
 
@@ -231,11 +233,13 @@ bool raft_has_update(const struct raft *raft)
     const struct outbox *out = &raft->out[raft->filling];
     bool has_packets = out->packets_count > 0 || raft->replicate_wanted;
     bool has_writes = out->entries_count > 0 || out->truncate_from != 0 || raft->hard_dirty;
+
+    /* A leader has peers that need an install, or an install on this node begins (install_in) or ends (installed). */
     bool has_installs = out->installs_count > 0 || raft->installs_due || out->install_in || out->installed;
     bool has_changes = raft->role_changed || raft->leader_changed || raft->config_changed;
     if (has_packets || has_writes || has_installs || has_changes || out->reads_count > 0)
         return true;
-    return apply_limit(raft) != raft->handed;
+    return last_ready_to_apply(raft) != raft->handed;
 }
 
 /* Gives the update a ticket if it has something to write: hard state, entries, or the start (install_in) or end
@@ -252,7 +256,7 @@ static void assign_ticket(struct raft *raft, const struct outbox *out, struct ra
     if (raft->hard_dirty) {
         update->flags |= RAFT_UPDATE_HARD_STATE;
         raft->hard_dirty = false;
-        raft->hard_seq = raft->seq;
+        raft->hard_seq = raft->seq; /* the hard state is durable when this write has finished */
     }
 
     if (has_entries)
@@ -281,7 +285,7 @@ static void report_changes(struct raft *raft, const struct outbox *out, struct r
     if (out->install_in)
         update->flags |= RAFT_UPDATE_INSTALL_IN;
     if (out->install_in || out->installed)
-        update->install_in = out->install;
+        update->install_in = out->install; /* describes the install, for both flags */
 }
 
 /* Returns the log position for the promise file, in which the driver records what this node has acknowledged, to
@@ -306,7 +310,7 @@ void raft_take_update(struct raft *raft, struct raft_update *ret_update)
     struct raft_update update = {.term = raft->term,
                                  .vote = raft->vote,
                                  .commit = raft->commit,
-                                 .promised = promised_pos(raft),
+                                 .promised = promised_pos(raft), /* the driver records it to detect lost writes */
                                  .truncate_from = out->truncate_from,
                                  .entries = out->entries,
                                  .packets = out->packets,

@@ -20,7 +20,8 @@
  * - A peer is marked `forgot` when the leader has noticed such a loss, and the peer does not know of it yet.
  * - A replica is quarantined if its database rows are damaged, and suspect if its log is damaged.
  *
- * In an APPEND, `pos` is the entry before those that it carries.
+ * In an APPEND, `pos` is the entry before those that it carries. In an acknowledgement, it is the last acknowledged
+ * entry. Setting replicate_wanted makes the next update check each peer for APPENDs to send.
  *
  * Labels such as R2 name the safety rules in src/raft/README.md. */
 #include "raft/internal.h"
@@ -116,8 +117,8 @@ static void append_entry(struct raft *raft, const struct raft_entry *entry)
 }
 
 /* Adds the entries of an APPEND to the log. Skips entries that the log has, truncates the log at the first entry
- * with another term, and appends the rest (R17E). An overloaded follower only skips. Returns the last index that now
- * matches the leader's log. */
+ * with another term, and appends the rest (R17E). A follower that is too far behind with applying (overloaded) leaves
+ * its log unchanged. Returns the last index that now matches the leader's log. */
 static raft_index merge_entries(struct raft *raft, const struct raft_packet *packet)
 {
     raft_index matched_index = packet->pos.index;
@@ -182,13 +183,16 @@ static bool has_entry(const struct raft_log *log, struct raft_pos pos)
 /* On a follower, handles an APPEND: adds its entries if they continue this log, and acknowledges or refuses it. */
 enum err recv_append(struct raft *raft, const struct raft_packet *packet)
 {
+    /* The end of an install changes the log. Accept no entries until the driver has taken the update that stores this
+     * change. The leader will send them again. */
     if (!has_valid_entries(packet) || is_install_unwritten(raft))
         return ERR_IGNORED;
 
     state_hear_leader(raft, packet);
     enter_amnesia_if_told(raft, packet);
 
-    /* Nothing is appended during an install (R17B), or to a damaged log. */
+    /* Nothing is appended during an install (R17B), or to a damaged log. Each refusal carries a hint for the leader:
+     * the last entry at which the two logs can match. */
     if (raft->installing || raft->suspect) {
         refuse_append(raft, packet, raft_log_last(&raft->log));
         return OK;
@@ -208,13 +212,14 @@ enum err recv_append(struct raft *raft, const struct raft_packet *packet)
         return OK;
     }
     if (before > raft->log.last || before < raft->log.floor)
-        return ERR_IGNORED; /* a safeguard: the checks above exclude this case */
+        return ERR_IGNORED; /* a safeguard: the checks above exclude this (floor is the last applied entry) */
 
     raft_index matched_index = merge_entries(raft, packet);
     if (matched_index > raft->verified)
         raft->verified = matched_index;
     follow_commit(raft, packet->commit);
     state_check_amnesia(raft);
+
     /* merge_entries leaves out new entries if this node is too far behind with applying. Such an APPEND gets no reply,
      * and the leader sends the entries again after a heartbeat. */
     if (matched_index == before + packet->entries_count)
@@ -261,8 +266,8 @@ static void note_peer_start(struct raft *raft, struct progress *p, const struct 
     /* The new process may not know of an install that the old one accepted, so the leader must repeat its offer. */
     p->accepted = false;
 
-    /* The leader ignores replies that report a finished install as running, because they are late. `settled` is that
-     * install's id. Clear it: if the new process reports an install as running, it really is. */
+    /* `settled` is the id of the last finished install. A reply that reports it as running is normally late, and is
+     * ignored. But if the new process reports an install as running, it really is. */
     p->settled = 0;
 
     /* The APPENDs in flight were lost in the restart, so probe the peer again. */
@@ -337,7 +342,7 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
         return NULL;
     note_peer_start(raft, p, packet);
 
-    p->active = true;
+    p->active = true; /* the peer has replied within this election timeout */
     p->heard_tick = raft->tick;
     p->has_reported_disk = true;
     p->disk_free_mb = packet->disk_free_mb;
@@ -380,8 +385,10 @@ static void handle_refusal(struct raft *raft, struct progress *p, const struct r
 
     /* Go back from the peer's hint to the last entry of the leader's log that can match it. That is impossible if the
      * hint is among the compacted entries. Then `next` moves back among those, which leads to an install. */
-    struct raft_pos hint = raft_log_find_hint(&raft->log, packet->hint.index, packet->hint.term);
-    raft_index may_match_index = packet->hint.index < raft->log.base.index ? packet->hint.index : hint.index;
+    struct raft_pos own = raft_log_find_hint(&raft->log, packet->hint.index, packet->hint.term);
+    raft_index may_match_index = packet->hint.index < raft->log.base.index ? packet->hint.index : own.index;
+
+    /* Move `next` back and send again, unless the refusal is outdated. */
     if (progress_refuse(p, packet->pos.index, may_match_index, raft->log.base.index))
         raft->replicate_wanted = true;
 }
@@ -392,8 +399,8 @@ static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
 {
     bool match_grew = progress_ack(p, index);
 
-    /* Remember the peer's start counter at this acknowledgement. handle_refusal needs it to recognize a peer that has
-     * lost acknowledged entries in a restart. */
+    /* Unless the reply is outdated, `match` now equals index. Remember the peer's start counter with it. handle_refusal
+     * needs that to recognize a peer that has lost acknowledged entries in a restart. */
     if (index >= p->match)
         p->match_boot = p->boot;
 
@@ -437,6 +444,7 @@ enum err recv_append_reply(struct raft *raft, const struct raft_packet *packet)
         return OK;
     }
 
+    /* No valid reply acknowledges an entry that the leader does not have. */
     if (packet->pos.index > raft->log.last)
         return ERR_IGNORED;
     handle_ack(raft, p, packet->pos.index);
@@ -449,7 +457,7 @@ static void ask_for_acknowledgement(struct raft *raft, const struct progress *p)
 {
     raft_index last_sent = p->next - 1;
     struct raft_packet *packet = out_packet(raft, RAFT_APPEND, p->peer);
-    packet->number = p->session;
+    packet->number = p->session; /* the id of the progress record, which the reply must repeat */
     packet->pos = (struct raft_pos){raft_log_term(&raft->log, last_sent), last_sent};
     packet->commit = raft->commit;
     packet->first = p->next;
