@@ -83,7 +83,7 @@ enum waiter_stage {
     WAITER_PENDING     /* waits for other nodes, or for code outside calls/ */
 };
 
-/* Registers a call and its deadline, without running its handler. */
+/* Registers a call and its deadline. Does not begin to carry it out. */
 void waiter_open(struct node *node, struct node_call *call);
 /* Ends the call: removes it from its list, and calls on_done. text describes the error; NULL: err_sentence(err). */
 void waiter_finish(struct node *node, struct node_call *call, enum err err, const char *text);

@@ -61,7 +61,7 @@ static void stop_tracking(struct node *node, struct node_call *call)
     if (call->priv.stage == WAITER_FORWARDED)
         forward_stop_waiting(node, call);
     if (call->priv.stage == WAITER_UNCHECKED)
-        checked_release_prefetch(call);
+        checked_release_prefetch(call); /* the call was waiting for rows from the disk */
     if (call->priv.stage == WAITER_LEADERLESS)
         calls->leaderless_count--;
     calls->open_count--;
@@ -70,6 +70,9 @@ static void stop_tracking(struct node *node, struct node_call *call)
         blob_unref(call->command);
         call->command = NULL;
     }
+
+    /* Admission control decides whether the node accepts more calls. Tell it whether this one was slow, and that it has
+     * ended. */
     admission_note_latency(node, call);
     admission_release(node, call);
 }
@@ -80,7 +83,7 @@ static void set_outcome(struct node *node, struct node_call *call, enum err err,
     const struct group *group = &node->groups[call->slot];
     call->err = err;
 
-    /* A forwarded call that has succeeded already has these two fields from the other node's response. Every other call
+    /* If a forwarded call has succeeded, the other node's response has set these two fields. Every other call
      * counts as served by this node. */
     if (err != OK || call->served_by == 0) {
         call->served_by = node->options.id;
@@ -90,8 +93,10 @@ static void set_outcome(struct node *node, struct node_call *call, enum err err,
     /* A node that holds a replica of the slot knows the leader from Raft. Any other node knows only what other nodes
      * have told it (group_route). */
     call->leader = atomic_load(&group->holds) ? group->leader : group_route(group);
+
+    /* After a transfer of the leadership, this node may not have heard from the new leader yet. */
     if (err == OK && call->kind == NODE_CALL_TRANSFER && call->transfer.to != 0)
-        call->leader = call->transfer.to; /* this node's core may not know the new leader yet */
+        call->leader = call->transfer.to;
 
     if (err != OK) {
         node_call_free_result(call);
@@ -127,7 +132,7 @@ void waiter_finish(struct node *node, struct node_call *call, enum err err, cons
      * other threads read, so that the client's next request sees the change. */
     if (call->kind != NODE_CALL_COMMAND && call->kind != NODE_CALL_READ)
         node->publish(node);
-    notifications_call_ended(node);
+    notifications_call_ended(node); /* has the node's listener called, even if no notification is queued */
 
     /* This comes last, because on_done may free the call. */
     call->on_done(call, call->arg);
@@ -161,17 +166,17 @@ static void end_at_deadline(struct node *node, struct node_call *call)
         return;
     case WAITER_NEW:
     case WAITER_LEADERLESS:
-    case WAITER_ASKED:
-    case WAITER_TRANSFER:
+    case WAITER_ASKED:    /* a read has asked the leader how far the log is committed */
+    case WAITER_TRANSFER: /* a transfer of the leadership waits until its target leads */
         waiter_finish(node, call, ERR_NO_LEADER, "no leader answered before the deadline");
         return;
-    case WAITER_UNCHECKED:
+    case WAITER_UNCHECKED: /* the call waits for rows from the disk */
         waiter_finish(node, call, ERR_BUSY, "the rows that the request needs were not read before the deadline");
         return;
-    case WAITER_PENDING:
+    case WAITER_PENDING: /* the call waits for other nodes, or for another module */
         waiter_finish(node, call, ERR_TIMEOUT, "the deadline passed");
         return;
-    case WAITER_APPLYING:
+    case WAITER_APPLYING: /* a read waits for this replica to catch up */
         waiter_finish(node, call, ERR_TOO_STALE, "the deadline passed");
         return;
     }

@@ -4,9 +4,9 @@
  * The *delete log* has a *record* of each delete, ordered by its Raft log index. Records are removed by raising two log
  * indexes:
  *
- * - The *floor*. Above it, the delete log is complete. It removes the records of expiries and ordinary edits.
- * - The *floor of requested deletes*, which is never higher. It removes the records of the deletes and erasures that
- *   clients have requested, and ended jobs. A job that a legal hold has stopped is renewed instead (msg/apply/jobs.c).
+ * - The *floor*. Above it, the delete log is complete. Raising it removes the records of expiries and ordinary edits.
+ * - The *floor of requested deletes*, which is never higher. Raising it removes the records of deletes and erasures
+ *   that clients have requested, and ended jobs. A job that a legal hold has stopped stays (msg/apply/jobs.c).
  *
  * The leader computes new floors (a *plan*) and proposes them, so that all replicas remove the same records. make_plan
  * has four steps:
@@ -18,8 +18,8 @@
  *    passed records then needs a full install. The floor of requested deletes stays, so that no client can push out the
  *    audit trail and the certificates of another.
  * 3. keep_awaited: the floor of requested deletes stops before the first job or erasure that this slot *awaits*: its
- *    purge is not proven, or so recently that its client may still fetch the certificate. After a node was down for
- *    long, even old ones are awaited.
+ *    purge has no proof yet, or the proof is so new that its client may still fetch the certificate. After a node was
+ *    down for long, even old ones are awaited.
  * 4. keep_for_other_slots: it also stops before the first job that another slot may await (job_poll.c), because the
  *    certificate of a job needs all slots.
  *
@@ -56,9 +56,9 @@ enum { LACKED_LOG_MS = 600000 }; /* interval of the log line about records that 
 /* How far the two floors can rise, and what keeps them from rising further. */
 struct collection_plan {
     raft_index floor_before, floor_after;
-    raft_index requested_before, requested_after; /* the floor of requested deletes */
-    bool is_forced;                               /* a member may lack some of the records to be removed */
-    node_id held_by[RAFT_MEMBERS_MAX * 2];        /* members that lack records which are old enough */
+    raft_index requested_floor_before, requested_floor_after; /* the floor of requested deletes */
+    bool may_need_install;                                    /* a member may lack some of the records to be removed */
+    node_id held_by[RAFT_MEMBERS_MAX * 2];                    /* members that lack records which are old enough */
     uint32_t held_by_count;
     struct msg_awaited awaited; /* the job or erasure that keeps records which are old enough */
     bool waits_for_other_slots; /* an old job stays, because another slot may await it */
@@ -157,7 +157,9 @@ static bool prepare_front(struct group *group)
     struct removed_front *front = &upkeep->front;
     if (front->term == group->term)
         return true;
-    if (front->is_searching || !reads_pass(&upkeep->collection_gate, group, prefetch_state, 0))
+
+    /* Wait while the search runs, or while another thread loads the slot's state, which is read below. */
+    if (front->is_searching || !reads_pass(&upkeep->collection_gate, group, prefetch_state, /* unused */ 0))
         return false;
 
     struct msg_slot_state state;
@@ -189,8 +191,7 @@ static bool prepare_front(struct group *group)
  * A record that was written while the clocks were ahead is dated in the future, and would hold up the removal until
  * that date. But it is older than every record after it. So look for the first record that is not dated in the future.
  * If that record is old, its log index is the result. */
-static enum err find_old_successor(struct node *node, slot_id slot, raft_index front, uint64_t young_ms,
-                                   raft_index *ret)
+static enum err find_old_before(struct node *node, slot_id slot, raft_index front, uint64_t young_ms, raft_index *ret)
 {
     struct row_applied applied;
     store_last_applied(node->store, slot, &applied);
@@ -229,9 +230,10 @@ static enum err find_old_successor(struct node *node, slot_id slot, raft_index f
 static enum err raise_past_old(struct group *group, const struct bounds *bounds, struct collection_plan *plan,
                                raft_index *ret_last_old)
 {
-    /* The records before old_before are old, even if they are dated in the future. */
+    /* The records before old_before are old, even if they are dated in the future. If this search fails, the scan
+     * below is harmless: the error is returned at the end, and the caller discards the plan. */
     raft_index old_before;
-    enum err err = find_old_successor(group->node, group->slot, bounds->front, bounds->young_ms, &old_before);
+    enum err err = find_old_before(group->node, group->slot, bounds->front, bounds->young_ms, &old_before);
 
     struct store_iter *iter = store_iter_delete_log(group->node->store, NULL, group->slot, /* channel */ NULL,
                                                     bounds->front + 1, bounds->applied_here);
@@ -240,7 +242,7 @@ static enum err raise_past_old(struct group *group, const struct bounds *bounds,
     raft_index must_stay_from = bounds->applied_here + 1;
 
     /* No member needs the records up to this log index: all have applied them, or the floor has passed them already. */
-    raft_index unneeded = MAX(bounds->applied_by_all, plan->floor_before);
+    raft_index last_unneeded = MAX(bounds->applied_by_all, plan->floor_before);
     *ret_last_old = 0;
 
     for (uint32_t seen = 1; seen <= NODE_COLLECT_MAX_RECORDS && store_iter_next(iter); seen++) {
@@ -260,23 +262,24 @@ static enum err raise_past_old(struct group *group, const struct bounds *bounds,
             plan->overdue_ms = bounds->young_ms - record->deleted_at_ms;
 
         *ret_last_old = record->log_index;
-        if (record->log_index <= unneeded) {
-            plan->requested_after = record->log_index;
+        if (record->log_index <= last_unneeded) {
+            plan->requested_floor_after = record->log_index;
             plan->has_more = seen == NODE_COLLECT_MAX_RECORDS;
         }
     }
 
-    /* Old jobs move the floor too, but not past a record that must stay. */
+    /* Old jobs move the floors too. Find the last one that no member needs, and that comes before every record that
+     * must stay. */
     raft_index last_old_job = 0;
     if (err == OK)
-        err =
-            msg_find_old_jobs(group->node->msg, group->slot, plan->requested_before, MIN(unneeded, must_stay_from - 1),
-                              bounds->young_ms, node_time_ms(group->node), &last_old_job);
-    plan->requested_after = MAX(plan->requested_after, last_old_job);
-    plan->floor_after = MAX(plan->floor_after, plan->requested_after);
+        err = msg_find_old_jobs(group->node->msg, group->slot, plan->requested_floor_before,
+                                MIN(last_unneeded, must_stay_from - 1), bounds->young_ms, node_time_ms(group->node),
+                                &last_old_job);
+    plan->requested_floor_after = MAX(plan->requested_floor_after, last_old_job);
+    plan->floor_after = MAX(plan->floor_after, plan->requested_floor_after);
 
-    enum err done = store_iter_done(iter);
-    return err == OK ? done : err;
+    enum err iter_err = store_iter_done(iter);
+    return err == OK ? iter_err : err;
 }
 
 /* Raises the plan's floor until at most delete_log_max_records records are above it, even if a member lacks the
@@ -288,12 +291,14 @@ static enum err raise_past_excess(struct group *group, const struct bounds *boun
     if (max_records == 0 || count <= max_records)
         return OK;
 
+    /* Count off the excess records, oldest first, but at most NODE_COLLECT_MAX_RECORDS. The last one is the new
+     * floor. */
     struct msg_deletes_sum excess = {0};
     enum err err = msg_sum_deletes(group->node->msg, group->slot, plan->floor_before, bounds->applied_here,
                                    MIN(count - max_records, (uint64_t)NODE_COLLECT_MAX_RECORDS), &excess, NULL);
 
     plan->floor_after = MAX(plan->floor_after, excess.last_index);
-    plan->is_forced = excess.last_index > bounds->applied_by_all;
+    plan->may_need_install = excess.last_index > bounds->applied_by_all;
     plan->has_more |= excess.count == NODE_COLLECT_MAX_RECORDS;
     return err;
 }
@@ -313,7 +318,7 @@ static enum err find_awaited(struct node *node, slot_id slot, raft_index floor, 
 static enum err keep_awaited(struct group *group, const struct bounds *bounds, bool force, struct collection_plan *plan)
 {
     struct node *node = group->node;
-    raft_index floor = plan->requested_before, wanted = plan->requested_after;
+    raft_index floor = plan->requested_floor_before, wanted = plan->requested_floor_after;
     if (wanted == floor)
         return OK;
 
@@ -321,7 +326,7 @@ static enum err keep_awaited(struct group *group, const struct bounds *bounds, b
     enum err err = force ? msg_find_unpurged_job(node->msg, group->slot, floor, wanted, &plan->awaited.index)
                          : find_awaited(node, group->slot, floor, bounds->front, wanted, &plan->awaited);
     if (err == OK && plan->awaited.index != 0)
-        plan->requested_after = plan->awaited.index - 1;
+        plan->requested_floor_after = plan->awaited.index - 1;
     return err;
 }
 
@@ -330,21 +335,21 @@ static enum err keep_awaited(struct group *group, const struct bounds *bounds, b
  * until a poll has shown that no slot awaits it. */
 static enum err keep_for_other_slots(struct group *group, const struct bounds *bounds, struct collection_plan *plan)
 {
-    raft_index floor = plan->requested_before, wanted = plan->requested_after;
-    if (wanted == floor)
+    raft_index current = plan->requested_floor_before, wanted = plan->requested_floor_after;
+    if (wanted == current)
         return OK;
 
-    raft_index kept;
-    enum err err = job_poll_find_kept(group, floor, wanted, &kept);
-    if (err != OK || kept == 0)
+    raft_index first_kept;
+    enum err err = job_poll_find_kept(group, current, wanted, &first_kept);
+    if (err != OK || first_kept == 0) /* 0: no job must stay */
         return err;
-    plan->requested_after = kept - 1;
+    plan->requested_floor_after = first_kept - 1;
     plan->waits_for_other_slots = true;
 
     /* Request a new poll, so that a later plan can remove the job. Polls can be minutes apart. So ask about all old
      * jobs, including those after `wanted`, which this plan has not reached. */
     raft_index last_old;
-    err = msg_find_old_jobs(group->node->msg, group->slot, floor, bounds->applied_here, bounds->young_ms,
+    err = msg_find_old_jobs(group->node->msg, group->slot, current, bounds->applied_here, bounds->young_ms,
                             node_time_ms(group->node), &last_old);
     if (err == OK)
         job_poll_request(group, MAX(wanted, last_old));
@@ -375,8 +380,8 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
 
     *ret = (struct collection_plan){.floor_before = state.floor,
                                     .floor_after = state.floor,
-                                    .requested_before = state.requested_floor,
-                                    .requested_after = state.requested_floor};
+                                    .requested_floor_before = state.requested_floor,
+                                    .requested_floor_after = state.requested_floor};
 
     struct raft_status status;
     raft_status(group->raft, &status);
@@ -391,8 +396,8 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
     if (err == OK)
         err = raise_past_excess(group, &bounds, state.above_floor_count, ret);
     if (force) {
-        ret->is_forced = true;
-        ret->requested_after = ret->floor_after = MAX(bounds.applied_here, state.floor);
+        ret->may_need_install = true;
+        ret->requested_floor_after = ret->floor_after = MAX(bounds.applied_here, state.floor);
     }
 
     /* Lower the floor of requested deletes again, to keep what certificates still need (steps 3 and 4). */
@@ -407,7 +412,8 @@ static bool make_plan(struct group *group, bool force, struct collection_plan *r
     upkeep_of(group)->front.term = group->term;
     upkeep_of(group)->front.index = bounds.front;
 
-    /* List the members that keep old records from being removed, because they have not applied them. */
+    /* List the members that keep old records from being removed, because they have not applied them. A forced plan
+     * waits for no member. */
     for (uint32_t i = 0; i < status.peers_count && !force; i++)
         if (status.peers[i].applied < last_old_record && ret->held_by_count < ARRAY_LEN(ret->held_by))
             ret->held_by[ret->held_by_count++] = status.peers[i].peer;
@@ -436,7 +442,8 @@ static void note_delay(struct group *group, const struct collection_plan *plan)
          * slot is not late, so only note the time. */
         upkeep->kept_ms = group->node->now_ms;
     } else {
-        /* Nothing blocks the removal. If the records were kept on purpose until kept_ms, the delay counts from then. */
+        /* Nothing blocks the removal, which the metrics show as "running". If the records were kept on purpose until
+         * kept_ms, the delay counts from then. */
         owed->blocked_by = "running";
         if (upkeep->kept_ms != 0)
             owed->since_ms = MAX(owed->since_ms, (int64_t)upkeep->kept_ms);
@@ -445,27 +452,29 @@ static void note_delay(struct group *group, const struct collection_plan *plan)
 
 static bool has_work(const struct collection_plan *plan)
 {
-    return plan->floor_after > plan->floor_before || plan->requested_after > plan->requested_before;
+    return plan->floor_after > plan->floor_before || plan->requested_floor_after > plan->requested_floor_before;
 }
 
 /* Proposes the plan's floors with a RAISE_FLOOR command, and logs that. is_by_operator: an operator asked for it. */
 static enum err propose_floors(struct group *group, const struct collection_plan *plan, bool is_by_operator,
                                struct raft_pos *ret_pos)
 {
-    struct command command = {.kind = COMMAND_RAISE_FLOOR,
-                              .raise_floor = {.floor = plan->floor_after, .keeps_from = plan->requested_after + 1}};
+    /* The command expresses the floor of requested deletes as the first log index above it, keeps_from. */
+    struct command command = {
+        .kind = COMMAND_RAISE_FLOOR,
+        .raise_floor = {.floor = plan->floor_after, .keeps_from = plan->requested_floor_after + 1}};
     FAILPOINT("collect.propose");
     enum err err = route_propose_own(group, &command, ret_pos);
     if (err != OK)
         return err;
 
     /* Each slot with a full or old delete log gets here every few seconds. That is worth a line in the node's log
-     * only if an operator has asked for it, or if a member will need a full install because of it (is_forced). */
+     * only if an operator has asked for it, or if a member will need a full install because of it. */
     if (is_by_operator) {
         log_info("node", "removing old records of the delete log on request",
                  "slot=%u from=%" PRIu64 " to=%" PRIu64 " forced=%d", group->slot, plan->floor_before,
-                 plan->floor_after, plan->is_forced);
-    } else if (plan->is_forced) {
+                 plan->floor_after, plan->may_need_install);
+    } else if (plan->may_need_install) {
         log_every(LACKED_LOG_MS, LOG_LEVEL_INFO, "node", "the delete log is full, removing records that a member lacks",
                   "slot=%u to=%" PRIu64, group->slot, plan->floor_after);
     } else {
@@ -484,7 +493,7 @@ static void prefetch_plan(struct node *node, slot_id slot, uint64_t front)
     uint64_t young_ms = node_ago_ms(node, TUNED(node, delete_log_retention_ms));
     if (msg_get_slot_state(node->msg, slot, &state, NULL) != OK ||
         find_front(node, slot, front, state.floor, &front) != OK ||
-        find_old_successor(node, slot, front, young_ms, &old_before) != OK)
+        find_old_before(node, slot, front, young_ms, &old_before) != OK)
         return;
 
     /* As in raise_past_old: read the records up to the first young one. Those before the log index old_before are old
@@ -502,11 +511,11 @@ static void prefetch_plan(struct node *node, slot_id slot, uint64_t front)
     /* Read the old jobs. Then, as in keep_awaited, look for an awaited job or erasure among all that is old. */
     raft_index last_old_job = 0;
     if (err == OK)
-        err =
-            msg_find_old_jobs(node->msg, slot, state.requested_floor, UINT64_MAX, young_ms, UINT64_MAX, &last_old_job);
+        err = msg_find_old_jobs(node->msg, slot, state.requested_floor, /* max_index */ UINT64_MAX, young_ms,
+                                /* now_ms */ UINT64_MAX, &last_old_job);
     if (err == OK)
         err = find_awaited(node, slot, state.requested_floor, front, MAX(last_record, last_old_job),
-                           &(struct msg_awaited){0});
+                           /* unused result */ &(struct msg_awaited){0});
     (void)err; /* make_plan repeats the read, and reports the error */
 }
 
@@ -515,13 +524,13 @@ void delete_log_check_soon(struct group *group)
     upkeep_of(group)->collected_ms = group->node->now_ms - NODE_COLLECT_INTERVAL_MS;
 }
 
-/* On the slot's leader, proposes to remove old records every NODE_COLLECT_INTERVAL_MS. */
+/* Runs once a second. On the slot's leader, proposes to remove old records every NODE_COLLECT_INTERVAL_MS. */
 void delete_log_second(struct group *group)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
     if (group->role != RAFT_LEADER) {
-        upkeep->delete_log.blocked_by = NULL;
+        upkeep->delete_log.blocked_by = NULL; /* only the leader reports the removal as late */
         return;
     }
 
@@ -538,7 +547,7 @@ void delete_log_second(struct group *group)
     upkeep->collected_ms = node->now_ms;
     struct collection_plan plan;
     if (!make_plan(group, /* force */ false, &plan)) {
-        owed_set(&upkeep->delete_log, node->now_ms, "damaged");
+        owed_set(&upkeep->delete_log, node->now_ms, "damaged"); /* tells the metrics why the removal is late */
         return;
     }
 
@@ -550,12 +559,14 @@ void delete_log_second(struct group *group)
         return; /* the next check retries */
 
     if (plan.has_more)
-        delete_log_check_soon(group); /* to keep up with expiry */
+        delete_log_check_soon(group); /* or else new records could arrive faster than old ones go */
 }
 
 void delete_log_collect(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
+
+    /* A node that does not lead the slot only passes the call on. */
     if (route_to_leader(group, call))
         return;
 
@@ -565,7 +576,7 @@ void delete_log_collect(struct group *group, struct node_call *call)
         return;
     }
 
-    /* The call's result for the operator. */
+    /* The call's result for the operator. delivered.c raises floor_after when the command is applied. */
     struct node_admin *admin = alloc_zero(sizeof(*admin));
     call->admin = admin;
     admin->floor_before = admin->floor_after = plan.floor_before;
