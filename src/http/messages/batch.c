@@ -10,7 +10,7 @@
  * Terms: A slot is a shard of the channels, with its own Raft log. A seq is the number of a message in its channel.
  * An item is one parsed message, or the reason why it is invalid. A call is the node's work on one command. An
  * imported message comes from another system, and has its seq there or an import position, which says how far the
- * import has come in its channel. */
+ * import has come in its channel. item->original has these values, and the timestamp if the client has given one. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -26,8 +26,8 @@ enum {
     PART_TABLE_SIZE = 4 * HTTP_BATCH_MAX_MESSAGES,
     NO_INDEX = UINT16_MAX, /* a free place in part_table or groups_by_slot; both are filled with the byte 0xff */
     BATCH_FIRST_CAPACITY = 32,
-    COMMAND_SPARE_BYTES = 4096, /* added to the estimated size of a command's parts */
-    RESULT_USUAL_BYTES = 192,   /* these two estimate the size of a reply */
+    ESTIMATE_MARGIN_BYTES = 4096, /* added to the estimated size of a command's parts */
+    RESULT_USUAL_BYTES = 192,     /* these two estimate the size of a reply */
     TOTALS_USUAL_BYTES = 64
 };
 
@@ -157,6 +157,8 @@ static enum err read_ndjson_batch(struct request *req, bool with_channel, struct
         const struct jvalue *value;
         if (batch->items_count == HTTP_BATCH_MAX_MESSAGES)
             return too_many_messages(why);
+
+        /* Only the members of the message are inspected, so the parsed tree needs only one level below its root. */
         if (jvalue_parse(line, /* node_depth */ 1, &req->arena, &value, why) != OK)
             return why_wrap(why, "input line %u", line_number);
         (void)message_input_read_json(req, value, with_channel, batch_add(req, batch));
@@ -191,28 +193,28 @@ static uint32_t find_or_add_group(struct batch_request *batch, uint16_t *groups_
 static void assign_part(struct batch_request *batch, struct message_input *item, uint16_t *groups_by_slot)
 {
     uint32_t table_index = find_table_index(batch, item->channel);
-    uint16_t index = batch->part_table[table_index];
+    uint16_t part_index = batch->part_table[table_index];
 
-    /* `index` is the newest part of the message's channel, and normally the message joins it. But if an
+    /* `part_index` is the newest part of the message's channel, and normally the message joins it. But if an
      * expected_last_seq is not met, its whole part fails. So a message with that condition gets a new part, which is
      * closed to later messages. An atomic batch needs no such split, because it fails as a whole anyway. */
     bool stands_alone = item->has_expected_last_seq && !batch->is_atomic;
-    bool is_new = index == NO_INDEX || batch->parts[index].is_closed || stands_alone;
+    bool is_new = part_index == NO_INDEX || batch->parts[part_index].is_closed || stands_alone;
     if (is_new) {
-        index = (uint16_t)batch->parts_count++;
-        batch->part_table[table_index] = index;
+        part_index = (uint16_t)batch->parts_count++;
+        batch->part_table[table_index] = part_index;
         uint32_t group = find_or_add_group(batch, groups_by_slot, item->slot);
-        batch->parts[index] = (struct part){.channel = item->channel, .slot_group = group};
+        batch->parts[part_index] = (struct part){.channel = item->channel, .slot_group = group};
         batch->groups[group].parts_count++;
         if (item->has_expected_last_seq) {
-            batch->parts[index].conditional_item = item;
-            batch->parts[index].is_closed = stands_alone;
+            batch->parts[part_index].conditional_item = item;
+            batch->parts[part_index].is_closed = stands_alone;
         }
     }
 
-    struct slot_group *group = &batch->groups[batch->parts[index].slot_group];
-    item->part = index;
-    batch->parts[index].messages_count++;
+    struct slot_group *group = &batch->groups[batch->parts[part_index].slot_group];
+    item->part = part_index;
+    batch->parts[part_index].messages_count++;
     group->messages_count++;
 
     /* Estimate the size of the command, for check_command_sizes. */
@@ -291,7 +293,7 @@ static struct blob *encode_group(struct request *req, const struct batch_request
     /* If-Match, if there is one, goes into the first part. It is allowed only in an atomic batch, which has no other
      * part. */
     enum err err = etag_add_condition(&batch->if_match, parts, /* why */ NULL);
-    assert(err == OK); /* read_if_match has checked the condition */
+    assert(err == OK); /* read_if_match_header has checked the condition */
 
     struct command command = {.kind = COMMAND_APPEND,
                               .flags = batch->is_atomic ? COMMAND_ATOMIC : 0,
@@ -327,10 +329,10 @@ static enum err outcome_of(const struct batch_request *batch, const struct messa
     return (*ret_result)->err;
 }
 
-/* Writes the result of message `at`. Returns whether it succeeded. */
-static bool batch_write_result(struct request *req, const struct batch_request *batch, uint32_t at)
+/* Writes the result of the message at `index`. Returns whether it succeeded. */
+static bool batch_write_result(struct request *req, const struct batch_request *batch, uint32_t index)
 {
-    const struct message_input *item = &batch->items[at];
+    const struct message_input *item = &batch->items[index];
     const struct msg_append_result *result = NULL;
     const struct why *why = NULL;
     struct why explained;
@@ -431,7 +433,7 @@ static bool refuse_if_any_failed(struct request *req, const struct batch_request
         const struct why *why = NULL;
         enum err err = outcome_of(batch, &batch->items[i], &result, &why);
         if (err != OK && err != ERR_BATCH_FAILED) {
-            if (result != NULL)
+            if (result != NULL) /* the slot has applied the command, and refused this message */
                 refuse_by_result(req, result, i);
             else
                 refuse_whole(req, err, why, i);
@@ -488,7 +490,7 @@ static void reply_after_commands(struct request *req)
     if (!is_refused && batch->is_atomic)
         is_refused = refuse_if_any_failed(req, batch);
     if (!is_refused) {
-        if (batch->is_atomic)
+        if (batch->is_atomic) /* only atomic batches support If-Match, which takes this ETag */
             set_etag(req, batch);
         reply_results(req, batch);
     }
@@ -508,8 +510,8 @@ static bool check_atomic(struct request *req, const struct batch_request *batch)
             return false;
         }
 
-        /* An atomic command cannot carry imported messages. It also has only one part, so a message after the first
-         * cannot start a new part with expected_last_seq. */
+        /* An atomic command cannot carry imported messages. It also has only one part, because only the route for a
+         * single channel accepts `atomic`. So no later message can start a new part with expected_last_seq. */
         bool is_import = command_original_is_import(&item->original);
         bool has_late_condition = i > 0 && item->has_expected_last_seq;
         if (is_import || has_late_condition) {
@@ -525,7 +527,8 @@ static bool check_atomic(struct request *req, const struct batch_request *batch)
     return true;
 }
 
-/* Fails the messages that follow an invalid one, if they have an import position but no seq.
+/* Fails the messages that follow an invalid one, if they have an import position but no seq. Only for
+ * these messages does the position decide whether they were already imported.
  *
  * Suppose that the message at position 5 is invalid, and the one at 6 were stored. The channel's import position would
  * then be 6. When the client sends a corrected 5, it would count as already imported, and be lost.
@@ -535,6 +538,7 @@ static void fail_imports_after_invalid(struct request *req, struct batch_request
 {
     struct why *why = NULL; /* set from the first invalid message on */
     for (struct message_input *item = batch->items; item < batch->items + batch->items_count; item++) {
+        /* A position with the count 0 is not set. */
         bool has_only_position = item->original.import_position.count != 0 && item->original.seq == 0;
         if (item->err != OK && why == NULL) {
             why = arena_alloc(&req->arena, sizeof(*why));
@@ -554,7 +558,7 @@ static void fail_bad_timestamps(struct request *req, struct batch_request *batch
 {
     uint64_t now_ms = node_time_ms(http_node(req->http));
 
-    /* The last accepted timestamp of each channel, at the channel's index in part_table. */
+    /* The last accepted timestamp of each channel, at the channel's index in the hash table batch->part_table. */
     uint64_t *last_ms_by_channel = arena_zero(&req->arena, PART_TABLE_SIZE * sizeof(*last_ms_by_channel));
     for (struct message_input *item = batch->items; item < batch->items + batch->items_count; item++) {
         if (item->err != OK || command_original_is_import(&item->original))
@@ -579,7 +583,7 @@ static void fail_bad_timestamps(struct request *req, struct batch_request *batch
 }
 
 /* Reads If-Match, and checks that the batch can have this condition. */
-static enum err read_if_match(struct request *req, struct batch_request *batch, bool is_atomic, struct why *why)
+static enum err read_if_match_header(struct request *req, struct batch_request *batch, bool is_atomic, struct why *why)
 {
     enum err err = etag_read(req, &batch->if_match, why);
     if (err != OK || batch->if_match.kind == ETAG_NONE)
@@ -599,7 +603,7 @@ static enum err read_if_match(struct request *req, struct batch_request *batch, 
 static bool check_command_sizes(struct request *req, const struct batch_request *batch)
 {
     for (uint32_t i = 0; i < batch->groups_count; i++) {
-        uint64_t bytes = batch->groups[i].bytes + COMMAND_SPARE_BYTES;
+        uint64_t bytes = batch->groups[i].bytes + ESTIMATE_MARGIN_BYTES;
         if (bytes <= HTTP_COMMAND_MAX_BYTES)
             continue;
         struct why why;
@@ -639,7 +643,7 @@ static void start_batch(struct request *req, bool with_channel)
         err = req->body_form == BODY_IS_NDJSON ? read_ndjson_batch(req, with_channel, &batch, &why)
                                                : read_json_batch(req, with_channel, &batch, &why);
     if (err == OK)
-        err = read_if_match(req, batch, is_atomic, &why);
+        err = read_if_match_header(req, batch, is_atomic, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -651,7 +655,7 @@ static void start_batch(struct request *req, bool with_channel)
     if (is_atomic && !check_atomic(req, batch))
         return;
 
-    /* An import must not advance past an invalid message. A dry run stores nothing, so it cannot do that. */
+    /* An import must not advance past an invalid message. A dry run advances no import, so it needs no such check. */
     if (!is_dry_run)
         fail_imports_after_invalid(req, batch);
     group_items(req, batch);
