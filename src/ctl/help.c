@@ -2,7 +2,8 @@
 /* Prints lethectl's help, and suggests corrections for unknown commands.
  *
  * A word is one element of argv. The name of a command has one or two words. In a name of two, such as "node add",
- * the first is called the noun and the second the verb. An int result is an exit code (enum ctl_exit). */
+ * the first is called the noun and the second the verb. An int result is an exit code (enum ctl_exit).
+ * The parameter `table` describes all flags of lethectl. */
 #include "ctl/help.h"
 
 #include <string.h>
@@ -52,7 +53,7 @@ static void append_groups(struct buf *out)
 }
 
 /* Wraps the long lines of a help text, writes it to stdout, and frees it. The text must end with a newline. */
-static int write_wrapped(struct buf *text)
+static int print_and_free(struct buf *text)
 {
     flags_wrap_help(text);
     return ctl_write_take(text);
@@ -63,6 +64,7 @@ static int write_wrapped(struct buf *text)
  * no such suggestion. */
 static void suggest_by_meaning(const char *word, struct buf *out)
 {
+    /* Pairs of a typed word and its suggestion. */
     static const char *const meanings[][2] = {{"dump", "'lethed dump'"},
                                               {"restore", "'lethed restore'"},
                                               {"token", "'lethed token'"},
@@ -90,7 +92,7 @@ int ctl_unknown_command(int count, char **words)
         if (verb != NULL)
             buf_printf(&verbs, "%s%s", verbs.len > 0 ? " " : "", verb);
     }
-    buf_append_string(&nouns, "help version");
+    buf_append_string(&nouns, "help version"); /* these two are not in ctl_commands */
 
     /* Look for a mistyped noun ("stauts"), a mistyped verb ("node drian"), and a word that lethectl has another name
      * for ("read" for "get"). Each result is empty if there is no suggestion. */
@@ -127,13 +129,13 @@ int ctl_help_all(const struct ctl_flag_table *table)
     append_groups(&out);
 
     buf_append_string(&out, "\nFlags of all commands:\n");
-    const struct ctl_flag_table common = ctl_flags_select(table, CTL_COMMON_FLAGS, "");
+    const struct ctl_flag_table common = ctl_flags_select(table, CTL_COMMON_FLAGS, /* more_names */ "");
     flags_help(common.rows, common.count, &out);
 
     buf_append_string(&out, "\nA channel is TYPE/ID, for example 2/room-1.\n"
                             "Use 'lethectl help COMMAND' for the arguments and flags of a command,\n"
                             "and 'lethectl help exit-codes' for the exit codes.\n");
-    return write_wrapped(&out);
+    return print_and_free(&out);
 }
 
 int ctl_help_one(const struct ctl_flag_table *table, const struct ctl_command *command)
@@ -144,7 +146,7 @@ int ctl_help_one(const struct ctl_flag_table *table, const struct ctl_command *c
 
     const struct ctl_flag_table accepted = ctl_flags_of(table, command, CTL_COMMON_FLAGS);
     flags_help(accepted.rows, accepted.count, &out);
-    return write_wrapped(&out);
+    return print_and_free(&out);
 }
 
 static int help_exit_codes(void)
@@ -152,12 +154,12 @@ static int help_exit_codes(void)
     struct buf out = BUF_INIT;
     for (size_t i = 0; i < ctl_exit_rows_count; i++)
         buf_printf(&out, "%2d  %-14s %s\n", ctl_exit_rows[i].code, ctl_exit_rows[i].name, ctl_exit_rows[i].meaning);
-    return write_wrapped(&out);
+    return print_and_free(&out);
 }
 
 int ctl_help_for(const struct ctl_flag_table *table, int count, char **words)
 {
-    int name_words = 0;
+    int unused_word_count = 0;
     if (count == 0)
         return ctl_help_all(table);
     if (strcmp(words[0], "exit-codes") == 0)
@@ -165,7 +167,7 @@ int ctl_help_for(const struct ctl_flag_table *table, int count, char **words)
     if (strcmp(words[0], "man") == 0)
         return ctl_help_man(table);
 
-    const struct ctl_command *command = ctl_find_command(count, words, &name_words);
+    const struct ctl_command *command = ctl_find_command(count, words, &unused_word_count);
     if (command != NULL)
         return ctl_help_one(table, command);
 
@@ -174,5 +176,5 @@ int ctl_help_for(const struct ctl_flag_table *table, int count, char **words)
     for (size_t i = 0; i < ctl_commands_count; i++)
         if (verb_of(&ctl_commands[i], words[0]) != NULL)
             append_summary(&ctl_commands[i], &out);
-    return out.len > 0 ? write_wrapped(&out) : ctl_unknown_command(count, words);
+    return out.len > 0 ? print_and_free(&out) : ctl_unknown_command(count, words);
 }

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The file search of `erase-drill`. Payloads are cut into pieces of 8 bytes, and every offset of every file is
- * compared with these pieces. So a payload is found even if a file contains only a part of it. A random piece
- * matches by chance once in 2^64 offsets.
+/* The file search with which `lethectl erase-drill` checks that erased messages have left a node's files.
+ *
+ * Payloads are cut into pieces of 8 bytes, and every offset of every file is compared with these pieces. So a payload
+ * is found even if a file contains only a part of it. A random piece matches by chance once in 2^64 offsets.
  *
  * A filter speeds this up: a bit set in which the hash of each piece selects one bit. If the bit for the 8 bytes at
  * an offset is not set, they are no piece. */
@@ -115,7 +116,7 @@ static enum err search_file(struct ctl_search *search, const char *path, struct 
     int fd;
     size_t len = 0;
     uint64_t offset = 0;
-    enum err err = file_open(path, O_RDONLY, 0, &fd, why);
+    enum err err = file_open(path, O_RDONLY, /* mode */ 0, &fd, why);
     if (err != OK)
         return err == ERR_NOT_FOUND ? OK : err; /* a running node may have removed the file since it was listed */
 
@@ -125,7 +126,7 @@ static enum err search_file(struct ctl_search *search, const char *path, struct 
         err = file_pread(fd, search->block, BLOCK_BYTES, offset, &len, why);
         if (err == OK)
             search_block(search, path, offset, len, ret);
-        ret->bytes += len == BLOCK_BYTES ? STEP_BYTES : len;
+        ret->bytes += len == BLOCK_BYTES ? STEP_BYTES : len; /* counts the repeated bytes only once */
         offset += STEP_BYTES;
     } while (err == OK && len == BLOCK_BYTES);
 

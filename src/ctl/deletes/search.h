@@ -19,7 +19,7 @@ struct ctl_found {
 struct ctl_search *ctl_search_new(const uint8_t *payloads, size_t count, size_t len);
 void ctl_search_free(struct ctl_search *search);
 /* Searches all files below `dir` for the payloads, and puts the result into *ret. Follows symbolic links, and skips
- * files that are removed meanwhile.
+ * files that are removed meanwhile. The caller frees ret->place.
  *
  * Errors: ERR_IO, ERR_NOT_FOUND  something cannot be read */
 MUST_USE enum err ctl_search_run(struct ctl_search *search, const char *dir, struct ctl_found *ret, struct why *why);
