@@ -40,7 +40,8 @@ struct dump {
 
 /* ---- writing ----------------------------------------------------------------------------------- */
 
-/* Writes dump->line to standard output, with its control characters escaped, and clears it. */
+/* Writes dump->line to standard output, and clears it. Escapes the characters that are unsafe on a terminal. The
+ * newline is not one of them. */
 static enum err write_line(struct dump *dump, struct why *why)
 {
     buf_append_string(&dump->line, "\n");
@@ -107,6 +108,8 @@ static enum err dump_messages(struct dump *dump, uint32_t slot, struct why *why)
         begin_row(line, "message", slot);
         put_channel(line, store_iter_channel(iter));
         put_u64(line, "seq", store_iter_seq(iter));
+
+        /* The id is a string, because many JSON parsers round large numbers. */
         buf_printf(line, ",\"message_id\":\"%" PRIu64 "\"", row->message_id);
         put_u64(line, "timestamp", row->timestamp_ms);
         put_fields(line, message_fields(&row->body));
@@ -139,7 +142,7 @@ static enum err dump_channels(struct dump *dump, uint32_t slot, struct why *why)
         const struct row_channel *row = store_iter_channel_row(iter);
         begin_row(line, "channel", slot);
         put_channel(line, store_iter_channel(iter));
-        put_u64(line, "log_index", row->log_index);
+        put_u64(line, "log_index", row->log_index); /* of the last write of this row */
         put_u64(line, "created", row->created_ms);
         put_u64(line, "last_seq", row->last_seq);
         put_u64(line, "last_timestamp", row->last_timestamp_ms);
@@ -147,8 +150,8 @@ static enum err dump_channels(struct dump *dump, uint32_t slot, struct why *why)
         put_u64(line, "deleted_count", row->deleted_count);
         put_u64(line, "deleted_bytes", row->deleted_bytes);
         put_u64(line, "edited_count", row->edited_count);
-        put_u64(line, "delete_version", row->delete_version); /* counts the channel's deletes and edits */
-        jwrite_member_bytes(line, "retention", row->retention);
+        put_u64(line, "delete_version", row->delete_version);   /* counts the channel's deletes and edits */
+        jwrite_member_bytes(line, "retention", row->retention); /* when the channel's messages expire */
         buf_append_string(line, "}");
         err = write_line(dump, why);
     }
@@ -199,7 +202,7 @@ static enum err dump_delete_log(struct dump *dump, uint32_t slot, struct why *wh
             buf_printf(line, "%s[%" PRIu64 ",%" PRIu64 "]", i > 0 ? "," : "", row->ranges[i].start, row->ranges[i].end);
         buf_append_string(line, "]");
         put_u64(line, "deleted_count", row->deleted_count);
-        put_u64(line, "already_deleted", row->already_deleted);
+        put_u64(line, "already_deleted", row->already_deleted); /* seqs that an earlier delete had removed */
         put_fields(line, delete_origin_fields(&row->origin));
         buf_append_string(line, "}");
         err = write_line(dump, why);
@@ -272,6 +275,7 @@ static enum err dump_user_channels(struct dump *dump, uint32_t slot, struct why 
  * all messages of the user from_uid. */
 static enum err dump_delete_jobs(struct dump *dump, uint32_t slot, struct why *why)
 {
+    /* "held": the job has ended, but a legal hold has protected some messages or channels from it. */
     static const char *const states[DELETE_JOB_STATES] = {"running", "done", "cancelled", "held"};
     struct store_iter *iter = store_iter_delete_jobs(dump->store, /* snapshot */ NULL, slot);
     struct buf *line = &dump->line;
@@ -396,7 +400,7 @@ static enum err dump_all(struct dump *dump, const char *dir, bool with_rows, str
 
     uint32_t slot_count = store_identity(dump->store)->slot_count;
     const struct msg_options msg_options = {.store = dump->store, .slot_count = slot_count};
-    dump->msg = msg_new(&msg_options);
+    dump->msg = msg_new(&msg_options); /* the module that interprets the rows */
 
     err = dump_identity(dump, why);
     for (uint32_t slot = 0; slot < slot_count && err == OK; slot++)
@@ -413,11 +417,12 @@ int lethed_dump(int argc, char **argv)
 {
     const char *dir = NULL;
     bool with_rows = false;
-    const struct flag flags[] = {FLAG("data-dir", 0, TEXT, &dir, "DIR", "data directory of the node"),
-                                 FLAG("rows", 0, SWITCH, &with_rows, NULL, "print all rows, not only the digests")};
+    const struct flag flags[] = {
+        FLAG("data-dir", /* letter */ 0, TEXT, &dir, "DIR", "data directory of the node"),
+        FLAG("rows", /* letter */ 0, SWITCH, &with_rows, NULL, "print all rows, not only the digests")};
     const struct subcommand command = {"usage: lethed dump --data-dir DIR [--rows]\n\n"
                                        "Prints the store of a stopped node as JSON lines.\n",
-                                       flags, ARRAY_LEN(flags), .words = NULL};
+                                       flags, ARRAY_LEN(flags), .words = NULL /* accepts only flags */};
 
     int code = LETHED_OK;
     if (!subcommand_parse(&command, argc, argv, &code))

@@ -46,7 +46,7 @@ static void limit_allocator(void)
 {
     enum { LITTLE_MEMORY_BYTES = 1 << 30, MMAP_THRESHOLD_BYTES = 128 << 10, ARENAS_MAX = 4 };
     ssize_t decay_ms = 0;
-    if (process_get_limits(/* root */ "").memory_bytes >= LITTLE_MEMORY_BYTES)
+    if (process_get_limits(/* prefix of /proc and /sys */ "").memory_bytes >= LITTLE_MEMORY_BYTES)
         return;
 
     bool is_set;
@@ -88,7 +88,7 @@ static int run_printing_action(const struct config *config, enum config_action a
     else if (action == CONFIG_VERSION)
         buf_printf(&text, "lethed %s\n", LETHE_VERSION);
     else if (action == CONFIG_ANNOTATED)
-        config_print_annotated(&text);
+        config_print_annotated(&text); /* --print-config --annotated */
     else if (action == CONFIG_PRINT)
         config_print(config, &text);
     else
@@ -225,7 +225,7 @@ static void stop_http_and_node(struct running *running)
     watchdog.has_stopped = true;
     mutex_unlock(&watchdog.lock);
     cond_signal(&watchdog.stopped);
-    thread_join(&watchdog.thread);
+    thread_join(&watchdog.thread); /* does nothing if the thread has not started */
     cond_done(&watchdog.stopped);
     mutex_done(&watchdog.lock);
 }
@@ -235,7 +235,7 @@ static void stop_http_and_node(struct running *running)
 static enum err start_node(struct running *running, struct node_member *members, struct why *why)
 {
     setup_members(running->config, members);
-    node_on_fatal(on_fatal, running->argv);
+    node_on_fatal(on_fatal, running->argv); /* on_fatal needs argv to restart the process */
     struct node_options options = setup_node(running->config, members);
     enum err err = node_start(&options, &running->node, why);
 
@@ -256,10 +256,11 @@ static enum err start_node(struct running *running, struct node_member *members,
 static int run_daemon(int argc, char **argv, struct config *config)
 {
     struct signal_source signals = {.fd = -1};
-    struct node_member members[NODE_MEMBERS_MAX] = {{0}};
+    struct node_member members[NODE_MEMBERS_MAX] = {{0}}; /* the nodes of the cluster; start_node fills it */
     struct running running = {.argc = argc, .argv = argv, .config = config};
     struct why why = {0};
 
+    /* The view is what GET /v1/admin/config shows. No changed configuration (`next`) awaits a restart yet. */
     running.config_view = config_view_new(config, /* next */ NULL);
     setup_log(config);
     for (size_t i = 0; i < config->warnings.count; i++)
@@ -298,7 +299,7 @@ static int run_daemon(int argc, char **argv, struct config *config)
 
     stop_http_and_node(&running);
     signal_close(&signals);
-    log_report_repeats(/* at_exit */ true);
+    log_report_repeats(/* at_exit */ true); /* says how many repeated lines the logger has left out */
     if (err == OK)
         log_info("lethed", "stopped");
     log_stop_writer();
@@ -315,6 +316,7 @@ int main(int argc, char **argv)
     struct why why = {0};
     int code = LETHED_BAD_CONFIG;
 
+    /* A core file would keep copies of messages after they are deleted. */
     if (process_forbid_core_files(&why) != OK) {
         fprintf(stderr, "lethed: %s\n", why.text);
         return LETHED_BAD_CONFIG;

@@ -83,7 +83,8 @@ MUST_USE enum err config_flags_load(struct config *config, int argc, char *const
 /* Checks the rules that the table of options cannot express, after all sources are read. Also completes the
  * configuration: fills config->members, derives this node's name and addresses, and adds warnings. */
 MUST_USE enum err config_rules_check(struct config *config, struct why *why);
-/* Derives thread counts and memory limits from the size of the machine, except for options that were set explicitly. */
+/* Derives thread counts and memory limits from the size of the machine. Those that are also options keep a value that
+ * the operator has set. store_threads and buffer_bytes are not options. */
 void config_fit_machine(struct config *config, struct process_limits limits);
 
 #endif
