@@ -25,13 +25,13 @@ enum { PROGRESS_MS = 5000 };
 struct arguments {
     const char *paths[RESTORE_SOURCES_MAX];
     uint32_t paths_count;
-    bool reads_input; /* a source is standard input */
+    bool has_stdin_source; /* a source is standard input */
     const char *data_dir;
     struct bytes hold; /* empty: none */
     uint64_t node_id, seq_margin;
-    bool accepts_missing, is_yes;
+    bool accepts_missing, skips_confirmation;
     struct undo_ids undo;
-    uint64_t shown_ms; /* when the progress was last shown */
+    uint64_t progress_shown_ms; /* when the progress was last shown */
 };
 
 static volatile sig_atomic_t is_interrupted;
@@ -41,13 +41,13 @@ static volatile sig_atomic_t is_interrupted;
 static enum err add_path(const struct flag *flag, const char *text, struct why *why)
 {
     struct arguments *arguments = flag->target;
-    bool is_input = strcmp(text, "-") == 0;
+    bool is_stdin = strcmp(text, "-") == 0;
     if (arguments->paths_count == RESTORE_SOURCES_MAX)
         return why_set(why, ERR_BAD_PARAMETER, "--from can be given at most %d times", RESTORE_SOURCES_MAX);
-    if (is_input && arguments->reads_input)
+    if (is_stdin && arguments->has_stdin_source)
         return why_set(why, ERR_BAD_PARAMETER, "only one source can be standard input: use a FIFO for the other");
 
-    arguments->reads_input |= is_input;
+    arguments->has_stdin_source |= is_stdin;
     arguments->paths[arguments->paths_count++] = text;
     return OK;
 }
@@ -81,7 +81,7 @@ static bool parse_arguments(int argc, char **argv, struct arguments *to, int *re
     const struct flag flags[] = {
         FLAG("from", 0, TEXT, to, "SOURCE", "a folder of backups, a full or differential backup, the data directory of a stopped node, or - for standard input", .set = add_path),
         FLAG("data-dir", 0, TEXT, &to->data_dir, "NEW", "data directory to create, or an empty one to fill"),
-        FLAG("yes", 'y', SWITCH, &to->is_yes, NULL, "do not ask for confirmation"),
+        FLAG("yes", 'y', SWITCH, &to->skips_confirmation, NULL, "do not ask for confirmation"),
         FLAG("accept-missing-slots", 0, SWITCH, &to->accepts_missing, NULL, "restore even if slots or messages are missing or damaged in the sources; the losses are listed"),
         FLAG("undo", 0, TEXT, &to->undo, "ID", "take back this delete, expiry or job, but no erasure; can be repeated. What another request has also asked to delete stays deleted", .set = add_undo),
         FLAG("undo-from", 0, TEXT, &to->undo, "FILE", "take back all in this file: one id on each line, or the output of 'lethectl delete-log list -o ndjson'", .set = add_undo_file),
@@ -90,8 +90,8 @@ static bool parse_arguments(int argc, char **argv, struct arguments *to, int *re
         FLAG("node-id", 0, NUMBER, &to->node_id, "N", "id of the new node (default: 1)", .min = 1, .max = UINT16_MAX),
     };
     /* clang-format on */
-    const char *items[RESTORE_SOURCES_MAX];
-    struct flag_words words = {.items = items, .max = ARRAY_LEN(items)};
+    const char *more_paths[RESTORE_SOURCES_MAX];
+    struct flag_words words = {.items = more_paths, .max = ARRAY_LEN(more_paths)};
     const struct subcommand command = {
         "usage: lethed restore --from SOURCE... --data-dir NEW [FLAG ...]\n\n"
         "Creates the data directory of a new cluster of one node. For each slot, the newest source decides what "
@@ -99,7 +99,7 @@ static bool parse_arguments(int argc, char **argv, struct arguments *to, int *re
         flags, ARRAY_LEN(flags), &words};
 
     struct why why = {0};
-    *to = (struct arguments){.node_id = 1, .seq_margin = RESTORE_SEQ_MARGIN, .shown_ms = clock_mono_ms()};
+    *to = (struct arguments){.node_id = 1, .seq_margin = RESTORE_SEQ_MARGIN, .progress_shown_ms = clock_mono_ms()};
     if (!subcommand_parse(&command, argc, argv, ret_code))
         return false;
 
@@ -108,7 +108,7 @@ static bool parse_arguments(int argc, char **argv, struct arguments *to, int *re
     if (to->paths_count == 0 || !has_data_dir)
         err = why_set(&why, ERR_BAD_PARAMETER, "--from and --data-dir are required; see --help");
     for (size_t i = 0; err == OK && i < words.count; i++)
-        err = add_path(/* --from */ &flags[0], items[i], &why);
+        err = add_path(/* --from */ &flags[0], more_paths[i], &why);
     if (err != OK)
         *ret_code = subcommand_refuse(argv[0], why.text);
     return err == OK;
@@ -123,7 +123,7 @@ static void on_signal(int number)
 
 /* Catches termination signals, so that the restore can remove its files before the process ends. SA_RESTART is not
  * set, so a signal also interrupts a read from a pipe. */
-static void catch_signals(void)
+static void catch_signals_for_cleanup(void)
 {
     const struct sigaction action = {.sa_handler = on_signal};
     (void)sigaction(SIGINT, &action, NULL);
@@ -143,9 +143,9 @@ static bool on_progress(enum restore_phase phase, uint32_t slot, uint32_t slot_c
         [RESTORE_SURVEYING] = "verifying", [RESTORE_WRITING] = "writing", [RESTORE_CHECKING] = "checking"};
     struct arguments *arguments = arg;
     uint64_t now_ms = clock_mono_ms();
-    if (now_ms - arguments->shown_ms >= PROGRESS_MS) {
+    if (now_ms - arguments->progress_shown_ms >= PROGRESS_MS) {
         fprintf(stderr, "%s slot %u of %u\n", verbs[phase], slot + 1, slot_count);
-        arguments->shown_ms = now_ms;
+        arguments->progress_shown_ms = now_ms;
     }
     return !is_interrupted;
 }
@@ -207,20 +207,20 @@ static enum err confirm(const struct arguments *arguments, struct why *why)
     FILE *terminal = isatty(STDIN_FILENO) == 1 ? stdin : NULL;
 
     (void)fflush(stdout);
-    if (arguments->is_yes)
+    if (arguments->skips_confirmation)
         return OK;
-    if (arguments->reads_input)
+    if (arguments->has_stdin_source)
         terminal = fopen("/dev/tty", "re");
     if (terminal == NULL)
         return why_set(why, ERR_BAD_PARAMETER, "there is no terminal to ask on: use --yes to restore");
 
     fprintf(stderr, "Restore into '%s'? [y/N] ", arguments->data_dir);
     bool has_line = fgets(line, sizeof(line), terminal) != NULL;
-    if (arguments->reads_input)
+    if (arguments->has_stdin_source)
         (void)fclose(terminal);
 
-    bool is_yes = has_line && (strcasecmp(line, "y\n") == 0 || strcasecmp(line, "yes\n") == 0);
-    return is_yes ? OK : why_set(why, ERR_INTERRUPTED, "not confirmed");
+    bool is_confirmed = has_line && (strcasecmp(line, "y\n") == 0 || strcasecmp(line, "yes\n") == 0);
+    return is_confirmed ? OK : why_set(why, ERR_INTERRUPTED, "not confirmed");
 }
 
 /* Tells the operator what could not be restored, because sources were missing or damaged. Prints one line for each
@@ -236,14 +236,15 @@ static void print_losses(const struct restore_report *report)
         printf("Lost: %" PRIu64 " message%s of channel %u/%.*s in slot %u.\n", lost->count, plural(lost->count),
                lost->channel.type, (int)lost->channel.id.len, (const char *)lost->channel.id.data, lost->slot);
 
-    /* Besides messages, a slot stores the history of its deletes and jobs, and the users who may not send. The older
-     * part of these records can be lost too. print_slots ends each sentence, for example with "slots 4-6." */
+    /* Besides messages, a slot stores the history of its deletes and jobs, and the users who may not send. In these
+     * slots, the older records may be lost, because only a missing or damaged backup has them. print_slots completes
+     * the sentence: "... has for slots 4-6." */
     if (report->without_old_records.count > 0)
         print_slots("Lost: the blocked users, jobs and delete records that only a missing or damaged backup has for",
                     &report->without_old_records);
 
-    /* An undo copies deleted messages back from older sources. In these slots it has not found all of them, and a
-     * source is damaged. */
+    /* An undo copies deleted messages back from older sources. In these slots it has not found all of them. The rest
+     * may be in a source that is damaged, so they count as lost. */
     if (report->partly_undone.count > 0)
         print_slots("Lost: the messages for the undo that a damaged source may have in", &report->partly_undone);
 }
@@ -315,7 +316,7 @@ static enum err confirm_and_restore(const struct arguments *arguments, struct re
                                     .seq_margin = arguments->seq_margin};
     random_fill(target.cluster.id, sizeof(target.cluster.id));
 
-    catch_signals();
+    catch_signals_for_cleanup();
     err = restore_into(restore, arguments->data_dir, &target, &report, why);
     if (err == OK)
         print_report(arguments, &target, &report);
@@ -331,7 +332,7 @@ static enum err open_sources(const struct arguments *arguments, struct restore_s
         err = restore_add_sources(sources, arguments->paths[i], why);
 
     /* If a path is a folder, restore_add_sources has chosen backup files in it. Print their names, so that the operator
-     * sees the choice before confirming. The loop runs backwards, because the files were added in reverse order. */
+     * sees the choice before confirming. They were added newest first, so go backwards to print the oldest first. */
     for (uint32_t i = sources->count; err == OK && i-- > 0;) {
         bool is_from_folder = sources->items[i].found_path != NULL;
         if (is_from_folder)
@@ -353,12 +354,12 @@ int lethed_restore(int argc, char **argv)
         return code;
     }
 
-    /* sources.items is still empty; open_sources fills it below. The feature level says which versions of the data
+    /* sources.items is a fixed array, which open_sources fills below. The feature level says which versions of the data
      * this build can read. */
-    const struct msg_undo undo = undo_ids_get(&arguments.undo);
+    const struct msg_undo deletes_to_undo = undo_ids_get(&arguments.undo);
     struct restore_options options = {.sources = sources.items,
                                       .feature_level = wire_feature_level(),
-                                      .undo = undo_ids_is_empty(&arguments.undo) ? NULL : &undo,
+                                      .undo = undo_ids_is_empty(&arguments.undo) ? NULL : &deletes_to_undo,
                                       .hold = arguments.hold,
                                       .on_progress = on_progress,
                                       .on_warning = on_warning,
