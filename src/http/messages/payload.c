@@ -30,7 +30,8 @@ enum { FIXED_MAX_BYTES = 192 }; /* maximum size of names and numbers between two
 
 void payload_write_message(struct buf *buf, const struct msg_message *message)
 {
-    /* Reserve the likely size of the whole message, so that the buffer seldom has to grow again. */
+    /* A message has three stretches of keys and numbers, each of at most FIXED_MAX_BYTES. The direct writes below need
+     * room only for the first. Reserve the likely size of the rest too, so that the buffer seldom grows again. */
     buf_reserve(buf, 3 * FIXED_MAX_BYTES + message->body.from_uid.len + message->body.client_msg_no.len +
                          base64_encoded_len(message->body.payload.len));
     uint8_t *at = buf->data + buf->len;
@@ -63,7 +64,7 @@ void payload_write_message(struct buf *buf, const struct msg_message *message)
     buf->len = (size_t)(at - buf->data);
 
     switch (message->body.payload_encoding) {
-    case PAYLOAD_JSON:
+    case PAYLOAD_JSON: /* it was parsed as JSON when the message was received */
         buf_append_bytes(buf, message->body.payload);
         APPEND_LITERAL(buf, ",\"payload_encoding\":\"json\"}");
         break;

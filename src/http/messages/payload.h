@@ -11,7 +11,7 @@
 bool payload_encoding_parse(struct bytes name, uint8_t *ret);
 /* Writes a message as a JSON object. */
 void payload_write_message(struct buf *buf, const struct msg_message *message);
-/* Writes a member with an array of messages into the object that is open in buf. */
+/* Writes `"name":[message,...]` into the JSON object that is open in buf. */
 void payload_write_messages(struct buf *buf, const char *name, const struct msg_message *messages, uint32_t count);
 
 #endif

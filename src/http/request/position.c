@@ -6,7 +6,8 @@
  *
  * Terms: A position says how much of a channel a client knows, so that it can ask for later changes. The history is
  * an id of the cluster that changes with each restore of a backup. A seq is the number of a message in its channel.
- * The fields are explained in msg/changes.h. */
+ * The client has the messages up to `seq`, and the deletes and edits up to the log index `index`. The three optional
+ * fields record a catch-up that is under way (msg/changes.h). */
 #include "http/request/position.h"
 
 #include "base/crc.h"
@@ -23,7 +24,7 @@ static uint32_t hash_channel(struct channel channel, uint64_t history)
 }
 
 /* Returns whether any of the three fields is set that the format leaves out when all are 0. */
-static bool has_optional_fields(const struct msg_position *position)
+static bool needs_optional_fields(const struct msg_position *position)
 {
     return position->scan_seq != 0 || position->scan_index != 0 || position->seen_index != 0;
 }
@@ -38,7 +39,7 @@ void position_append(struct buf *buf, struct channel channel, const struct msg_p
     buf_put_le32(&raw, hash_channel(channel, position->history));
     buf_put_varint(&raw, position->index);
     buf_put_varint(&raw, position->seq);
-    if (has_optional_fields(position)) {
+    if (needs_optional_fields(position)) {
         buf_put_varint(&raw, position->scan_seq);
         buf_put_varint(&raw, position->scan_index);
         buf_put_varint(&raw, position->seen_index);
@@ -66,8 +67,8 @@ static enum err decode(struct bytes raw, struct channel channel, struct msg_posi
     position.index = reader_varint(&reader);
     position.seq = reader_varint(&reader);
     /* The last three fields are optional: they are left out if all are 0. */
-    bool has_more_bytes = reader_left(&reader) > 0;
-    if (has_more_bytes) {
+    bool has_optional_fields = reader_left(&reader) > 0;
+    if (has_optional_fields) {
         position.scan_seq = reader_varint(&reader);
         position.scan_index = reader_varint(&reader);
         position.seen_index = reader_varint(&reader);
@@ -75,7 +76,7 @@ static enum err decode(struct bytes raw, struct channel channel, struct msg_posi
 
     /* Accept only what the encoder, position_append, can have written. It never writes a history of 0, nor optional
      * fields that are all 0. */
-    if (!reader_is_done(&reader) || position.history == 0 || has_more_bytes != has_optional_fields(&position) ||
+    if (!reader_is_done(&reader) || position.history == 0 || has_optional_fields != needs_optional_fields(&position) ||
         !msg_position_is_valid(&position))
         return why_set(why, ERR_BAD_POSITION, "the position is damaged");
     if (hash != hash_channel(channel, position.history))

@@ -17,7 +17,8 @@ enum { POSITION_MAX_BYTES = 96 }; /* of the string */
 /* Encodes a position in this channel as base64url text for a client, and appends it to buf. position->history must not
  * be 0. */
 void position_append(struct buf *buf, struct channel channel, const struct msg_position *position);
-/* Decodes a position of this channel. Errors: ERR_BAD_POSITION not a position, or one of another channel */
+/* Decodes a position of this channel. Errors: ERR_BAD_POSITION if the text is not a position, or belongs to another
+ * channel */
 MUST_USE enum err position_parse(struct bytes text, struct channel channel, struct msg_position *ret, struct why *why);
 /* Returns the error, if any, that the store found in the client's position when it looked for the changes since
  * then. The read must have been linearizable, or have waited for the position's log index; otherwise a valid

@@ -39,7 +39,7 @@ static enum err visit_slot(struct request *req, struct slot_scan *scan, struct w
     return err == OK ? request_check_memory(req, why) : err;
 }
 
-static void reads_done(struct request *req);
+static void check_reads_and_visit(struct request *req);
 
 /* Prepares the READ call and the query for one slot of the current group. */
 static void prepare_slot_read(struct request *req, struct slot_scan *scan, uint32_t slot)
@@ -60,8 +60,8 @@ static bool is_page_full(const struct request *req, const struct slot_scan *scan
 /* Runs when the READ calls of a group have ended. Adds the items of its slots to the page, one slot after the other. If
  * the page still has room then, starts the next group.
  *
- * After a visit, scan->more says that the visited slot has more items. For scan->finish, it says that the list has
- * another page. */
+ * scan->more says that the list continues in scan->slot. Each visit sets it if its slot has more items. If it is set
+ * when the page ends, the list has another page. */
 static void visit_group(struct request *req)
 {
     struct slot_scan *scan = req->state;
@@ -72,6 +72,7 @@ static void visit_group(struct request *req)
             scan->more = true;
             break;
         }
+        /* After long work, let other requests run. This function is then called again, and continues at this slot. */
         if (request_should_yield(req)) {
             request_yield(req, visit_group);
             return;
@@ -92,7 +93,7 @@ static void visit_group(struct request *req)
             scan->slot++;
         } else if (is_remote && !is_page_full(req, scan)) {
             prepare_slot_read(req, scan, scan->slot);
-            request_wait_calls(req, &scan->calls[scan->slot - scan->group_start], 1, reads_done);
+            request_wait_calls(req, &scan->calls[scan->slot - scan->group_start], 1, check_reads_and_visit);
             return;
         }
     }
@@ -107,7 +108,7 @@ static void visit_group(struct request *req)
 }
 
 /* Runs when READ calls of the current group have ended. Visits the slots, unless a failed call ends the request. */
-static void reads_done(struct request *req)
+static void check_reads_and_visit(struct request *req)
 {
     const struct slot_scan *scan = req->state;
     if (scan->takes_errors || !reply_calls_error(req))
@@ -145,7 +146,7 @@ void slot_scan_start(struct request *req)
     scan->group_end = scan->slot + count;
     for (uint32_t slot = scan->slot; slot < scan->group_end; slot++)
         prepare_slot_read(req, scan, slot);
-    request_wait_calls(req, scan->calls, count, reads_done);
+    request_wait_calls(req, scan->calls, count, check_reads_and_visit);
 }
 
 void slot_scan_restart(struct request *req, struct slot_scan *scan, struct slot_scan next)

@@ -69,7 +69,8 @@ static void count_request(struct loop *loop, const struct request *req, uint64_t
 
     struct http_stats *stats = loop->stats;
 
-    /* Requests without a route use the last entry. by_class counts 1xx, 2xx and so on. */
+    /* Find the route's counters by its position in the table `routes`. Requests without a route use the last ones.
+     * by_class counts 1xx, 2xx and so on. */
     uint8_t route_index = req->route == NULL ? STATS_ROUTES_MAX - 1 : loop->http->stats_of_route[req->route - routes];
     stats_add(&stats->routes[route_index].by_class[req->status / 100 - 1], 1);
     if (req->status >= 500)
@@ -103,7 +104,7 @@ void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_co
     access_audit(&ex->req, remote);
     access_log(&ex->req, remote, now_us);
 
-    inflight_set(ex, 0);
+    inflight_set(ex, /* bytes */ 0); /* the request no longer counts against the memory limit */
     count_request(loop, &ex->req, now_us);
     exchange_end(ex);
 
@@ -116,7 +117,7 @@ void exchange_on_end(void *cls, struct MHD_Connection *handle, void **request_co
 
 /* Remembers which leader the finished calls have found for the channel in the path. The reply names it, so that the
  * client can send its next request there. */
-static void note_leader(struct request *req)
+static void note_leader_for_reply(struct request *req)
 {
     for (uint32_t i = 0; req->has_channel_in_path && i < req->calls_count; i++)
         if (req->calls[i].slot == req->slot)
@@ -139,7 +140,7 @@ static enum MHD_Result run_handler(struct exchange *ex, request_handler *handler
     }
 
     handler(&ex->req);
-    /* Query results that were fetched in advance for this handler must not reach the next one. */
+    /* The query results that were taken from the cache for this handler must not reach the next one. */
     ex->answers = NULL;
     /* The handler has either written the reply, or asked for a wait, which sets ex->waits. */
     if (!ex->waits)
@@ -162,7 +163,7 @@ static void options_run(struct request *req)
 }
 
 /* The handler of a request that the server refuses; req->refusal says why. */
-static void refuse_run(struct request *req)
+static void reply_with_refusal(struct request *req)
 {
     reply_problem(req, req->refusal, &req->refusal_why);
 }
@@ -173,8 +174,9 @@ static enum caller_kind classify_caller(struct request *req)
 {
     const unsigned operator_roles = ROLE_ADMIN | ROLE_METRICS;
     unsigned roles = 0;
-    if (req->http->access->path != NULL) {
-        /* The node has a tokens file. A caller without a valid token gets no roles. */
+    bool has_tokens_file = req->http->access->path != NULL;
+    if (has_tokens_file) {
+        /* A caller without a valid token gets no roles. */
         roles = access_token_roles(req);
     } else if (req->route != NULL) {
         /* Without a tokens file, the node cannot tell its callers apart. Assume that the caller has the roles that the
@@ -191,7 +193,7 @@ static enum caller_kind classify_caller(struct request *req)
 }
 
 /* Returns whether the request must be refused at once if the memory for its kind of caller is used up. */
-static bool is_refused_without_memory(const struct exchange *ex)
+static bool needs_free_memory(const struct exchange *ex)
 {
     if (request_is_health_check(&ex->req))
         return false;
@@ -213,7 +215,7 @@ static enum err check_head(struct exchange *ex, const char *method, const char *
     if (err != OK) {
         ex->must_close = true; /* it is unknown where the next request begins */
         /* Some routes have their own format for errors, so try to find the route all the same. */
-        request_find_route(req, method, NULL);
+        request_find_route(req, method, /* why */ NULL);
         return err;
     }
 
@@ -230,6 +232,7 @@ static enum err admit(struct exchange *ex)
 {
     struct request *req = &ex->req;
     if (connection_of(ex)->place.kind == PLACE_LOBBY) {
+        /* Serving the request needs a place outside the lobby. This fails if none is free. */
         enum err err = connection_leave_lobby(connection_of(ex), &req->refusal_why);
         if (err != OK)
             return err;
@@ -241,7 +244,7 @@ static enum err admit(struct exchange *ex)
         return why_set(&req->refusal_why, ERR_QUEUE_FULL, "too many writes in progress on this node, retry later");
 
     /* Most requests are refused if the memory for requests is used up. Asking for 0 bytes checks just that. */
-    if (is_refused_without_memory(ex))
+    if (needs_free_memory(ex))
         return inflight_take(ex, 0, &req->refusal_why);
     return OK;
 }
@@ -286,10 +289,10 @@ static enum MHD_Result on_head(struct exchange *ex, const char *method, const ch
     ex->max_discarded_bytes = err == ERR_UNAUTHORIZED ? HTTP_MAX_ANONYMOUS_BYTES : HTTP_MAX_DISCARDED_BYTES;
 
     /* An error is normally sent after the body was discarded. If it must be sent now, the body stays unread, so the
-     * connection cannot be used again. refuse_run is the handler that replies with req.refusal. */
+     * connection cannot be used again. */
     if (err != OK && must_refuse_at_once(ex)) {
         ex->must_close = true;
-        return run_handler(ex, refuse_run);
+        return run_handler(ex, reply_with_refusal);
     }
     return MHD_YES;
 }
@@ -333,7 +336,7 @@ static void pause_body_if_due(struct exchange *ex, size_t len)
 
     MHD_suspend_connection(connection_of(ex)->handle);
     ex->wake_ms = clock_mono_ms() + BODY_PAUSE_MS; /* loop->now_ms may be so old that the pause would already be over */
-    list_append(&loop_of(ex)->sleepers, &ex->wake_link);
+    list_append(&loop_of(ex)->sleepers, &ex->wake_link); /* the loop resumes it at wake_ms */
 }
 
 /* Appends len bytes to the body, if the limits on its size and on memory allow that. ex->received_bytes already
@@ -344,8 +347,8 @@ static enum err collect_body(struct exchange *ex, const char *data, size_t len)
     if (ex->received_bytes > max)
         return why_set(&ex->req.refusal_why, ERR_TOO_LARGE, "the body is too large: 'http.max_body_bytes' is %" PRIu64,
                        max);
-    /* Ask the limit on the memory of all requests for room. Once the bytes are stored, inflight_set records what the
-     * body really uses. */
+    /* All requests share a memory limit. Raise this request's share to the size of its body so far. Once the bytes are
+     * stored, inflight_set records what the body really uses. */
     enum err err = inflight_take(ex, ex->received_bytes, &ex->req.refusal_why);
     if (err != OK)
         return err;
@@ -362,6 +365,8 @@ static enum MHD_Result on_body(struct exchange *ex, const char *data, size_t len
 {
     ex->received_bytes += len;
     stats_add(&loop_of(ex)->stats->received_bytes, len);
+
+    /* Each byte earns the client more time, so only a slow or silent client times out. */
     connection_extend_deadline(ex, len, ex->req.http->options.body_timeout_ms);
 
     if (ex->stage == REQUEST_BODY) {
@@ -383,14 +388,14 @@ static enum MHD_Result on_body_end(struct exchange *ex)
 {
     ex->req.timed_from_ms = loop_of(ex)->now_ms;
     if (ex->stage == REQUEST_DISCARD)
-        return run_handler(ex, refuse_run);
+        return run_handler(ex, reply_with_refusal);
 
     /* Only OPTIONS passes the checks of the head without a route. */
     if (ex->req.route == NULL)
         return run_handler(ex, options_run);
 
     ex->req.refusal = request_read_body(&ex->req, &ex->req.refusal_why);
-    return run_handler(ex, ex->req.refusal == OK ? ex->req.route->run : refuse_run);
+    return run_handler(ex, ex->req.refusal == OK ? ex->req.route->run : reply_with_refusal);
 }
 
 /* Checks the token and the memory limit again after a wait. Returns false, with req.refusal set, if the request must be
@@ -439,11 +444,15 @@ enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, co
         /* The wait that a handler has asked for is over. A reader's client may have disconnected meanwhile. */
         if (ex->req.is_reader && connection_of(ex)->is_closing)
             return MHD_NO;
+
+        /* Save what the finished calls have brought: the answers of other nodes, and the slot's leader. */
         exchange_keep_remote_answers(ex);
-        note_leader(&ex->req);
+        note_leader_for_reply(&ex->req);
         /* During the wait, the token may have been revoked, or memory may have run out. */
         if (!can_continue(ex))
-            return run_handler(ex, refuse_run);
+            return run_handler(ex, reply_with_refusal);
+
+        /* Try the next handler's queries on the cache. If they need the disk, that handler runs on a worker. */
         exchange_read_ahead(ex);
         return run_handler(ex, ex->next);
     case REQUEST_ON_WORKER: /* a worker has run the last handler, so the reply is ready */
