@@ -13,8 +13,7 @@
  *   purged index  the log index up to which this node has purged all deletes of a slot
  *   delete log    the rows of a slot that have a *record* of each delete, ordered by the Raft log index of the
  *                 delete
- *   prefetch      reads rows on another thread, so that the node's event loop need not wait for the disk. reads_pass
- *                 starts one if it is needed, and then returns false */
+ *   prefetch      reads rows on another thread, so that the node's event loop need not wait for the disk */
 #include "node/erasure/purge_state.h"
 #include "node/limits.h"
 
@@ -61,10 +60,10 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
     if (counts->counted_index >= counts->last_old_index || *max == 0)
         return OK;
     if (!reads_pass(&slot->counts_gate, group, prefetch_records, counts->counted_index))
-        return OK;
+        return OK; /* a prefetch is loading the records; a later call counts them */
 
-    enum err err =
-        msg_sum_deletes(group->node->msg, group->slot, counts->counted_index, counts->last_old_index, *max, &sum, NULL);
+    enum err err = msg_sum_deletes(group->node->msg, group->slot, counts->counted_index, counts->last_old_index, *max,
+                                   &sum, /* why */ NULL);
     if (err != OK)
         return err;
 
@@ -79,9 +78,9 @@ enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_
 
 void purge_counts_drop(struct purge_counts *counts, const struct purge_part *part)
 {
-    /* If the counting was reset during the pass, as by an install, it is now either off or has begun again after the
-     * pass's target. It is then unknown which of the counted deletes are purged. So clear the counts, and let
-     * purge_counts_read start over. */
+    /* The counting may have been reset during the pass, as when a copy from another node has replaced the slot's data.
+     * If so, it is now either off or has begun again after the pass's target. It is then unknown which of the counted
+     * deletes are purged. So clear the counts, and let purge_counts_read start over. */
     if (!counts->is_counting || counts->last_old_index > part->target) {
         *counts = (struct purge_counts){0};
         return;
@@ -99,17 +98,17 @@ void purge_counts_drop(struct purge_counts *counts, const struct purge_part *par
 
 void purge_get_metrics(const struct node *node, struct node_metrics *ret)
 {
-    /* After a start, the numbers are incomplete for a while. Each slot must first load its purged index, and then count
+    /* After a start, the numbers are incomplete for a while. Each slot must first read its purged index, and then count
      * its old deletes. */
     struct purge_count sum = {0};
-    bool are_all_loaded = true, are_all_counted = true, has_old = false;
+    bool are_all_indexes_read = true, are_all_counted = true, has_old = false;
     ret->unpurged_since_s = 0;
 
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct purge_slot *slot = purge_slot_of(&node->groups[i]);
         add_count(&sum, slot->counts.old);
         add_count(&sum, slot->counts.later);
-        are_all_loaded &= slot->purged.state != PURGED_UNREAD;
+        are_all_indexes_read &= slot->purged.state != PURGED_UNREAD;
         are_all_counted &=
             slot->purged.state != PURGED_UNREAD && slot->counts.counted_index >= slot->counts.last_old_index;
         has_old |= slot->counts.old.messages > 0;
@@ -121,8 +120,8 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret)
             ret->unpurged_since_s = since_s;
     }
 
-    /* A slot that is not loaded yet may have unpurged deletes. */
-    if (!are_all_loaded && ret->unpurged_since_s == 0)
+    /* A slot whose purged index is still unread may have unpurged deletes. */
+    if (!are_all_indexes_read && ret->unpurged_since_s == 0)
         ret->unpurged_since_s = NODE_UNKNOWN;
 
     /* Report no partial sums. The bytes are also unknown while there are old deletes, whose records have no sizes. */

@@ -143,9 +143,10 @@ void purge_offer_overdue(const struct group *group, struct node_metrics *ret);
 
 /* ---- purge_counts.c --------------------------------------------------------------------------- */
 /* Counts some of the deletes that were applied before the counting began. Reads at most *max records, and subtracts
- * their number from *max. Errors: as purge_due_read */
+ * their number from *max. Errors: ERR_CORRUPT, ERR_DISK_FAILED */
 MUST_USE enum err purge_counts_read(struct group *group, struct purge_slot *slot, uint64_t *max);
-/* Subtracts the deletes that the part has purged from the counts. The part must have the scope PURGE_ALL. */
+/* Subtracts the deletes that the part has purged from the counts. The part must have purged all kinds of deletes
+ * (PURGE_ALL), not only erasures. */
 void purge_counts_drop(struct purge_counts *counts, const struct purge_part *part);
 
 #endif

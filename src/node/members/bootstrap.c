@@ -68,7 +68,7 @@ static void set_id(struct node *node, node_id id)
 
 /* Lets other threads see the id of the cluster's history, by which readers notice a restore (node_history). The id is
  * a part of the cluster identity, so call this whenever that is set. */
-static void publish_history_id(struct node *node)
+static void publish_identity_to_readers(struct node *node)
 {
     atomic_store(&node->history, cluster_identity_history(&node->membership->identity));
 }
@@ -80,13 +80,13 @@ static enum err save_membership(struct node *node, const struct cluster_identity
                                 const struct members *table, struct why *why)
 {
     assert(!cluster_identity_is_none(identity));
-    struct buf row = BUF_INIT;
+    struct buf encoded = BUF_INIT;
     struct store_batch *batch = store_batch_new(node->store);
 
     if (store_identity(node->store)->node_id != node->options.id)
         store_put_node_id(batch, node->store, node->options.id);
-    cluster_identity_encode_row(&row, identity, first);
-    store_put_slot_value(batch, /* slot */ 0, STORE_SLOT_CLUSTER, buf_bytes(&row));
+    cluster_identity_encode_row(&encoded, identity, first);
+    store_put_slot_value(batch, /* slot */ 0, STORE_SLOT_CLUSTER, buf_bytes(&encoded));
     if (table != NULL && table->revision > 0)
         table_put(batch, table);
 
@@ -94,7 +94,7 @@ static enum err save_membership(struct node *node, const struct cluster_identity
     enum err err = store_write(node->store, batch, /* sync */ true, why);
     FAILPOINT("members.began");
     store_batch_free(batch);
-    buf_done(&row);
+    buf_done(&encoded);
     if (err != OK)
         return err;
 
@@ -120,7 +120,7 @@ static void join_cluster(struct node *node, node_id id, const struct cluster_ide
     enum err err = save_membership(node, identity, first, table, &why);
     if (err == OK) {
         membership->identity = *identity;
-        publish_history_id(node);
+        publish_identity_to_readers(node);
         members_done(&membership->first);
         membership->first = *first;
         *first = (struct members){0};
@@ -162,16 +162,17 @@ static struct cluster_identity new_identity(const struct node *node)
 
 /* ---- at the start ---------------------------------------------------------------------------- */
 
-/* Reads a cluster identity, and the first member table that is stored with it, under a key of slot 0. */
+/* Reads a cluster identity, and the first member table that is stored with it, from slot 0. `key` is STORE_SLOT_CLUSTER
+ * for this cluster, or STORE_SLOT_PREDECESSOR for the one from which it was restored. */
 static enum err read_identity(struct store *store, enum store_slot_key key, struct cluster_identity *ret,
                               struct members *ret_first, struct why *why)
 {
     struct store_value value;
-    struct bytes row;
+    struct bytes encoded;
     store_value_init(&value);
-    enum err err = store_get_slot_value(store, /* snapshot */ NULL, /* slot */ 0, key, &value, &row);
+    enum err err = store_get_slot_value(store, /* snapshot */ NULL, /* slot */ 0, key, &value, &encoded);
     if (err == OK)
-        err = cluster_identity_decode_row(row, ret, ret_first, why);
+        err = cluster_identity_decode_row(encoded, ret, ret_first, why);
     else if (err != ERR_NOT_FOUND)
         (void)why_set(why, err, "cannot read the identity of the cluster: %s", err_sentence(err));
     store_value_done(&value);
@@ -199,7 +200,7 @@ enum err bootstrap_boot(struct node *node, struct why *why)
 {
     struct membership *membership = node->membership;
 
-    /* Note whether this data directory was restored from a backup. grow.c needs to know that later. */
+    /* A node that was restored from a backup begins alone, and may still have to add the other nodes (grow.c). */
     enum err err = read_is_restored(node, why);
     if (err != OK)
         return err;
@@ -207,7 +208,7 @@ enum err bootstrap_boot(struct node *node, struct why *why)
     /* Normally the node already belongs to a cluster, and needs only its stored identity and id. ERR_NOT_FOUND means
      * that it is blank. */
     err = bootstrap_read(node->store, &membership->identity, &membership->first, why);
-    publish_history_id(node);
+    publish_identity_to_readers(node); /* a blank node publishes that it has none */
     if (err == OK)
         set_id(node, store_identity(node->store)->node_id);
     if (err != ERR_NOT_FOUND)
@@ -224,7 +225,7 @@ enum err bootstrap_boot(struct node *node, struct why *why)
     bool is_placed = placement_plan(&membership->first, node->options.slot_count);
     assert(is_placed);
     membership->identity = new_identity(node);
-    publish_history_id(node);
+    publish_identity_to_readers(node);
     return save_membership(node, &membership->identity, &membership->first, /* table */ NULL, why);
 }
 
@@ -243,8 +244,8 @@ static bool is_peer_blank(const struct node *node, node_id id)
 }
 
 /* Returns a node of 'cluster.members' that prevents a new cluster from beginning: it is not connected, or it has
- * data (then *ret_has_data is set). Returns 0 if all are connected and blank. A node connects only if its own
- * 'cluster.members' lists this node. */
+ * data (then *ret_has_data is set). Returns 0 if all are connected and blank. A running node also blocks if its own
+ * 'cluster.members' lacks this node, because it then does not connect. */
 static node_id find_blocking_node(const struct node *node, bool *ret_has_data)
 {
     node_id missing = 0;
@@ -269,7 +270,7 @@ static void create_cluster(struct node *node)
     /* If one of these assertions failed, there could be a second cluster. */
     assert(is_first_by_name(node));
     assert(node->membership->growth.caller[0] == 0);
-    for (uint32_t i = 1; i < node->options.members_count; i++) {
+    for (uint32_t i = 1; i < node->options.members_count; i++) { /* members[0] is this node */
         assert(node_peer_is_up(node, node->options.members[i].id));
         assert(is_peer_blank(node, node->options.members[i].id));
     }
@@ -292,23 +293,25 @@ static void create_cluster(struct node *node)
 }
 
 /* Reports why this node is still blank, in /readyz and, after LOG_AFTER_MS, in the log. blocking_id is the node that
- * keeps a cluster from beginning, or 0. That node has data if has_data is set, and is otherwise not connected. */
-static void report_why_blank(struct node *node, node_id blocking_id, bool has_data)
+ * keeps a cluster from beginning, or 0. That node has data if blocker_has_data is set, and is otherwise not
+ * connected. */
+static void report_why_blank(struct node *node, node_id blocking_id, bool blocker_has_data)
 {
     char text[NODE_NOTICE_MAX_BYTES];
     const struct peer *peer = node_find_peer(node, blocking_id);
     /* Choose the most specific reason. ERR_NEW_DIRECTORY means that a peer has refused this node, because it knows
-     * this node's name with another data directory. rejected_for is that peer's explanation. */
+     * this node's name with another data directory. rejected_for is that peer's explanation. Names and reasons are cut
+     * to fit into `text`. */
     if (node_rejection(node) == ERR_NEW_DIRECTORY) {
         (void)snprintf(text, sizeof(text), "%s", node->membership->rejected_for);
-    } else if (node->membership->growth.caller[0] != 0 && !has_data) {
+    } else if (node->membership->growth.caller[0] != 0 && !blocker_has_data) {
         (void)snprintf(text, sizeof(text),
                        "the data directory is empty, but node %.30s has data and calls this node a member: no cluster "
                        "begins. To give up that data, stop its nodes and restart this one",
                        node->membership->growth.caller);
     } else if (peer == NULL) { /* no node blocks */
         (void)snprintf(text, sizeof(text), "the data directory is empty, and the cluster is about to begin");
-    } else if (has_data) {
+    } else if (blocker_has_data) {
         (void)snprintf(text, sizeof(text),
                        "the data directory is empty, and node %s has data: this node waits until "
                        "the cluster adds it (lethectl node add), or replaces another node with it "
@@ -350,14 +353,14 @@ void bootstrap_tick(struct node *node)
      * But this node may have lost its disk, and belong to a cluster that still exists. There are two signs of that:
      * a node with data has connected to it (a caller), or it has a rejection, as when a peer knows it with another
      * data directory. It then creates no cluster. */
-    bool has_data = false;
-    node_id blocking_id = find_blocking_node(node, &has_data);
+    bool blocker_has_data = false;
+    node_id blocking_id = find_blocking_node(node, &blocker_has_data);
     bool has_caller = node->membership->growth.caller[0] != 0;
     bool may_have_cluster = has_caller || node_rejection(node) != OK;
     if (blocking_id == 0 && is_first_by_name(node) && !may_have_cluster)
         create_cluster(node);
     else
-        report_why_blank(node, blocking_id, has_data);
+        report_why_blank(node, blocking_id, blocker_has_data);
 }
 
 /* ---- an offer of a cluster ------------------------------------------------------------------- */
@@ -370,7 +373,7 @@ void offer_clear(struct offer *offer)
 }
 
 /* Whether the member `row`, which has the name of this node, stands for this node's data directory. */
-static bool is_this_node(const struct node *node, const struct members_row *row)
+static bool matches_data_directory(const struct node *node, const struct members_row *row)
 {
     if (row->incarnation == store_identity(node->store)->incarnation)
         return true;
@@ -384,28 +387,29 @@ enum err offer_take(struct node *node, struct bytes cluster, struct members *tab
 {
     assert(members_is_blank(node));
     struct offer *offer = &node->membership->offer;
-    struct offer next = {0};
-    enum err err = cluster_identity_decode_row(cluster, &next.identity, &next.first, /* why */ NULL);
+    struct offer received = {0};
+    enum err err = cluster_identity_decode_row(cluster, &received.identity, &received.first, /* why */ NULL);
     if (err != OK)
         return err;
 
-    /* The invitation has up to two member tables: next.first, which was decoded with the identity, and the current
-     * `table`, whose revision is 0 if it was not sent. This node must be in the newer one. */
+    /* The invitation has up to two member tables: received.first, which was decoded with the identity, and the current
+     * `table`, whose revision is 0 if it was not sent. This node must be in the newer one. The search by name only
+     * prefers a row with this incarnation, so the row that it finds must still be checked. */
     uint64_t incarnation = store_identity(node->store)->incarnation;
-    const struct members *newest = table->revision > 0 ? table : &next.first;
+    const struct members *newest = table->revision > 0 ? table : &received.first;
     const struct members_row *self = members_find_named(newest, node->options.name, incarnation);
-    if (self == NULL || !is_this_node(node, self)) {
-        members_done(&next.first);
+    if (self == NULL || !matches_data_directory(node, self)) {
+        members_done(&received.first);
         return ERR_NEW_DIRECTORY;
     }
 
     /* The offer gets the newer table as its current one. */
-    next.id = self->id;
+    received.id = self->id;
     if (table->revision > 0) {
-        next.table = *table;
+        received.table = *table;
         *table = (struct members){0};
     } else {
-        members_copy(&next.first, &next.table);
+        members_copy(&received.first, &received.table);
     }
 
     /* Only a founder keeps the first table, from which it takes each slot's initial Raft voters. A node that was
@@ -413,12 +417,12 @@ enum err offer_take(struct node *node, struct bytes cluster, struct members *tab
      *
      * This node is a founder if the first table has its id, and records no other data directory for it (incarnation
      * 0: none is recorded). */
-    const struct members_row *founder = members_find(&next.first, next.id);
+    const struct members_row *founder = members_find(&received.first, received.id);
     bool is_founder = founder != NULL && (founder->incarnation == 0 || founder->incarnation == incarnation);
     if (!is_founder)
-        members_done(&next.first);
+        members_done(&received.first);
 
     offer_clear(offer);
-    *offer = next;
+    *offer = received;
     return OK;
 }

@@ -45,10 +45,10 @@ static enum err decode_stored(struct bytes bytes, struct members *ret, struct wh
 static enum err table_load(struct store *store, enum store_slot_key key, struct members *ret, struct why *why)
 {
     assert(ret->rows_count == 0);
-    struct store_value value;
-    store_value_init(&value);
+    struct store_value buffer;
+    store_value_init(&buffer);
     struct bytes bytes;
-    enum err err = store_get_slot_value(store, /* snapshot */ NULL, /* slot */ 0, key, &value, &bytes);
+    enum err err = store_get_slot_value(store, /* snapshot */ NULL, /* slot */ 0, key, &buffer, &bytes);
     if (err == ERR_NOT_FOUND)
         err = OK;
     else if (err != OK)
@@ -56,7 +56,7 @@ static enum err table_load(struct store *store, enum store_slot_key key, struct 
     else if (bytes.len > 0)
         err = decode_stored(bytes, ret, why);
 
-    store_value_done(&value);
+    store_value_done(&buffer);
     if (err != OK)
         why_wrap(why, "the member table");
     return err;
@@ -120,18 +120,18 @@ void table_from_options(const struct node *node, struct members *ret)
  * first table, as after a restore. */
 static void table_of_one(const struct node *node, struct members *ret)
 {
-    struct members all = {0};
-    table_from_options(node, &all);
-    *ret = (struct members){.replica_count = all.replica_count};
+    struct members configured = {0};
+    table_from_options(node, &configured);
+    *ret = (struct members){.replica_count = configured.replica_count};
 
-    /* Take this node's row from `all`, but not its id. The ids in `all` are only derived from the names in
-     * 'cluster.members'. node->options.id is the real one, which was read from the data directory. */
+    /* Take this node's row from `configured`, but not its id. The ids in `configured` are only derived from the names
+     * in 'cluster.members'. node->options.id is the real one, which was read from the data directory. */
     struct members_row *row = members_insert(ret, node->options.id);
-    *row = *members_find_named(&all, node->options.name, /* incarnation: any */ 0);
+    *row = *members_find_named(&configured, node->options.name, /* incarnation: any */ 0);
     row->id = node->options.id;
     bool is_placed = placement_plan(ret, node->options.slot_count);
     assert(is_placed);
-    members_done(&all);
+    members_done(&configured);
 }
 
 const char *node_address_of(const struct node *node, const struct members_row *row)
@@ -209,6 +209,8 @@ static void copy_row_to_peer(const struct node *node, const struct members_row *
     const struct members *table = &node->membership->table;
     peer->member.id = row->id;
     memcpy(peer->member.name, row->name, NAME_SIZE);
+
+    /* An address in 'cluster.members' overrides the one in the row. */
     copy_text(peer->member.address, NODE_ADDRESS_MAX_BYTES, node_address_of(node, row));
 
     /* The HTTP address in the table may be out of date. So this node takes its own from its options, and a peer that
@@ -221,13 +223,15 @@ static void copy_row_to_peer(const struct node *node, const struct members_row *
 
     copy_text(peer->zone, sizeof(peer->zone), row->zone);
     peer->state = row->state;
-    peer->is_awaited = table->revision != 0 && row->incarnation == 0; /* added, but not yet connected */
+
+    /* A member is awaited if it was added, but has not connected yet. Revision 0 has no added members. */
+    peer->is_awaited = table->revision != 0 && row->incarnation == 0;
     peer->slots = count_slots(table, row);
 }
 
 /* Warns if the table's number of replicas differs from the option. Warns only when that number is new: when it
  * differs from the one that was published last. */
-static void warn_of_replica_count(const struct node *node)
+static void warn_if_replica_count_differs(const struct node *node)
 {
     unsigned count = node->membership->table.replica_count;
     bool is_new = count != node->published_replica_count;
@@ -275,7 +279,7 @@ void table_update_peers(struct node *node)
     const struct members *table = &membership->table;
 
     struct peer *peers = alloc_array(NODE_MEMBERS_MAX, sizeof(*peers));
-    struct peer_notes notes[NODE_MEMBERS_MAX] = {0};
+    struct peer_notes notes[NODE_MEMBERS_MAX] = {0}; /* notes[i] is this module's own state for peers[i] */
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < table->rows_count; i++) {
@@ -303,7 +307,7 @@ void table_update_peers(struct node *node)
     }
 
     memcpy(membership->notes, notes, sizeof(notes));
-    warn_of_replica_count(node);
+    warn_if_replica_count_differs(node);
     publish_peers(node, peers, count);
     free(peers);
 }
@@ -314,9 +318,12 @@ static void adapt_to_table(struct node *node)
     const struct members *table = &node->membership->table;
     const struct members_row *self = members_find(table, node->options.id);
     table_update_peers(node);
-    rejection_update(node);
+    rejection_update(node); /* decides anew whether this node must refuse all requests */
+
+    /* Tell the network layer to connect to the live members, and to refuse all other nodes. */
     node->world.set_members(node->world.arg, table);
 
+    /* The table may assign the slots differently. Let each group find out whether this node holds its slot. */
     for (uint32_t i = 0; i < node->groups_count; i++) {
         members_config_changed(&node->groups[i]);
         group_touch(&node->groups[i]);
@@ -487,13 +494,14 @@ enum err table_boot(struct node *node, struct why *why)
     if (err != OK)
         return err;
 
+    /* If a later revision was loaded, check that it has this node, and no more slots than the cluster. */
     const char *flaw = table->revision > 0 ? find_flaw(node, table) : NULL;
     if (flaw != NULL)
         return why_set(why, ERR_CORRUPT, "the stored member table is invalid: %s", flaw);
 
-    /* The table may have another name for this node than the configuration. If the stored name is gone from
-     * 'cluster.members', the operator has renamed the node, which rename_self accepts in a cluster of one. If the
-     * names still differ afterwards, the data directory is another node's, and check_name refuses it. */
+    /* Normally this node has the same name in the table and in its options. If the stored name is gone from
+     * 'cluster.members', the operator has renamed the node. rename_self accepts that in a cluster of one. Any other
+     * difference means that the data directory is another node's, so check_name refuses it. */
     const struct members_row *self = members_find(table, node->options.id);
     if (self != NULL && !options_have_name(node, self->name))
         rename_self(node, table);

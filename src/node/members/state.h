@@ -172,10 +172,11 @@ enum err table_boot(struct node *node, struct why *why);
 void table_tick(struct node *node);
 /* Builds the table that the options describe. The caller frees it. */
 void table_from_options(const struct node *node, struct members *ret);
-/* Rereads the member table from slot 0's state, if entries were applied since the last read. */
+/* Rereads the member table from slot 0's state, if entries were applied since the last read. Makes it the current table
+ * if it is newer. */
 void table_refresh(struct node *node);
-/* Makes `table` the current table and stores it, if it is newer and fits this node. Always takes ownership of its
- * content. */
+/* Makes `table` the current table and stores it, if it is newer and valid. Stops the node if the table needs a newer
+ * build. Always takes ownership of the table's content. */
 void table_adopt(struct node *node, struct members *table);
 /* Makes `table` the current table without storing it. Takes ownership of its content. */
 void table_set(struct node *node, struct members *table);
