@@ -108,8 +108,8 @@ struct promise_cover {
 /* The value of promise_cover.place after a clean stop: the promises for the whole Raft log are synced. */
 #define COVER_WHOLE_LOG UINT64_MAX
 struct promise_cover promise_get_cover(const struct promise *promise);
-/* Records in the promise file up to which point of the Raft log the promises are synced. This write itself is not
- * synced. Thread: one at a time */
+/* Records in the promise file up to which point of the Raft log the promises are synced. This write needs no sync: if a
+ * power cut loses it, the previous cover remains, which claims less and is still true. Thread: one at a time */
 MUST_USE enum err promise_write_cover(struct promise *promise, struct promise_cover cover, struct why *why);
 /* Returns the number of a batch of rows that is known to have been synced (engine.h); 0: none is known. */
 uint64_t promise_get_synced_batch(struct promise *promise);

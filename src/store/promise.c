@@ -3,7 +3,7 @@
  * checksums cannot distinguish a lost end from a normal one. A node that has lost acknowledged entries or its vote
  * would violate Raft. So this separate file stores each slot's "promise": the term, the vote and the highest
  * acknowledged position. Each start compares the log with the promises. For the same reason, the file has the number of
- * the last batch of rows that was synced to RocksDB's write-ahead log.
+ * the last write batch that was synced to RocksDB's write-ahead log.
  *
  * The file has a header, and one page for every 16 slots. A page has three places in the file. Each place holds one
  * numbered version of the page, called a record. A write always goes to the place that has neither the newest nor
@@ -20,7 +20,12 @@
  *
  * The caller first syncs a batch of log writes, then calls promise_write, and then sends its vote or
  * acknowledgement. If a promise is lower than the previous one, it is written and synced before the batch. So the
- * file never promises more than the log contains.
+ * file never promises more than the log contains. If the file is damaged, nothing shows that the log is complete, so
+ * the error is the same as for a log that has lost its end: ERR_LOG_TOO_SHORT.
+ *
+ * A power cut can lose the promises that are not synced yet. The cover lets the next start judge that risk. Its boot id
+ * shows whether the machine has rebooted at all. Its flag "was behind" says that the log already lacked promised
+ * entries at the previous start, so that this old loss is not taken for a new one.
  *
  * Terms: A *slot* is a shard of the channels, with a Raft log of its own. A *row* is here the promise of one slot.
  * The *incarnation* is a random number that identifies the data directory. The *cover* says up to which point of the
@@ -102,8 +107,8 @@ static void encode_record(struct buf *buf, uint64_t incarnation, uint32_t page, 
         buf_put_le64(buf, rows[i].last_term);
     }
 
-    struct bytes covered = bytes_of(buf->data + start, buf->len - start);
-    buf_put_le32(buf, record_crc(incarnation, covered));
+    struct bytes checksummed = bytes_of(buf->data + start, buf->len - start);
+    buf_put_le32(buf, record_crc(incarnation, checksummed));
 }
 
 /* Decodes the record in one place of a page into `rows` (may be NULL), and returns the record's number. Returns 0
@@ -111,13 +116,13 @@ static void encode_record(struct buf *buf, uint64_t incarnation, uint32_t page, 
 static uint64_t decode_record(struct bytes place, uint64_t incarnation, uint32_t page, struct promise_row *rows)
 {
     struct reader reader = reader_of(place);
-    struct bytes covered = bytes_of(place.data, RECORD_USED_BYTES - CRC_BYTES);
-    struct reader crc = reader_of(bytes_of(place.data + covered.len, CRC_BYTES));
+    struct bytes checksummed = bytes_of(place.data, RECORD_USED_BYTES - CRC_BYTES);
+    struct reader crc_reader = reader_of(bytes_of(place.data + checksummed.len, CRC_BYTES));
     uint32_t magic = reader_le32(&reader);
     uint32_t stored_page = reader_le32(&reader);
     if (magic != RECORD_MAGIC || stored_page != page)
         return 0;
-    if (reader_le32(&crc) != record_crc(incarnation, covered))
+    if (reader_le32(&crc_reader) != record_crc(incarnation, checksummed))
         return 0;
 
     uint64_t number = reader_le64(&reader);
@@ -164,10 +169,10 @@ static enum err decode_head(struct bytes file, struct promise_head *ret, struct 
     uint32_t version = reader_le32(&reader);
     ret->slot_count = reader_le32(&reader);
     ret->incarnation = reader_le64(&reader);
-    struct bytes covered = bytes_of(file.data, (size_t)(reader.at - file.data));
+    struct bytes checksummed = bytes_of(file.data, (size_t)(reader.at - file.data));
     uint32_t crc = reader_le32(&reader);
 
-    if (reader.failed || !bytes_is_equal(magic, bytes_of(HEAD_MAGIC, HEAD_MAGIC_BYTES)) || crc != crc32c(covered))
+    if (reader.failed || !bytes_is_equal(magic, bytes_of(HEAD_MAGIC, HEAD_MAGIC_BYTES)) || crc != crc32c(checksummed))
         return why_set(why, ERR_LOG_TOO_SHORT, "the header of the promise file is damaged; " STORE_RESYNC);
     if (version != FILE_VERSION)
         return why_set(why, ERR_WRONG_FORMAT,
@@ -217,11 +222,11 @@ static enum err load_page(struct promise *promise, struct bytes file, uint32_t p
     struct page *page = &promise->pages[page_index];
     for (uint32_t place = 0; place < PLACES; place++) {
         struct bytes bytes = bytes_of(file.data + place_offset(page_index, place), PLACE_BYTES);
-        page->numbers[place] = decode_record(bytes, promise->incarnation, page_index, NULL);
+        page->numbers[place] = decode_record(bytes, promise->incarnation, page_index, /* rows */ NULL);
         if (page->numbers[place] > page->numbers[page->newest])
             page->newest = (uint8_t)place;
     }
-    if (page->numbers[page->newest] == 0)
+    if (page->numbers[page->newest] == 0) /* all three records are invalid */
         return why_set(why, ERR_LOG_TOO_SHORT, "the promise file is damaged for slots %u to %u; " STORE_RESYNC,
                        page_index * PAGE_SLOTS, page_index * PAGE_SLOTS + PAGE_SLOTS - 1);
 
@@ -287,15 +292,15 @@ uint64_t promise_get_synced_batch(struct promise *promise)
 enum err promise_write_synced_batch(struct promise *promise, uint64_t number, struct why *why)
 {
     struct engine *engine = promise->engine;
-    struct buf *record = &promise->record;
+    struct buf *encoded = &promise->record;
     mutex_lock(&promise->lock);
     promise->synced_batch = MAX(number, promise->synced_batch); /* another thread may have synced a later batch */
     promise->is_unsynced = true;
 
-    buf_clear(record);
-    buf_put_le64(record, promise->synced_batch);
-    buf_put_le32(record, record_crc(promise->incarnation, buf_bytes(record)));
-    enum err err = engine->ops->write_promise(engine, buf_bytes(record), SYNCED_BATCH_AT, why);
+    buf_clear(encoded);
+    buf_put_le64(encoded, promise->synced_batch);
+    buf_put_le32(encoded, record_crc(promise->incarnation, buf_bytes(encoded)));
+    enum err err = engine->ops->write_promise(engine, buf_bytes(encoded), SYNCED_BATCH_AT, why);
     mutex_unlock(&promise->lock);
     return err;
 }
@@ -435,7 +440,7 @@ static enum err write_page(struct promise *promise, uint32_t page_index, struct 
     buf_clear(&promise->record);
     encode_record(&promise->record, promise->incarnation, page_index, record_number,
                   &promise->rows[page_index * PAGE_SLOTS]);
-    FAILPOINT("promise.page");
+    FAILPOINT("promise.page"); /* tests can inject a fault here */
     enum err err = promise->engine->ops->write_promise(promise->engine, buf_bytes(&promise->record),
                                                        place_offset(page_index, place), why);
     if (err != OK)

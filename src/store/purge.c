@@ -134,10 +134,12 @@ void store_purge_add_messages(struct store_purge *purge, uint32_t slot, struct c
 void store_purge_add_family(struct store_purge *purge, uint32_t slot, enum store_family family)
 {
     assert(family < STORE_FAMILIES);
+    /* STORE_DEFAULT has the values of the node, and STORE_SLOTS the state and settings of all slots. */
     bool keys_begin_with_slot = family != STORE_DEFAULT && family != STORE_SLOTS;
     if (!keys_begin_with_slot) {
-        /* The slot's rows are not adjacent in this family, so take the whole family, which is small. That is also
-         * necessary: the other slots keep retention rules in STORE_SLOTS, which can name this slot's channels. */
+        /* The slot's rows are not adjacent in this family, so take the whole family, which is small. This also purges
+         * the names of this slot's channels from the rows of other slots, whose rules for the expiry of messages can
+         * contain them. */
         append_range(purge, make_engine_key((uint8_t)family, BYTES_NONE),
                      make_engine_key((uint8_t)(family + 1), BYTES_NONE));
         return;

@@ -318,7 +318,7 @@ MUST_USE enum err store_log_bounds(struct store *store, uint32_t slot, uint64_t 
 MUST_USE enum err store_get_slot_value(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                        enum store_slot_key key, struct store_value *value, struct bytes *ret);
 
-/* Reads the purge marker that the slot stores under the key `kind`. */
+/* Reads the purge marker that the slot stores under the key `kind`, such as STORE_SLOT_REMAINS. */
 MUST_USE enum err store_get_purge_marker(struct store *store, uint32_t slot, enum store_slot_key kind,
                                          struct row_purge_marker *ret); /* zeros if none */
 /* Reads when this replica was last known to be up to date (store_put_current). */
@@ -475,7 +475,8 @@ void promise_get(const struct promise *promise, uint32_t slot, struct promise_ro
 void promise_set(struct promise *promise, uint32_t slot, const struct promise_row *row);
 /* Returns whether promise_set has changed a promise that promise_write has not written yet. */
 bool promise_is_dirty(const struct promise *promise);
-/* Writes changed rows without a sync. Call it before an acknowledgement is sent. */
+/* Writes the changed promises. Call it before an acknowledgement is sent. They then survive a kill of the process, but
+ * a power cut only after the next promise_sync. */
 MUST_USE enum err promise_write(struct promise *promise, struct why *why);
 /* Syncs the promise file. Then updates its cover: the note that tells the next start up to which place in the Raft log
  * the file is complete. The caller must already have written the promises for all writes to the Raft log
