@@ -9,6 +9,8 @@
  * - A seq is the number of a message in its channel: 1, 2, 3, ...
  * - The limits of a channel (max_age, max_messages, max_bytes, max_idle) say which of its oldest messages must go. They
  *   come from its own settings, and from rules, which set limits for many channels.
+ * - A channel is idle while it gets no new message. A restore from a backup may have lost its newest messages, so the
+ *   idle time begins no earlier than the last restore (restored_ms).
  * - A ttl is the time to live of one message. The ttl index has a row for each such message, by channel and time of
  *   expiry. A delete leaves these rows, so a check "drops" the stale ones with a command of its own.
  * - A channel is due when it needs its next check. A message expires a short grace period before it is due, so that one
@@ -32,8 +34,8 @@
 #include "store/ttl.h"
 
 enum {
-    SCAN_ROWS = 2048,        /* the most channels that one call scans */
-    SCAN_CHANNELS = 256,     /* the most channels with limits or ttls that one call scans */
+    SCAN_READS_MAX = 2048,   /* the most channel rows, or ttl rows of a dry run, that one call reads */
+    SCAN_CHECKS_MAX = 256,   /* the most channels with limits or ttls that one call scans */
     CHANNEL_TTLS_MAX = 1000, /* the most ttl rows that one check of a channel handles */
     /* part of a call's limit on ttl rows that is reserved for each channel, so that one backlog cannot starve the
      * others */
@@ -72,7 +74,7 @@ static uint64_t visible_bytes(const struct view *view)
 
 /* Returns whether timestamp_ms is older than age_ms plus the grace period (retention_due_ms). If not, lowers *due_ms
  * to the time when it will be. */
-static bool check_due(uint64_t now_ms, uint64_t timestamp_ms, uint64_t age_ms, uint64_t *due_ms)
+static bool is_due_or_schedule(uint64_t now_ms, uint64_t timestamp_ms, uint64_t age_ms, uint64_t *due_ms)
 {
     uint64_t overdue_ms = retention_due_ms(timestamp_ms, age_ms);
     if (overdue_ms > now_ms)
@@ -80,9 +82,9 @@ static bool check_due(uint64_t now_ms, uint64_t timestamp_ms, uint64_t age_ms, u
     return overdue_ms <= now_ms;
 }
 
-/* Extends the planned delete up to through_seq, unless it already goes that far. is_by_size: the reason is max_messages
- * or max_bytes. */
-static void plan_delete(struct limits_plan *plan, uint64_t through_seq, const char *reason, bool is_by_size)
+/* Extends the planned delete up to through_seq, unless it already goes that far. is_size_limit: the reason is
+ * max_messages or max_bytes. */
+static void plan_delete(struct limits_plan *plan, uint64_t through_seq, const char *reason, bool is_size_limit)
 {
     if (through_seq <= plan->through_seq)
         return;
@@ -93,8 +95,8 @@ static void plan_delete(struct limits_plan *plan, uint64_t through_seq, const ch
     /* Another delete can shrink the channel before this one is applied. A delete by size would then remove messages
      * that are within the limit. So the command carries the current size in planned_for, and has no effect if the
      * channel has become smaller. 0 means no such condition. */
-    plan->planned_for.messages = is_by_size ? visible_count(plan->view) : 0;
-    plan->planned_for.bytes = is_by_size ? visible_bytes(plan->view) : 0;
+    plan->planned_for.messages = is_size_limit ? visible_count(plan->view) : 0;
+    plan->planned_for.bytes = is_size_limit ? visible_bytes(plan->view) : 0;
 }
 
 static bool deletes_something(const struct limits_plan *plan)
@@ -111,7 +113,7 @@ static enum err plan_max_messages(struct limits_plan *plan, struct why *why)
 
     enum err err = view_find_newest(plan->view, plan->limits.max_messages, &oldest_kept_seq, why);
     if (err == OK)
-        plan_delete(plan, oldest_kept_seq - 1, "max_messages", /* is_by_size */ true);
+        plan_delete(plan, oldest_kept_seq - 1, "max_messages", /* is_size_limit */ true);
     return err;
 }
 
@@ -123,12 +125,13 @@ static enum err plan_max_age(struct limits_plan *plan, struct why *why)
     if (age_ms == 0)
         return OK;
 
-    /* Usually not even the oldest message is due. Then there is nothing to delete, and check_due notes in plan->due_ms
-     * when it will be. If the oldest message is damaged, go on: a later one may show that it has expired. */
+    /* Usually not even the oldest message is due. Then there is nothing to delete, and is_due_or_schedule notes in
+     * plan->due_ms when it will be. If the oldest message is damaged, go on: a later one may show that it has
+     * expired. */
     struct row_message first;
     enum err read_err = store_get_message(view->store, view->snapshot, view->slot, view->channel, view->first_seq,
                                           &view->scratch, &first);
-    if (read_err == OK && !check_due(plan->now_ms, first.timestamp_ms, age_ms, &plan->due_ms))
+    if (read_err == OK && !is_due_or_schedule(plan->now_ms, first.timestamp_ms, age_ms, &plan->due_ms))
         return OK;
     if (read_err != OK && read_err != ERR_CORRUPT)
         return view_fault(view, read_err, "a message", view->first_seq, why);
@@ -136,11 +139,11 @@ static enum err plan_max_age(struct limits_plan *plan, struct why *why)
     /* Delete up to the last message that is older than max_age. */
     uint64_t before_ms = plan->now_ms - MIN(age_ms, plan->now_ms);
     enum err err = view_last_before(view, view->first_seq, view->last_seq, before_ms, &through_seq, why);
-    /* A readable oldest message is due at this point, so the search would have found at least that one. If it has found
-     * nothing, report the oldest message as damaged. */
+    /* The oldest message is either due or damaged. So if the search has found nothing, report it as damaged. After any
+     * error, through_seq is 0, and plan_delete does nothing. */
     if (err == OK && through_seq == 0)
         err = view_fault(view, ERR_CORRUPT, "a message", view->first_seq, why);
-    plan_delete(plan, through_seq, "max_age", /* is_by_size */ false);
+    plan_delete(plan, through_seq, "max_age", /* is_size_limit */ false);
     return err;
 }
 
@@ -186,8 +189,9 @@ static bool deleted_range_is_next(const struct breaks *breaks)
     return !breaks->has_edit || store_iter_seq(breaks->deleted_ranges) < store_iter_seq(breaks->edits);
 }
 
-/* Moves *breaks to the channel's next deleted range or edited message, whichever comes first. At such a "break", the
- * running totals do not give the current size, so this reports both. ERR_NOT_FOUND: there are no more breaks. */
+/* Moves *breaks to the channel's next deleted range or edited message, whichever comes first. Sets the seqs of this
+ * "break", its current size, and the running totals before it and at its end. ERR_NOT_FOUND: there are no more
+ * breaks. */
 static enum err next_break(struct view *view, struct breaks *breaks)
 {
     if (deleted_range_is_next(breaks)) {
@@ -206,7 +210,7 @@ static enum err next_break(struct view *view, struct breaks *breaks)
     uint64_t seq = store_iter_seq(breaks->edits);
     enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     if (err != OK)
-        return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+        return err == ERR_NOT_FOUND ? ERR_CORRUPT : err; /* a message that is listed as edited must exist */
 
     breaks->seqs = (struct range){seq, seq};
     breaks->bytes = row.body.payload.len;
@@ -234,7 +238,7 @@ static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, u
      * enough. find_in_run then searches that run. If the breaks run out, it is the last run, which ends with the
      * channel. */
     uint64_t run_start = 1, run_end = view->last_seq;
-    uint64_t total_before = 0, total_at_end = view->totals.bytes; /* the running totals at the two ends of the run */
+    uint64_t total_before_run = 0, total_after_run = view->totals.bytes;
     struct breaks breaks = {.deleted_ranges = rows_iter_deleted(view_rows(view), 1, run_end, /* descending */ false)};
     if (view->row.edited_count > 0)
         breaks.edits =
@@ -245,14 +249,14 @@ static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, u
     enum err err = OK;
     *ret_seq = 0;
     while (*ret_seq == 0) {
-        err = next_break(view, &breaks);
+        err = next_break(view, &breaks); /* the fields of `breaks` now describe that one break */
         if (err != OK)
             break;
 
-        uint64_t run_bytes = breaks.seqs.start > run_start ? breaks.total_before - total_before : 0;
+        uint64_t run_bytes = breaks.seqs.start > run_start ? breaks.total_before - total_before_run : 0;
         if (run_bytes >= bytes_to_free) { /* the run before this break frees enough */
             run_end = breaks.seqs.start - 1;
-            total_at_end = breaks.total_before;
+            total_after_run = breaks.total_before;
             break;
         }
 
@@ -264,13 +268,14 @@ static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, u
             *due_ms = 0;
         }
 
+        /* Go on to the next run. If *ret_seq was just set, these values no longer affect the result. */
         bytes_to_free -= run_bytes + breaks.bytes;
         run_start = breaks.seqs.end + 1;
-        total_before = breaks.total_at_end;
+        total_before_run = breaks.total_at_end;
     }
 
     enum err ranges_err = store_iter_done(breaks.deleted_ranges), edits_err = store_iter_done(breaks.edits);
-    if (err == OK || err == ERR_NOT_FOUND)
+    if (err == OK || err == ERR_NOT_FOUND) /* ERR_NOT_FOUND: the breaks have run out */
         err = ranges_err != OK ? ranges_err : edits_err;
     if (err != OK) {
         *ret_seq = 0;
@@ -282,9 +287,9 @@ static enum err find_seq_that_frees(struct view *view, uint64_t bytes_to_free, u
 
     /* The seq is inside the current run. If that is too small, the totals are inconsistent: delete nothing, and leave
      * it to the consistency check (check.c) to report that. */
-    if (run_start > run_end || total_at_end - total_before < bytes_to_free)
+    if (run_start > run_end || total_after_run - total_before_run < bytes_to_free)
         return OK;
-    return find_in_run(view, run_start, run_end, total_before, bytes_to_free, ret_seq, why);
+    return find_in_run(view, run_start, run_end, total_before_run, bytes_to_free, ret_seq, why);
 }
 
 /* Plans the delete for the limit max_bytes. */
@@ -295,7 +300,7 @@ static enum err plan_max_bytes(struct limits_plan *plan, struct why *why)
         return OK;
 
     enum err err = find_seq_that_frees(plan->view, bytes - plan->limits.max_bytes, &through_seq, &plan->due_ms, why);
-    plan_delete(plan, through_seq, "max_bytes", /* is_by_size */ true);
+    plan_delete(plan, through_seq, "max_bytes", /* is_size_limit */ true);
     return err;
 }
 
@@ -312,14 +317,14 @@ static uint64_t idle_since_ms(const struct limits_plan *plan)
 static bool is_idle(struct limits_plan *plan)
 {
     uint64_t idle_ms = plan->limits.max_idle_ms;
-    if (idle_ms == 0 || !check_due(plan->now_ms, idle_since_ms(plan), idle_ms, &plan->due_ms))
+    if (idle_ms == 0 || !is_due_or_schedule(plan->now_ms, idle_since_ms(plan), idle_ms, &plan->due_ms))
         return false;
     if (!plan->protects_imports)
         return true;
 
     /* The old messages may be the first part of an import that is still running. Each of them has moved created_ms to
      * the time at which it was imported, so also wait for a while after that. */
-    return check_due(plan->now_ms, plan->view->row.created_ms, MIN(idle_ms, MSG_IMPORT_MS), &plan->due_ms);
+    return is_due_or_schedule(plan->now_ms, plan->view->row.created_ms, MIN(idle_ms, MSG_IMPORT_MS), &plan->due_ms);
 }
 
 /* Plans the delete that the limits require now, and the time of the next check. The limit that deletes most becomes
@@ -337,12 +342,12 @@ static enum err make_plan(struct limits_plan *plan, struct why *why)
                                                 .max_bytes = limits->max_bytes,
                                                 .max_idle_ms = limits->max_idle_ms};
     if (view->first_seq == 0)
-        return OK;
+        return OK; /* the channel has no visible message */
 
     /* A channel that has had no new message for max_idle loses all its messages. That assumes that no message arrives
      * before the delete is applied, so record the last seq too. */
     if (is_idle(plan)) {
-        plan_delete(plan, view->last_seq, "max_idle", /* is_by_size */ false);
+        plan_delete(plan, view->last_seq, "max_idle", /* is_size_limit */ false);
         plan->planned_for.last_seq = view->last_seq;
         return OK;
     }
@@ -362,9 +367,8 @@ struct checker {
     struct msg_expired *ret;
     struct command_ttl *drops; /* in arena */
     uint32_t capacity, drops_capacity;
-    /* ttls: the ttl rows handled so far, in all channels. ttls_max: the limit of `ttls` while the current channel is
-     * checked. */
-    uint32_t ttls, ttls_max;
+    uint32_t ttl_rows_handled; /* in all channels */
+    uint32_t ttl_rows_max;     /* the limit of ttl_rows_handled while the current channel is checked */
 };
 
 /* Appends a command to those of a channel, and returns the copy. */
@@ -402,6 +406,9 @@ static enum err check_limits(struct checker *checker, struct msg_expired_channel
                              struct why *why)
 {
     struct view *view = &checker->view;
+
+    /* Imported messages have old timestamps, so a channel can look idle in the middle of an import. protects_imports
+     * makes max_idle spare such a channel for a while. */
     struct limits_plan plan = {.view = view,
                                .now_ms = checker->query->now_ms,
                                .limits = limits,
@@ -417,7 +424,7 @@ static enum err check_limits(struct checker *checker, struct msg_expired_channel
     item->due.due_ms = plan.due_ms;
     if (deletes_something(&plan)) {
         struct command *command =
-            add_delete(checker, item, &(struct range){view->first_seq, plan.through_seq}, 1, plan.reason);
+            add_delete(checker, item, &(struct range){view->first_seq, plan.through_seq}, /* count */ 1, plan.reason);
         command->flags = COMMAND_PLANNED; /* it applies only if the channel still matches planned_for */
         command->delete_.planned_for = plan.planned_for;
 
@@ -466,20 +473,21 @@ static bool check_ttl_row(void *arg, const struct row_ttl *row)
     /* Remember the expiry of the earliest row. The next check reads the index from there. */
     due->ttl_from_ms = MIN(due->ttl_from_ms, row->expires_ms);
     if (row->expires_ms >= now_ms) { /* not expired yet, and neither are the later rows */
+        /* The message is due in the first millisecond after its grace period. */
         due->due_ms = MIN(due->due_ms, row->expires_ms + retention_grace_ms(ttl_ms) + 1);
         return false;
     }
 
     /* Stop if enough rows were handled, in this channel or in the whole call. Have the collected messages deleted now.
      * The due time is in the past, so the next check follows at once. */
-    if (walk->rows_handled == CHANNEL_TTLS_MAX || checker->ttls >= checker->ttls_max) {
+    if (walk->rows_handled == CHANNEL_TTLS_MAX || checker->ttl_rows_handled >= checker->ttl_rows_max) {
         walk->is_due = true;
         due->due_ms = MIN(due->due_ms, row->expires_ms);
         return false;
     }
 
     walk->rows_handled++;
-    checker->ttls++;
+    checker->ttl_rows_handled++;
 
     /* The message may be gone already, because a delete leaves ttl rows behind. Then only the row must be dropped. To
      * save a search, first try walk->deleted, the deleted range that was found for an earlier row. */
@@ -491,7 +499,7 @@ static bool check_ttl_row(void *arg, const struct row_ttl *row)
     } else if (walk->err == OK) {
         ranges_add(&walk->seqs, row->seq, row->seq);
         /* The collected messages are deleted together, as soon as one of them is past its grace period. */
-        walk->is_due |= check_due(now_ms, timestamp_ms, ttl_ms, &due->due_ms);
+        walk->is_due |= is_due_or_schedule(now_ms, timestamp_ms, ttl_ms, &due->due_ms);
     }
     return walk->err == OK;
 }
@@ -515,12 +523,13 @@ static enum err check_ttls(struct checker *checker, struct msg_expired_channel *
     if (err != OK)
         item->due.ttl_from_ms = from_ms;
 
-    /* Expired messages wait until the walk finds them due, so that one delete covers many. */
+    /* Expired messages wait until the walk finds them due, so that one delete covers many. Those that it has collected
+     * before an error are deleted too. */
     if (walk.is_due && walk.seqs.count > 0)
         add_delete(checker, item, walk.seqs.items, walk.seqs.count, DELETE_REASON_TTL);
 
-    /* A delete with many ranges may be applied only in part. Have the channel checked again at once, by making it due
-     * at a time in the past: the expiry of its first ttl row. */
+    /* A delete with more than WHOLE_DELETE_RANGES ranges may be applied only in part. Have the channel checked again at
+     * once, by making it due at a time in the past: the expiry of its first ttl row. */
     if (walk.is_due && walk.seqs.count > WHOLE_DELETE_RANGES)
         item->due.due_ms = MIN(item->due.due_ms, item->due.ttl_from_ms);
     ranges_done(&walk.seqs);
@@ -529,7 +538,7 @@ static enum err check_ttls(struct checker *checker, struct msg_expired_channel *
 
 /* Marks the channel as damaged if err is ERR_CORRUPT, so that the other channels are still checked. Returns any
  * other error. */
-static enum err note_damage(struct msg_expired_channel *item, enum err err)
+static enum err tolerate_damage(struct msg_expired_channel *item, enum err err)
 {
     item->is_damaged |= err == ERR_CORRUPT;
     return err == ERR_CORRUPT ? OK : err;
@@ -541,19 +550,19 @@ static enum err check_channel(struct checker *checker, struct msg_expired_channe
                               struct why *why)
 {
     const struct view *view = &checker->view;
-    /* Nothing may be deleted under a legal hold. No next check is scheduled: lifting a hold has all channels
-     * checked. */
+    /* Nothing may be deleted under a legal hold. No next check is scheduled: when a hold is lifted, all channels are
+     * checked anyway. */
     if (holds_covering(&checker->ret->rules.holds, view->channel) != NULL)
         return OK;
 
     struct retention limits = retention_of(&checker->ret->rules, view->channel, own_limits(&view->row));
     enum err err = OK;
     if (view->exists && !retention_is_none(&limits))
-        err = note_damage(item, check_limits(checker, item, limits, why));
+        err = tolerate_damage(item, check_limits(checker, item, limits, why));
     if (!reads_ttls)
-        item->due.ttl_from_ms = MSG_NEVER;
+        item->due.ttl_from_ms = MSG_NEVER; /* there is no ttl row at which the next check could begin */
     else if (err == OK)
-        err = note_damage(item, check_ttls(checker, item, why));
+        err = tolerate_damage(item, check_ttls(checker, item, why));
 
     /* If this check has produced commands, check again after MSG_AGAIN_MS, to see what they have left. But if the
      * channel is due already, this check has left work undone, and the next one must not wait. */
@@ -618,7 +627,7 @@ static enum err scan_channels(struct checker *checker, struct why *why)
     struct msg_expired *ret = checker->ret;
     struct store_iter *iter = store_iter_channels(view->store, view->snapshot, view->slot, CHANNEL_TYPE_ANY, BYTES_NONE,
                                                   checker->query->after);
-    store_iter_skip_damaged(iter);
+    store_iter_skip_damaged(iter);   /* store_iter_done still reports the damage */
     struct next_ttls next_with_ttls; /* lets may_have_ttls skip the channels without ttl rows */
     find_next_ttls(view, checker->query->after, checker->arena, &next_with_ttls);
 
@@ -634,9 +643,9 @@ static enum err scan_channels(struct checker *checker, struct why *why)
         if (item->due.due_ms == MSG_NEVER && !item->is_damaged)
             ret->count--;
 
-        /* Stop when this scan has read SCAN_ROWS channels, or has kept SCAN_CHANNELS. The result already had
-         * query->count channels before the scan. */
-        if (channels_read == SCAN_ROWS || ret->count - checker->query->count == SCAN_CHANNELS) {
+        /* Stop when this scan has read SCAN_READS_MAX channels, or has kept SCAN_CHECKS_MAX of them. The result already
+         * had query->count channels before the scan. */
+        if (channels_read == SCAN_READS_MAX || ret->count - checker->query->count == SCAN_CHECKS_MAX) {
             ret->next = view->channel;
             break;
         }
@@ -652,9 +661,9 @@ static enum err scan_channels(struct checker *checker, struct why *why)
 enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query, struct arena *arena,
                           struct msg_expired *ret, struct why *why)
 {
-    struct checker checker = {.query = query, .arena = arena, .ret = ret, .ttls_max = DROP_TTLS_MAX};
+    struct checker checker = {.query = query, .arena = arena, .ret = ret, .ttl_rows_max = DROP_TTLS_MAX};
     struct view *view = &checker.view;
-    *ret = (struct msg_expired){.count = 0};
+    *ret = (struct msg_expired){0};
     enum err err = view_open_slot(msg, query->slot, view, why);
     if (err != OK)
         return err;
@@ -668,9 +677,9 @@ enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query
          * Reserve some of these for the channels that follow, so that a channel with a backlog cannot starve them. */
         uint32_t later_channels = query->count - 1 - i;
         uint32_t reserved_rows = MIN(later_channels * TTLS_RESERVED, DROP_TTLS_MAX / 2);
-        checker.ttls_max = DROP_TTLS_MAX - reserved_rows;
+        checker.ttl_rows_max = DROP_TTLS_MAX - reserved_rows;
         err = view_move(view, item->due.channel, why);
-        err = err == OK ? check_channel(&checker, item, /* reads_ttls */ true, why) : note_damage(item, err);
+        err = err == OK ? check_channel(&checker, item, /* reads_ttls */ true, why) : tolerate_damage(item, err);
     }
 
     if (err == OK && query->scans)
@@ -692,8 +701,8 @@ static enum err count_rule_in_channel(struct view *view, const struct msg_rules_
         return err;
 
     uint64_t count;
-    err = view_count(view, (struct range){view->first_seq, plan.through_seq}, &count, /* ranges_read */ &(uint64_t){0},
-                     why);
+    err = view_count(view, (struct range){view->first_seq, plan.through_seq}, &count,
+                     /* ranges_read, unused */ &(uint64_t){0}, why);
     if (holds_covering(&ret->rules.holds, view->channel) != NULL) {
         ret->held_messages += count;
     } else {
@@ -712,7 +721,8 @@ static enum err count_rule_in_channels(struct view *view, const struct msg_rules
                             query->rule.channel_prefix, query->after);
 
     enum err err = OK;
-    for (uint32_t channels_read = 1; err == OK && ret->next.id.len == 0 && store_iter_next(iter); channels_read++) {
+    for (uint32_t channels_read = 1; err == OK && /* not stopped */ ret->next.id.len == 0 && store_iter_next(iter);
+         channels_read++) {
         struct channel channel = store_iter_channel(iter);
         /* With is_one_channel, the prefix is the whole id of the wanted channel. That channel comes first if it
          * exists. */
@@ -722,7 +732,7 @@ static enum err count_rule_in_channels(struct view *view, const struct msg_rules
         err = view_load_row(view, channel, store_iter_channel_row(iter), why);
         if (err == OK)
             err = count_rule_in_channel(view, query, ret, why);
-        if (channels_read == SCAN_CHANNELS)
+        if (channels_read == SCAN_CHECKS_MAX)
             ret->next = (struct channel){channel.type, arena_copy(arena, channel.id)};
     }
 
@@ -741,7 +751,7 @@ struct lift_count {
     struct msg_rules *ret;
     struct selection filter; /* of the hold */
     struct holds others;     /* the holds that stay */
-    uint32_t ttls;           /* the ttl rows that this query has read */
+    uint32_t ttl_rows_read;  /* by this query, in all channels */
 };
 
 /* The expired ttls of one channel. */
@@ -765,33 +775,33 @@ static bool count_ttl(void *arg, const struct row_ttl *row)
     if (row->expires_ms >= lift->query->now_ms)
         return false;
 
-    /* A query reads about SCAN_ROWS rows. The next one continues with all rows that expire at stop_ms or later. A stop
-     * between two rows with the same time would count the first of them twice, so go on until the time changes. */
-    if (lift->ttls >= SCAN_ROWS && row->expires_ms != count->last_ms) {
+    /* A query reads about SCAN_READS_MAX rows. The next one continues with all rows that expire at stop_ms or later. A
+     * stop between two rows with the same time would count the first of them twice, so go on until the time changes. */
+    if (lift->ttl_rows_read >= SCAN_READS_MAX && row->expires_ms != count->last_ms) {
         count->stop_ms = row->expires_ms;
         return false;
     }
-    lift->ttls++;
+    lift->ttl_rows_read++;
     count->last_ms = row->expires_ms;
 
     /* The messages up to through_seq were already counted for the channel's limits. A deleted message can still have a
      * ttl row, and must not count either. Try the deleted range of an earlier row first, to save a search. */
-    bool is_gone =
+    bool is_excluded =
         row->seq <= count->through_seq || (row->seq >= count->deleted.start && row->seq <= count->deleted.end);
-    if (!is_gone)
-        count->err = view_find_deleted_range(lift->view, row->seq, &is_gone, &count->deleted, count->why);
-    count->messages += !is_gone;
+    if (!is_excluded)
+        count->err = view_find_deleted_range(lift->view, row->seq, &is_excluded, &count->deleted, count->why);
+    count->messages += !is_excluded;
     return count->err == OK;
 }
 
 /* For the dry run of lifting a hold: counts in lift->ret the messages of the view's channel that its limits and ttls
  * would then delete. The channel row must be loaded. reads_ttls is false if the channel is known to have no ttl rows. A
- * channel with many ttl rows takes several queries: `place` is zero in the first, and then says where to continue. */
-static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, struct msg_ttl_place place,
+ * channel with many ttl rows takes several queries: `resume` is zero in the first, and then says where to continue. */
+static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, struct msg_ttl_place resume,
                                      struct why *why)
 {
     struct view *view = lift->view;
-    struct msg_rules *ret = lift->ret;
+    struct msg_rules *counts = lift->ret;
 
     /* Nothing changes for a channel that the hold does not cover, or that another hold covers too. */
     if (!selection_has_channel(&lift->filter, view->channel) || holds_covering(&lift->others, view->channel) != NULL)
@@ -799,8 +809,8 @@ static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, s
 
     struct limits_plan plan = {.view = view,
                                .now_ms = lift->query->now_ms,
-                               .limits = retention_of(&ret->rules, view->channel, own_limits(&view->row)),
-                               .restored_ms = ret->rules.restored_ms};
+                               .limits = retention_of(&counts->rules, view->channel, own_limits(&view->row)),
+                               .restored_ms = counts->rules.restored_ms};
     if (retention_is_none(&plan.limits) && !reads_ttls)
         return OK;
 
@@ -809,32 +819,32 @@ static enum err count_lifted_channel(struct lift_count *lift, bool reads_ttls, s
     enum err err = view_load_bounds(view, why);
     if (err == OK)
         err = make_plan(&plan, why);
-    bool is_resumed = place.from_ms != 0;
+    bool is_resumed = resume.from_ms != 0;
     if (err == OK && !is_resumed && deletes_something(&plan))
         err = view_count(view, (struct range){view->first_seq, plan.through_seq}, &messages,
-                         /* ranges_read */ &(uint64_t){0}, why);
+                         /* ranges_read, unused */ &(uint64_t){0}, why);
 
     /* Add the messages with an expired ttl among those that the limits keep. */
-    struct ttl_count ttls = {.lift = lift, .through_seq = plan.through_seq, .why = why};
+    struct ttl_count expired = {.lift = lift, .through_seq = plan.through_seq, .why = why};
     if (err == OK && reads_ttls && plan.through_seq < view->last_seq) {
-        err =
-            store_visit_ttls(view->store, view->snapshot, view->slot, &view->channel, place.from_ms, count_ttl, &ttls);
-        err = err == OK ? ttls.err : view_fault(view, err, "the index of ttls", /* seq */ 0, why);
+        err = store_visit_ttls(view->store, view->snapshot, view->slot, &view->channel, resume.from_ms, count_ttl,
+                               &expired);
+        err = err == OK ? expired.err : view_fault(view, err, "the index of ttls", /* seq */ 0, why);
     }
 
-    messages += ttls.messages;
-    ret->messages += messages;
+    messages += expired.messages;
+    counts->messages += messages;
 
     /* Count the channel only once in all its queries. Then tell the next query where to continue (0: the channel is
      * complete). */
-    if (messages > 0 && !place.is_counted)
-        ret->channels++;
-    ret->ttls = (struct msg_ttl_place){.from_ms = ttls.stop_ms, .is_counted = place.is_counted || messages > 0};
+    if (messages > 0 && !resume.is_counted)
+        counts->channels++;
+    counts->ttls = (struct msg_ttl_place){.from_ms = expired.stop_ms, .is_counted = resume.is_counted || messages > 0};
     return err;
 }
 
 /* Counts what lifting the hold would delete in the channels after query->after. Sets ret->next if it stops early:
- * after SCAN_CHANNELS channels, or within the ttl rows of one. */
+ * after SCAN_CHECKS_MAX channels, or within the ttl rows of one. */
 static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
 {
     struct view *view = lift->view;
@@ -847,14 +857,16 @@ static enum err count_lifted_channels(struct lift_count *lift, struct why *why)
     find_next_ttls(view, lift->query->after, lift->arena, &next_with_ttls);
 
     enum err err = OK;
-    for (uint32_t channels_read = 1; err == OK && ret->next.id.len == 0 && store_iter_next(iter); channels_read++) {
+    for (uint32_t channels_read = 1; err == OK && /* not stopped */ ret->next.id.len == 0 && store_iter_next(iter);
+         channels_read++) {
+        /* Point the view at the channel. Its bounds are loaded later, and only if they are needed. */
         view->channel = store_iter_channel(iter);
         view->exists = true;
         view->row = *store_iter_channel_row(iter);
         err = count_lifted_channel(lift, may_have_ttls(view, lift->arena, &next_with_ttls), (struct msg_ttl_place){0},
                                    why);
         bool has_stopped_in_channel = ret->ttls.from_ms != 0;
-        if (channels_read == SCAN_CHANNELS || has_stopped_in_channel)
+        if (channels_read == SCAN_CHECKS_MAX || has_stopped_in_channel)
             ret->next = (struct channel){view->channel.type, arena_copy(lift->arena, view->channel.id)};
     }
 
@@ -885,7 +897,7 @@ static enum err count_lifted(struct view *view, const struct msg_rules_query *qu
         return count_lifted_channels(&lift, why);
 
     /* The previous query has stopped within the ttl rows of the channel query->after. This query counts only that
-     * channel. */
+     * channel. The next one continues in it or after it, so ret->next stays the same. */
     ret->next = (struct channel){query->after.type, arena_copy(arena, query->after.id)};
     enum err err = view_move(view, query->after, why);
     return err == OK && view->exists ? count_lifted_channel(&lift, /* reads_ttls */ true, query->ttls, why) : err;
@@ -895,7 +907,7 @@ enum err msg_get_rules(struct msg *msg, uint32_t slot, const struct msg_rules_qu
                        struct msg_rules *ret, struct why *why)
 {
     struct view view;
-    *ret = (struct msg_rules){.messages = 0};
+    *ret = (struct msg_rules){0};
     enum err err = view_open_slot(msg, slot, &view, why);
     if (err != OK)
         return err;
