@@ -151,7 +151,8 @@ static void set_last_index(struct raftlog *log, struct slot_log *slot, uint64_t 
         append_place(log, slot, 0);
 }
 
-/* Removes the entries up to `index` from the slot's index. That entry, which has this term, becomes the base. */
+/* Removes the entries up to `index` from the slot's log in memory. That entry, which has this term, becomes the
+ * base. */
 static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t index, uint64_t term)
 {
     if (index < slot->base)
@@ -160,7 +161,8 @@ static void apply_base(struct raftlog *log, struct slot_log *slot, uint64_t inde
     if (index >= last_index_of(slot))
         drop_all(log, slot, index, term);
 
-    /* Drop the entries one by one, so that set_place lowers the entry count of each one's segment. */
+    /* If entries remain, drop those up to `index` one by one, so that set_place lowers the entry count of each one's
+     * segment. */
     while (slot->base < index) {
         set_place(log, &slot->places[slot->first], 0);
         slot->base++;
@@ -211,6 +213,10 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
      * A STATE has neither, and reads its body from the start, with a copy of the reader. */
     struct reader body = reader;
     uint64_t index = reader_le64(&reader), term = reader_le64(&reader);
+
+    /* While the log is loaded, a record can be ahead of the slot's last index, because earlier segments were deleted.
+     * set_last_index counts the entries between as lost. Its last argument is the largest plausible gap; after a larger
+     * one, the slot's index starts anew. */
     switch ((enum record_kind)head[RECORD_KIND_AT]) {
     case RECORD_ENTRY: /* replaces the entry with this index, and all later ones */
         set_last_index(log, slot, index - 1, GAP_MAX);
@@ -234,17 +240,18 @@ static void apply_record(struct raftlog *log, struct slot_log *slot, const uint8
         if (index <= last_index_of(slot))
             set_last_index(log, slot, index - 1, /* gap_max */ 0);
         break;
-    case RECORD_BASE:
+    case RECORD_BASE: /* removes the entries up to this index */
         apply_base(log, slot, index, term);
         break;
-    case RECORD_RESET:
+    case RECORD_RESET: /* removes all entries; the log continues after this index */
         drop_all(log, slot, index, term);
         break;
     case RECORD_BOUNDS: /* begins a segment; sets the slot's base (index, term) and its last index */
+        /* This record overrides what was loaded before. apply_base only raises the base, so to lower it, start anew. */
         if (index < slot->base)
             drop_all(log, slot, index, term);
         apply_base(log, slot, index, term);
-        /* The last index is the third number of the body. */
+        /* The last index is the third number of the body. The gap can be the slot's whole log. */
         set_last_index(log, slot, reader_le64(&reader), /* gap_max */ INT32_MAX);
         break;
     case RECORD_START:
@@ -361,7 +368,7 @@ static void put_slot_summaries(struct raftlog *log, struct raftlog_batch *batch)
     }
 }
 
-/* Marks the last segment as complete, and syncs it. */
+/* Marks the last segment as complete in its file, and syncs it. The caller then begins the next segment. */
 static enum err seal_last_segment(struct raftlog *log, struct why *why)
 {
     struct segment *last = last_segment(log);
@@ -387,8 +394,8 @@ static bool has_space(const struct raftlog *log, uint64_t segment_bytes)
            log->files->ops->has_space(log->files, segment_bytes - log->spare.bytes);
 }
 
-/* Prepares the next segment, with space for a write of write_bytes: allocates the spare file, and builds the
- * segment's first write in log->first_write. After ERR_DISK_FULL the log is unchanged. */
+/* Prepares the next segment, with space for a write of write_bytes: allocates the spare file, and builds
+ * log->first_write, the state of all slots with which the segment begins. After ERR_DISK_FULL the log is unchanged. */
 static enum err prepare_segment(struct raftlog *log, size_t write_bytes, struct why *why)
 {
     raftlog_batch_clear(&log->first_write);
@@ -398,7 +405,8 @@ static enum err prepare_segment(struct raftlog *log, size_t write_bytes, struct 
     record_put_end(&log->first_write);
     fill_cut_counts(log, &log->first_write.records);
 
-    /* Begin with the normal size. Double it until the write fits, or halve it while the disk lacks the space. */
+    /* Begin with the normal size. Double it until both writes fit. While the disk lacks the space, halve it, as long as
+     * they still fit and the size is a whole number of pages. */
     uint64_t bytes = next_segment_bytes(log);
     uint64_t needed_bytes = SEGMENT_HEAD_BYTES + log->first_write.records.len + write_bytes + SEAL_BYTES;
     while (bytes < needed_bytes)
@@ -434,7 +442,7 @@ static enum err begin_segment(struct raftlog *log, size_t write_bytes, struct wh
     if (err == OK) {
         uint64_t secret = log->files->ops->new_secret(log->files);
         log->spare.secret = secret;
-        log->durable = place_of(generation, 0);
+        log->durable = place_of(generation, 0); /* the seal has synced everything before this segment */
         log->chain = record_finish(&log->first_write, place_of(generation, SEGMENT_HEAD_BYTES), secret, log->durable,
                                    /* chain */ 0);
         record_put_segment(&start, generation, secret, log->owner);
@@ -449,7 +457,7 @@ static enum err begin_segment(struct raftlog *log, size_t write_bytes, struct wh
         log->spare.generation = generation;
         mutex_lock(&log->lock);
         raftlog_add_segment(log, &log->spare);
-        log->spare_origin = 0;
+        log->spare_origin = 0; /* there is no spare now */
         mutex_unlock(&log->lock);
         log->spare = (struct segment){0};
     }
@@ -596,8 +604,9 @@ static enum err write_locked(struct raftlog *log, struct raftlog_batch *batch, b
 
     fill_cut_counts(log, &batch->records);
 
-    /* Fill in the checksums. Each batch also repeats the checksum of the record before it (log->chain), which ties the
-     * writes together. `chain` is that value for the next batch. */
+    /* Fill in the checksums, which depend on the segment's random number (secret). Each batch also repeats the checksum
+     * of the record before it (log->chain), which ties the writes together. `chain` is that value for the next
+     * batch. */
     uint32_t chain = log->chain;
     if (bytes > 0)
         chain = record_finish(batch, place, last->secret, log->durable, log->chain);
@@ -680,11 +689,11 @@ struct segment_chunk {
  * The copies are written in small batches, so that little space stays unused at the end of a segment. */
 struct move {
     struct raftlog_batch batch;
-    struct buf entry;
+    struct buf read_buf;          /* for an entry that is read by itself */
     struct segment_chunk *chunks; /* owned; all chunks of the oldest segment */
     struct buf runs;              /* the data of the chunks */
     uint64_t bytes;               /* bytes written so far */
-    bool is_full;                 /* the disk has no space for more copies */
+    bool is_disk_full;            /* the disk has no space for more copies */
 };
 
 /* Parses the record at the start of bytes, which was read from `place`. secret is the random number of that segment,
@@ -735,7 +744,7 @@ static size_t read_run(struct raftlog *log, struct segment_chunk *chunks, size_t
     const struct segment *oldest = &log->segments[0];
     size_t offset = from * CHUNK_BYTES;
     size_t len = (size_t)MIN(to * CHUNK_BYTES, oldest->bytes) - offset;
-    if (log->files->ops->read(oldest->file, data, len, offset, NULL) != OK)
+    if (log->files->ops->read(oldest->file, data, len, offset, /* why */ NULL) != OK)
         return 0;
 
     /* An entry can continue in the next chunk. So each chunk's data extends to the end of what was read. */
@@ -754,16 +763,16 @@ static size_t read_run(struct raftlog *log, struct segment_chunk *chunks, size_t
 static void read_chunks(struct raftlog *log, uint32_t first_slot, uint32_t end_slot, struct move *move)
 {
     const struct segment *oldest = &log->segments[0];
-    size_t chunks_count = (size_t)((oldest->bytes + CHUNK_BYTES - 1) / CHUNK_BYTES), used_count = 0;
+    size_t chunks_count = (size_t)((oldest->bytes + CHUNK_BYTES - 1) / CHUNK_BYTES), used_chunks_count = 0;
     free(move->chunks);
     struct segment_chunk *chunks = move->chunks = alloc_array(chunks_count, sizeof(*chunks));
     for (uint32_t i = first_slot; i < end_slot; i++)
-        used_count += count_in_chunks(log, &log->slots[i], chunks);
-    if (used_count == 0)
+        used_chunks_count += count_in_chunks(log, &log->slots[i], chunks);
+    if (used_chunks_count == 0)
         return;
 
     buf_clear(&move->runs);
-    uint8_t *data = buf_extend(&move->runs, used_count * CHUNK_BYTES);
+    uint8_t *data = buf_extend(&move->runs, used_chunks_count * CHUNK_BYTES);
 
     /* Each pass handles the run of the chunks from `from` to before `to`, which can be empty. */
     for (size_t from = 0, to; from < chunks_count; from = to + 1) {
@@ -789,34 +798,35 @@ static enum err read_in_oldest(struct raftlog *log, uint32_t slot_number, uint64
     bool has_header = data.len >= at + RECORD_HEAD_BYTES;
     bool has_record = has_header && data.len - at >= record_size(data.data + at);
     if (!has_record)
-        return raftlog_read(log, slot_number, index, &move->entry, ret);
+        return raftlog_read(log, slot_number, index, &move->read_buf, ret);
     return parse_entry(bytes_of(data.data + at, data.len - at), place, log->segments[0].secret, slot_number, index,
                        ret);
 }
 
-/* Prepares a segment for `bytes` of moved entries, or sets move->is_full. Moved entries must not use the disk space
- * that the log leaves free for the node's other files (has_space in files.h). An empty segment (bytes is 0) may use
- * that space, because it allows older segments to be deleted. Returns an error only if the disk has failed. */
+/* Prepares a segment for `bytes` of moved entries, or sets move->is_disk_full. Moved entries must not use the disk
+ * space that the log leaves free for the node's other files (has_space in files.h). An empty segment (bytes is 0) may
+ * use that space, because it allows older segments to be deleted. Returns an error only if the disk has failed. */
 static enum err reserve_segment(struct raftlog *log, struct move *move, size_t bytes, struct why *why)
 {
     enum err err = ERR_DISK_FULL;
     if (bytes == 0 || has_space(log, bytes))
         err = prepare_segment(log, bytes, why);
-    move->is_full = err == ERR_DISK_FULL;
-    return move->is_full ? OK : err;
+    move->is_disk_full = err == ERR_DISK_FULL;
+    return move->is_disk_full ? OK : err;
 }
 
 /* For a move: writes the copies of entries that have been collected in move->batch, without a sync, and empties the
- * batch. If they need a new segment and the disk has no space, move->is_full is set, and the entries stay in their old
- * segment. */
+ * batch. If they need a new segment and the disk has no space, move->is_disk_full is set, and the entries stay in their
+ * old segment. */
 static enum err write_moved(struct raftlog *log, struct move *move, struct why *why)
 {
-    size_t bytes = move->batch.records.len + SEAL_BYTES; /* SEAL_BYTES covers the END record that is added later */
+    /* write_locked will add an END record. A seal includes such a record, so SEAL_BYTES is enough room for it. */
+    size_t bytes = move->batch.records.len + SEAL_BYTES;
     enum err err = OK;
     if (move->batch.count > 0 && !fits_in_last_segment(log, bytes))
         err = reserve_segment(log, move, bytes, why);
 
-    if (err == OK && !move->is_full && move->batch.count > 0) {
+    if (err == OK && !move->is_disk_full && move->batch.count > 0) {
         err = write_locked(log, &move->batch, /* sync */ false, why);
         move->bytes += move->batch.records.len;
     }
@@ -833,7 +843,7 @@ static enum err move_slot(struct raftlog *log, uint32_t slot_number, struct move
     uint64_t last = last_in_oldest(log, slot);
     enum err err = OK;
 
-    for (uint64_t i = slot->base + 1; err == OK && !move->is_full && i <= last; i++) {
+    for (uint64_t i = slot->base + 1; err == OK && !move->is_disk_full && i <= last; i++) {
         if (!is_in_oldest(log, slot, i))
             continue;
 
@@ -848,7 +858,9 @@ static enum err move_slot(struct raftlog *log, uint32_t slot_number, struct move
             return why_set(why, err, "cannot read the Raft log of slot %u", slot_number);
         }
 
-        err = OK;
+        err = OK; /* a lost entry does not stop the move */
+
+        /* Write small batches, so that little space stays unused at the end of a segment. */
         if (move->batch.records.len >= log->files->most_bytes / BATCHES_PER_SEGMENT)
             err = write_moved(log, move, why);
     }
@@ -885,7 +897,7 @@ static enum err move_oldest(struct raftlog *log, uint32_t first_slot, uint32_t e
 static void move_done(struct move *move)
 {
     raftlog_batch_done(&move->batch);
-    buf_done(&move->entry);
+    buf_done(&move->read_buf);
     buf_done(&move->runs);
     free(move->chunks);
 }
@@ -914,7 +926,7 @@ enum err raftlog_move(struct raftlog *log, uint32_t slot_number, struct why *why
  * which asks for a call of raftlog_continue_renewal.
  *
  * The renewal ends early if the disk is full, or if all its steps together have copied as many bytes as
- * RENEWED_FILES_MAX full files hold. */
+ * RENEWED_FILES_MAX full files hold. The remaining old segments are then left for the next call of raftlog_renew. */
 static enum err renew_step(struct raftlog *log, struct why *why)
 {
     struct move move = {.bytes = log->renewed_bytes};
@@ -923,7 +935,7 @@ static enum err renew_step(struct raftlog *log, struct why *why)
     enum err err = OK;
 
     log->is_renewing = false;
-    while (err == OK && !move.is_full && move.bytes < max_bytes) {
+    while (err == OK && !move.is_disk_full && move.bytes < max_bytes) {
         uint32_t oldest_generation = log->segments[0].generation;
         if (oldest_generation > log->renew_through)
             break; /* all old segments are gone */
@@ -958,7 +970,7 @@ static enum err renew_locked(struct raftlog *log, struct why *why)
     enum err err = drop_spare(log, why);
     if (err == OK)
         err = reserve_segment(log, &move, /* bytes */ 0, why);
-    if (err != OK || move.is_full)
+    if (err != OK || move.is_disk_full)
         return err;
 
     err = begin_segment(log, /* write_bytes */ 0, why);
@@ -1064,7 +1076,7 @@ enum err raftlog_read(struct raftlog *log, uint32_t slot_number, uint64_t index,
     segment->readers++;
     mutex_unlock(&log->lock);
 
-    enum err err = read_record(log, file, bytes_left, offset, buf, NULL);
+    enum err err = read_record(log, file, bytes_left, offset, buf, /* why */ NULL);
     mutex_lock(&log->lock);
     segment_of(log, place)->readers--; /* log->segments may have changed, so `segment` is stale */
     mutex_unlock(&log->lock);
@@ -1180,10 +1192,11 @@ void raftlog_close(struct raftlog *log)
     free(log);
 }
 
-/* Deletes the files whose numbers raftlog_load has listed in log->strays, because they are not part of the log. */
 enum err raftlog_sweep(struct raftlog *log, struct why *why)
 {
     enum err err = OK;
+
+    /* log->strays has the numbers of these files, as an array of uint32_t. */
     for (size_t at = 0; err == OK && at < log->strays.len; at += sizeof(uint32_t)) {
         uint32_t file_number;
         memcpy(&file_number, log->strays.data + at, sizeof(file_number));

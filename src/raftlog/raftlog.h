@@ -31,6 +31,7 @@ struct raftlog_bounds {
 };
 
 /* Loads the log, or with `creates` makes one if there is none. Takes ownership of files, also on failure.
+ * read_only: opens the files only for reading; the caller must not write to the log.
  * owner: a random number that identifies the data directory. An empty log of another owner is treated as missing.
  * Errors: ERR_NOT_FOUND  there are no files, and creates is false
  *         ERR_WRONG_FORMAT  a newer version has written a file
@@ -71,7 +72,7 @@ void raftlog_put_base(struct raftlog_batch *batch, uint32_t slot, uint64_t index
 void raftlog_put_reset(struct raftlog_batch *batch, uint32_t slot, uint64_t index, uint64_t term);
 
 /* Writes the batch atomically, and empties it, also on failure. With sync, this write and all earlier ones are
- * durable when it returns; the batch may be empty then.
+ * durable when it returns. To sync without writing, pass an empty batch.
  * Errors: ERR_DISK_FAILED, ERR_DISK_FULL  the result is unknown: write nothing more */
 MUST_USE enum err raftlog_write(struct raftlog *log, struct raftlog_batch *batch, bool sync, struct why *why);
 
@@ -97,9 +98,9 @@ void raftlog_pretend(struct raftlog *log, struct raftlog_batch *batch);
 /* ---- reads ---------------------------------------------------------------------------------- */
 void raftlog_get_bounds(struct raftlog *log, uint32_t slot, struct raftlog_bounds *ret);
 void raftlog_get_state(struct raftlog *log, uint32_t slot, struct raftlog_state *ret);
-/* Returns the first entry after this index that is lost, or 0. The entries before and after it can be read. */
+/* Returns the first entry after this index that is lost, or 0. A lost entry does not affect the entries around it. */
 uint64_t raftlog_find_lost(struct raftlog *log, uint32_t slot, uint64_t after);
-/* Replaces the contents of buf, to which ret->payload points.
+/* Reads the slot's entry `index` into *ret. ret->payload points into buf, whose contents are replaced.
  * Errors: ERR_NOT_FOUND  the log does not have the entry
  *         ERR_CORRUPT    it is damaged or lost
  *         ERR_DISK_FAILED */
@@ -107,7 +108,7 @@ MUST_USE enum err raftlog_read(struct raftlog *log, uint32_t slot, uint64_t inde
                                struct raftlog_entry *ret);
 
 /* ---- size ----------------------------------------------------------------------------------- */
-uint64_t raftlog_bytes(struct raftlog *log);       /* total size of all files */
+uint64_t raftlog_bytes(struct raftlog *log);       /* total size of the files, without the one kept for reuse */
 uint64_t raftlog_index_bytes(struct raftlog *log); /* memory that the index of the entries uses */
 /* Returns the range of generations whose data may still be on disk, so that the caller can tell when removed entries
  * are really gone. Both results are 0 if there are no files.
