@@ -66,7 +66,7 @@ struct client *client_new(const struct client_options *options)
     curl_easy_setopt(client->curl, CURLOPT_PATH_AS_IS, 1L); /* keep "." and ".." in a path: they can be names */
     curl_easy_setopt(client->curl, CURLOPT_TCP_NODELAY, 1L);
     curl_easy_setopt(client->curl, CURLOPT_PROTOCOLS_STR, "http,https");
-    curl_easy_setopt(client->curl, CURLOPT_NOPROXY, "*");
+    curl_easy_setopt(client->curl, CURLOPT_NOPROXY, "*"); /* ignore $http_proxy and similar variables */
     curl_easy_setopt(client->curl, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
 
     if (options->ca_file != NULL) { /* trust only this file, not the system's CA certificates */
@@ -144,7 +144,7 @@ void client_print_problem(int status, struct bytes body, struct buf *out)
     buf_printf(out, "%d", status);
 
     /* The server's errors are JSON objects. Any other body, such as a proxy's error page, is shown as it is. */
-    if (jtree_parse(body, &problem, NULL) == OK) {
+    if (jtree_parse(body, &problem, /* why */ NULL) == OK) {
         buf_printf(out, " %s: %s", jtree_get_text(problem, "code", "?"), jtree_get_text(problem, "detail", ""));
         const char *id = jtree_get_text(problem, "request_id", NULL);
         if (id != NULL)
@@ -316,7 +316,7 @@ static CURLcode try_server(struct client *client, const char *server, struct ser
 /* Like try_server, but handles the status 502. Only a proxy sends that, when the node behind it has not answered. If
  * the request may be repeated, it is sent again, and the proxy can choose another node. A 502 that remains is reported
  * as no reply, because the node may have applied the request. */
-static CURLcode try_server_or_proxy(struct client *client, const char *server, struct server_attempt *attempt)
+static CURLcode try_server_retrying_502(struct client *client, const char *server, struct server_attempt *attempt)
 {
     for (int retries = attempt->request->may_repeat ? GATEWAY_RETRIES : 0; retries >= 0; retries--) {
         reply_clear(attempt->reply);
@@ -376,7 +376,7 @@ static enum err try_servers(struct client *client, const struct client_request *
         size_t index = (first_index + i) % client->servers_count;
         struct server_attempt attempt = {.request = request, .reply = reply, .curl = client->curl};
         struct why attempt_why = {0};
-        CURLcode code = try_server_or_proxy(client, client->servers[index], &attempt);
+        CURLcode code = try_server_retrying_502(client, client->servers[index], &attempt);
 
         /* The normal case: a complete reply other than 503. A stream that the caller's on_data has stopped on
          * purpose (is_ended) is an answer too, although libcurl reports an error for it. */
@@ -408,7 +408,7 @@ static enum err try_servers(struct client *client, const struct client_request *
         if (is_first_error || (reported_why.err == ERR_IO && attempt.is_sent))
             reported_why = attempt_why;
 
-        /* The server may have applied the request, so the next one gets it only if that is harmless. */
+        /* The server may have applied the request, so the next one gets it only if the caller allows that. */
         if (attempt.is_sent && !request->may_repeat)
             break;
     }
@@ -425,8 +425,10 @@ enum err client_call(struct client *client, const struct client_request *request
 
     /* If one server has replied 503 and the others have failed, return the saved 503, because its body gives a
      * reason. But a 503 promises that nothing was changed. So it may replace only the errors that promise the same:
-     * ERR_IO (not sent) and ERR_TIMEOUT (a GET without a reply). */
-    bool is_refused = refusal.server != NULL && (err == ERR_IO || err == ERR_TIMEOUT);
+     * ERR_IO (not sent) and ERR_TIMEOUT (a GET without a reply). A broken stream gives ERR_TIMEOUT too, but then
+     * try_servers has dropped the 503. */
+    bool has_saved_503 = refusal.server != NULL;
+    bool is_refused = has_saved_503 && (err == ERR_IO || err == ERR_TIMEOUT);
     if (is_refused) {
         reply_clear(reply);
         reply->status = 503;
