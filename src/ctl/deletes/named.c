@@ -7,16 +7,17 @@
 
 #include "client/url.h"
 
-/* Prints a reply, which is either one item or a list of items. */
+/* Prints a reply, which is either one item, or has an array of items under the key kind->list. */
 static int show_reply(const struct ctl *ctl, const struct ctl_named_kind *kind, const json_t *root)
 {
     const json_t *list = json_object_get(root, kind->list);
     if (ctl->is_json)
+        /* With the key of the array, `-o ndjson` prints one item on each line. */
         return ctl_write_tree(ctl, root, list != NULL ? kind->list : NULL);
 
     struct client_table *table = client_table_new(kind->headings, kind->headings_count);
     struct buf out = BUF_INIT;
-    JTREE_EACH (item, list)
+    JTREE_EACH (item, list) /* does nothing if list is NULL */
         kind->add_row(table, item);
     if (list == NULL)
         kind->add_row(table, root);

@@ -58,7 +58,7 @@ void ctl_each_replica(const json_t *slots, void (*on_replica)(const struct ctl_r
         /* Only the leader knows the state of the replicas. The server sets "view" to "leader" if it has the leader's
          * answer. Without that answer, or without a leader (0), one placeholder row stands for the whole slot. */
         if (leader == 0 || strcmp(jtree_get_text(slot, "view", ""), "leader") != 0) {
-            struct ctl_replica row = replica_of(slot, NULL);
+            struct ctl_replica row = replica_of(slot, /* replica */ NULL);
             row.node = leader;
             row.role = leader == 0 ? "-" : "leader";
             row.state = leader == 0 ? "leaderless" : "unseen";
@@ -119,7 +119,7 @@ static void add_replica_row(const struct ctl_replica *replica, void *arg)
     const struct ctl_flags *flags = output->flags;
 
     /* --lagging hides the replicas that are current: those that replicate normally, with a lag below --min-lag. */
-    bool is_current = ctl_replica_is_current(replica, flags->min_lag - 1);
+    bool is_current = ctl_replica_is_current(replica, /* max_lag */ flags->min_lag - 1);
     if (flags->is_lagging && is_current)
         return;
     if (flags->has_slot && replica->slot != flags->slot)
@@ -133,10 +133,10 @@ static void add_replica_row(const struct ctl_replica *replica, void *arg)
         ctl_add_node(output->table, replica->node);
         client_table_addf(output->table, "%s", replica->role);
         client_table_addf(output->table, "%s", ctl_plain_replica_state(replica->state));
-        ctl_add_if_known(output->table, replica->is_known, replica->match_index);
+        ctl_add_if_known(output->table, replica->is_known, replica->match_index); /* its last stored entry */
         ctl_add_if_known(output->table, replica->is_known, replica->applied_index);
         ctl_add_if_known(output->table, replica->is_known, replica->lag);
-        client_table_addf(output->table, "%s", replica->checked);
+        client_table_addf(output->table, "%s", replica->checked); /* the result of its last consistency check */
         ctl_append_transfer(replica, &transfer);
         client_table_add(output->table, buf_bytes(&transfer));
         buf_done(&transfer);
@@ -147,6 +147,7 @@ static void add_replica_row(const struct ctl_replica *replica, void *arg)
 /* Runs `replica list`: prints a row for each replica, as a table or as JSON. */
 int ctl_run_replica_list(struct ctl *ctl)
 {
+    /* '>' aligns a column to the right. */
     static const char *const headings[] = {">SLOT",    ">NODE", "ROLE",    "STATE",   ">STORED",
                                            ">APPLIED", ">LAG",  "CHECKED", "TRANSFER"};
     json_t *slots = NULL;
@@ -165,12 +166,13 @@ int ctl_run_replica_list(struct ctl *ctl)
                                     .table = client_table_new(headings, ARRAY_LEN(headings)),
                                     .json = ctl->is_json ? json_array() : NULL};
 
-    /* add_replica_row fills output.json with -o json, and otherwise output.table. Freeing root frees output.json. */
+    /* add_replica_row fills output.json if the user wants JSON, and otherwise output.table. Freeing root frees
+     * output.json. */
     json_t *root = JTREE_OBJECT({"replicas", output.json});
     ctl_each_replica(slots, add_replica_row, &output);
 
     if (ctl->is_json)
-        ctl_append_tree(ctl, root, "replicas", &out);
+        ctl_append_tree(ctl, root, /* list */ "replicas", &out);
     else if (output.count == 0 && ctl->flags.is_lagging)
         buf_append_string(&out, "no replica is lagging\n");
     else
