@@ -178,9 +178,12 @@ void net_probe(struct net *net, const char *address, uint64_t number, net_on_pro
     probe->on_done = on_done;
     probe->arg = arg;
     list_append(&net->probes, &probe->item);
-    net_timer_init(&probe->timer, net->loop, report_and_free, probe); /* end_soon starts this timer */
 
-    /* For a host name, on_addresses continues after the lookup. */
+    /* end_soon starts this timer, so that on_done is never called before net_probe has returned. */
+    net_timer_init(&probe->timer, net->loop, report_and_free, probe);
+
+    /* A host name needs a lookup, after which on_addresses continues. For a numeric or invalid address, there is no
+     * lookup, and the result is known at once. */
     probe->lookup = net_address_resolve(net->loop, address, on_addresses, probe, &probe->addresses, &err, &probe->why);
     if (probe->lookup != NULL)
         return;
