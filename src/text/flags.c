@@ -120,7 +120,7 @@ static enum err set_value(const struct flag *flag, const char *text, struct why 
 }
 
 /* Returns whether `written` equals `name`. The user may have typed '_' for '-'. */
-static bool matches_name(const char *name, struct bytes written)
+static bool is_spelling_of_name(const char *name, struct bytes written)
 {
     size_t at = 0;
     while (at < written.len && name[at] == (written.data[at] == '_' ? '-' : written.data[at]))
@@ -134,7 +134,7 @@ const struct flag *flags_find(const struct flag *flags, size_t count, struct byt
     bool is_short = word.len == 2 && word.data[0] == '-';
 
     for (size_t i = 0; i < count; i++) {
-        if (is_long && matches_name(flags[i].name, bytes_of(word.data + 2, word.len - 2)))
+        if (is_long && is_spelling_of_name(flags[i].name, bytes_of(word.data + 2, word.len - 2)))
             return &flags[i];
         if (is_short && word.data[1] == (uint8_t)flags[i].letter)
             return &flags[i];
@@ -143,13 +143,13 @@ const struct flag *flags_find(const struct flag *flags, size_t count, struct byt
 }
 
 /* Returns whether name ends with a dash and `part`, as "http-listen" does with "listen". */
-static bool ends_with_part(const char *name, struct bytes part)
+static bool has_suffix_after_dash(const char *name, struct bytes part)
 {
     size_t len = strlen(name);
     if (len <= part.len)
         return false;
     const char *ending = name + len - part.len;
-    return ending[-1] == '-' && matches_name(ending, part);
+    return ending[-1] == '-' && is_spelling_of_name(ending, part);
 }
 
 /* Reports an unknown flag. Suggests a flag whose name ends with the given one (--http-listen for --listen), or else
@@ -163,7 +163,7 @@ static enum err refuse_unknown_flag(const struct flag *flags, size_t count, cons
     /* Look for a name with the right ending. Meanwhile, list the names for the search by similarity below. */
     for (size_t i = 0; i < count && suggestion.len == 0; i++) {
         const char *name = flags[i].name;
-        if (ends_with_part(name, unknown))
+        if (has_suffix_after_dash(name, unknown))
             suggestion = bytes_of_string(name);
         buf_printf(&names, "%s ", name);
     }
@@ -239,10 +239,10 @@ static enum err apply_value(const struct flag *flag, const char *value, struct w
     return err;
 }
 
-/* Parses the command line for flags_parse. Applies each flag, and collects the other arguments in `words`, which is
+/* Parses the command line for flags_parse. Applies each flag, and collects the other words in `arguments`, which is
  * NULL if the command takes none. is_seen[i] records that flags[i] was given, to detect a repeated flag. */
 static enum err parse_words(const struct flag *flags, size_t count, bool *is_seen, int argc, char *const *argv,
-                            struct flag_words *words, struct why *why)
+                            struct flag_words *arguments, struct why *why)
 {
     bool flags_have_ended = false;
     for (int i = 0; i < argc; i++) {
@@ -254,9 +254,9 @@ static enum err parse_words(const struct flag *flags, size_t count, bool *is_see
 
         bool is_flag = !flags_have_ended && word[0] == '-' && word[1] != '\0'; /* "-" alone is an argument */
         if (!is_flag) {
-            if (words == NULL || words->count == words->max)
+            if (arguments == NULL || arguments->count == arguments->max)
                 return why_set(why, ERR_BAD_PARAMETER, "unexpected argument '%.60s'; see --help", word);
-            words->items[words->count++] = word;
+            arguments->items[arguments->count++] = word;
             continue;
         }
 
