@@ -68,7 +68,7 @@ void node_stop(struct node *node, uint32_t timeout_ms);
 MUST_USE enum err node_reload(struct node *node, struct why *why);
 /* Changes the options that config/options.h marks as RELOAD to the values in `options`, from the next turn of the loop
  * on.
- * Errors: ERR_BAD_CONFIG  a limit of the queue of calls is 0; nothing was changed */
+ * Errors: ERR_BAD_CONFIG  submit_max_commands or submit_max_bytes is 0; nothing was changed */
 MUST_USE enum err node_tune(struct node *node, const struct node_options *options, struct why *why);
 /* Sets a function that is called, on any thread, when a node cannot continue, for example after a
  * failed write. The process must then end with a non-zero code. Call it before node_start. */

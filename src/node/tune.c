@@ -38,7 +38,7 @@ enum err node_tune(struct node *node, const struct node_options *options, struct
     node->driver->tune->wanted = *options;
     mutex_unlock(&node->driver->tune->lock);
     atomic_store(&node->driver->tune->is_wanted, true);
-    node->world.wake(node->world.arg);
+    node->world.wake(node->world.arg); /* the event loop may be asleep */
     return OK;
 }
 
@@ -55,7 +55,7 @@ void tune_apply(struct node *node)
     struct node_options before = node->options;
     mutex_lock(&node->driver->tune->lock);
     struct node_options *to = &node->options, *from = &node->driver->tune->wanted;
-    CONFIG_TABLE(CONFIG_TUNE, CONFIG_SKIP, CONFIG_SKIP)
+    CONFIG_TABLE(/* NODE */ CONFIG_TUNE, /* HTTP */ CONFIG_SKIP, /* MAIN */ CONFIG_SKIP)
     mutex_unlock(&node->driver->tune->lock);
 
     /* Put changed limits into effect: those for requests, and those for disk space. */

@@ -66,7 +66,7 @@ enum err route_propose_own(struct group *group, const struct command *command, s
 void route_retry_all(struct node *node);
 /* Returns the best next leader: the most up-to-date voter that is up and may lead. Returns 0 if there is none. */
 node_id route_successor(const struct group *group);
-void route_drain(struct node *node); /* transfers all leaderships to other nodes */
+void route_drain(struct node *node); /* before this node stops: transfers its leaderships to other nodes */
 /* Lets the waiting and forwarded calls of the slot follow its new leader. */
 void route_leader_changed(struct group *group);
 

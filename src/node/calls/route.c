@@ -177,8 +177,8 @@ static void propose_call(struct group *group, struct node_call *call)
     struct raft_pos pos;
     enum err err = propose(group, payload, &pos);
     if (err != OK) {
-        /* The core may have stepped down in this turn, or be transferring the leadership. The call then waits for
-         * the next leader. */
+        /* The core may have stepped down since group->role was set, or be transferring the leadership. In both
+         * cases the call waits for the next leader. If it cannot wait, it ends with the core's error. */
         if (err == ERR_NOT_LEADER && leaderless_wait_to_retry(group, call))
             return;
         if (err == ERR_TRANSFERRING && leaderless_wait(group, call))
@@ -311,7 +311,7 @@ void route_drain(struct node *node)
             group_dirty(group);
     }
 
-    /* disk_report tells each core whether this node is willing to lead. A node that is stopping is not. */
+    /* Tell each core that this node is no longer willing to lead. */
     disk_report(node);
 }
 

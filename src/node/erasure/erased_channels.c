@@ -10,11 +10,13 @@
  * any.
  *
  * Terms:
+ *   slot      a shard of the channels
+ *   delta     the changed rows that a replica receives instead of the log entries that it has missed
  *   purge     to remove the bytes of deleted messages from all files of a node
  *   erasure   a delete, an edit or a job with `erase`: its client has asked for a purge at once
  *   job       deletes the messages of a *selection* of users and channels, in many steps
  *   part      the range of log indexes (before.erased, target] whose erasures one run of the purge removes from a
- *             slot
+ *             slot. Earlier runs have removed those up to before.erased
  *   user row  says that a user has written in a channel. Its key has the user's name
  *   forget    to remove an empty channel together with its name
  *   search    struct channel_search. It *fails* when is_known becomes false: the channels then count as unknown */
@@ -30,7 +32,7 @@ struct channel_search {
     const struct purge_part *part;
     uint32_t max;
     struct erased_channels *found;
-    struct map *numbers;      /* owned; the channels that jobs list by their numbers, and that have no name yet */
+    struct map *unnamed;      /* owned; the channels that jobs list by their numbers, and that have no name yet */
     struct store_value value; /* for the row of a job */
     bool is_known;            /* false ends the search */
 };
@@ -94,12 +96,12 @@ static void add_channels_of_records(struct channel_search *search)
 
 /* ---- jobs ------------------------------------------------------------------------------------- */
 
-/* Notes the channel numbers in `list` (each an le64), so that add_numbered looks up their names. search->numbers is
+/* Notes the channel numbers in `list` (each an le64), so that add_numbered looks up their names. search->unnamed is
  * used as a set, so the value does not matter. */
 static void add_numbers(struct channel_search *search, struct bytes list)
 {
     for (struct reader numbers = reader_of(list); reader_left(&numbers) > 0;)
-        map_put_u64(search->numbers, reader_le64(&numbers), search);
+        map_put_u64(search->unnamed, reader_le64(&numbers), search);
 }
 
 /* Adds all channels of the slot that match the channel type and the prefix of a job's selection. */
@@ -140,7 +142,8 @@ static bool visit_job(void *arg, const struct job_entry *entry)
     struct channel_search *search = arg;
     const struct purge_part *part = search->part;
     struct row_delete_job job;
-    enum err err = store_get_delete_job(search->store, NULL, part->slot, entry->log_index, &search->value, &job);
+    enum err err =
+        store_get_delete_job(search->store, /* snapshot */ NULL, part->slot, entry->log_index, &search->value, &job);
     search->is_known &= err == OK;
     if (!search->is_known)
         return false;
@@ -154,20 +157,20 @@ static bool visit_job(void *arg, const struct job_entry *entry)
     return search->is_known;
 }
 
-/* Adds the channels in search->numbers. No index leads from a number to a name, so this scans the slot's channels.
+/* Adds the channels in search->unnamed. No index leads from a number to a name, so this scans the slot's channels.
  * The search fails if a number is not found. */
 static void add_numbered(struct channel_search *search)
 {
-    if (map_count(search->numbers) == 0)
+    if (map_count(search->unnamed) == 0)
         return;
 
     const int all_types = -1;
     struct store_iter *iter =
         store_iter_channels(search->store, NULL, search->part->slot, all_types, BYTES_NONE, (struct channel){0});
-    while (search->is_known && map_count(search->numbers) > 0 && store_iter_next(iter))
-        if (map_remove_u64(search->numbers, store_iter_channel_row(iter)->number) != NULL)
+    while (search->is_known && map_count(search->unnamed) > 0 && store_iter_next(iter))
+        if (map_remove_u64(search->unnamed, store_iter_channel_row(iter)->number) != NULL)
             add_channel(search, store_iter_channel(iter));
-    search->is_known &= store_iter_done(iter) == OK && map_count(search->numbers) == 0;
+    search->is_known &= store_iter_done(iter) == OK && map_count(search->unnamed) == 0;
 }
 
 /* Adds the channels of the delete jobs that have ended since the slot's erasures were last purged. */
@@ -204,12 +207,13 @@ bool erased_channels_find(struct store *store, const struct purge_part *part, ui
     *ret = (struct erased_channels){.names = map_new()};
     arena_init(&ret->arena);
 
-    struct channel_search search = {store, part, max, ret, .numbers = map_new(), .is_known = true};
+    struct channel_search search = {
+        .store = store, .part = part, .max = max, .found = ret, .unnamed = map_new(), .is_known = true};
     store_value_init(&search.value);
     add_channels_of_records(&search);
     add_channels_of_jobs(&search);
     store_value_done(&search.value);
-    map_free(search.numbers, NULL);
+    map_free(search.unnamed, NULL);
 
     return search.is_known;
 }

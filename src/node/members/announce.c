@@ -6,7 +6,8 @@
  * learn where to forward calls, and the leader of slot 0 learns when a change is complete.
  *
  * Every node that has accepted a connection with a blank node also sends an announcement to that node. That
- * announcement includes the cluster identity, with which the blank node joins the cluster (bootstrap.c).
+ * announcement includes the cluster identity, with which the blank node joins the cluster (bootstrap.c). Nodes that do
+ * not lead slot 0 also use announcements to relay the table to peers that may have missed it.
  *
  * An announcement is the body of a CALL_ADMIN: le64 revision, varint number of slots (0 if the sender does not lead
  * slot 0), a varint leader per slot, block table (empty if unchanged), block cluster identity (wire/identity.h;
@@ -66,7 +67,7 @@ node_id announce_find_leader(const struct node *node, slot_id slot)
     if (group->role == RAFT_LEADER)
         return node->options.id;
 
-    /* A leader's own report comes first, because it also covers slots of which this node has no replica. */
+    /* Another node may lead. Try the reports first, because they also cover slots without a replica here. */
     for (uint32_t i = 0; i < membership->reports_count; i++) {
         const struct report *report = &membership->reports[i];
         if (is_fresh(node, report) && (report->slots[slot] & REPORT_LEADS) != 0)
@@ -82,8 +83,8 @@ static void set_reported_leader(struct group *group, node_id id)
         return;
 
     /* During an ordinary change of leader, the slot can be announced without a leader for a second or two. A node
-     * that has no replica of the slot (`holds` is false) knows only the announcements, and would show an outage. So
-     * it sets handover_ms, the start of a short grace period in which a missing leader is no outage.
+     * that has no replica of the slot (`holds` is false) knows only the announcements, and its status would show
+     * an outage. So it sets handover_ms, the start of a short grace period in which a missing leader is no outage.
      *
      * If the former leader is down, the slot may have had no leader since the last contact with that node. The grace
      * period then counts from that contact. */
@@ -134,6 +135,7 @@ uint32_t announce_count_settled_moves(const struct node *node)
     uint32_t ret = 0;
     for (uint32_t i = 0; i < operation->moves_count; i++) {
         slot_id slot = operation->moves[i].slot;
+        /* The table may come from another node, so check the slot before using it as an index. */
         ret += slot < node->groups_count && membership->slots[slot].settled_revision == membership->table.revision;
     }
     return ret;
@@ -148,7 +150,8 @@ struct announcement {
     node_id to;
 };
 
-/* Stores a node's answer to an announcement in `report`. An invalid answer is ignored. */
+/* Stores a node's answer to an announcement in `report`, and marks the slots that it reports as settled. An invalid
+ * answer is ignored. */
 static void store_report(struct node *node, struct report *report, struct bytes answer)
 {
     struct reader reader = reader_of(answer);
@@ -170,7 +173,7 @@ static void announcement_done(struct node_call *call, void *arg)
     struct report *report = find_report(node->membership, announcement->to);
     const struct peer *peer = node_find_peer(node, announcement->to);
 
-    /* The peer may not have received the table, so send_table_to_peers must try again. */
+    /* The peer may not have received the table, so relay_table_as_non_leader must try again. */
     if (peer != NULL && call->err != OK)
         notes_of(node, peer)->needs_table = true;
 
@@ -212,8 +215,9 @@ static struct blob *encode_announcement(const struct node *node, bool has_table,
     return ret;
 }
 
-/* Sends an announcement to report->node, unless the previous announcement to that node still waits for its answer. */
-static void announce(struct node *node, struct report *report)
+/* Sends an announcement to report->node, whose answer will update `report`. Does nothing while the previous
+ * announcement to that node waits for its answer. */
+static void request_report(struct node *node, struct report *report)
 {
     assert(report->node != node->options.id);
     if (report->is_pending)
@@ -246,8 +250,8 @@ static void announce(struct node *node, struct report *report)
         waiter_finish(node, call, ERR_CLOSED, NULL);
 }
 
-/* Returns the report of node `id`, and creates it if needed. The pointer is valid until report_of is called again. */
-static struct report *report_of(struct node *node, node_id id)
+/* Returns the report of node `id`, and creates it if needed. The pointer is valid until the next call. */
+static struct report *ensure_report(struct node *node, node_id id)
 {
     struct membership *membership = node->membership;
     struct report *known = find_report(membership, id);
@@ -270,7 +274,7 @@ static bool is_other_and_up(const struct node *node, node_id id)
  *
  * Normally the leader of slot 0 distributes the table. But a peer that is joining or was down may have a table so
  * old that it does not list that leader. Such a peer needs the new table from a node that it knows. */
-static void send_table_to_peers(struct node *node)
+static void relay_table_as_non_leader(struct node *node)
 {
     uint64_t revision = node->membership->table.revision;
     if (revision == 0) /* no peer can have an older table */
@@ -283,10 +287,10 @@ static void send_table_to_peers(struct node *node)
         /* needs_table is set when the table changes, when the peer connects, and when an announcement to it fails. */
         if (!notes->needs_table || !is_other_and_up(node, id))
             continue;
-        struct report *report = report_of(node, id);
+        struct report *report = ensure_report(node, id);
         notes->needs_table = false;
         if (report->revision < revision)
-            announce(node, report);
+            request_report(node, report);
     }
 }
 
@@ -297,7 +301,7 @@ static void invite_if_blank(struct node *node, const struct peer *peer)
     if (members_is_blank(node))
         return;
     if (notes_of(node, peer)->is_blank && is_other_and_up(node, id))
-        announce(node, report_of(node, id));
+        request_report(node, ensure_report(node, id));
 }
 
 void announce_peer_up(struct node *node, const struct peer *peer)
@@ -314,8 +318,9 @@ void announce_each_second(struct node *node)
     for (uint32_t i = 0; i < node->peers_count; i++)
         invite_if_blank(node, &node->peers[i]);
 
+    /* The regular announcements come from the leader of slot 0. Other nodes only help peers with an old table. */
     if (node->groups[0].role != RAFT_LEADER) {
-        send_table_to_peers(node);
+        relay_table_as_non_leader(node);
         return;
     }
 
@@ -334,7 +339,7 @@ void announce_each_second(struct node *node)
     for (uint32_t i = 0; i < node->peers_count; i++) {
         node_id id = node->peers[i].member.id;
         if (id != node->options.id)
-            announce(node, report_of(node, id));
+            request_report(node, ensure_report(node, id)); /* sends the announcement */
     }
 }
 
@@ -401,7 +406,6 @@ static struct blob *encode_report(struct node *node)
     return ret;
 }
 
-/* Handles an announcement that has arrived from another node, and answers it with this node's report. */
 void member_announcement(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
@@ -443,7 +447,7 @@ void member_announcement(struct group *group, struct node_call *call)
         return;
     }
 
-    /* Adopt the table first, so that the report confirms its revision. */
+    /* Adopt the table first, so that the report confirms its revision. table_adopt takes ownership of it. */
     if (has_table)
         table_adopt(node, &table);
 

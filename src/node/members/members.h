@@ -83,7 +83,8 @@ void member_change_applied(struct node *node, struct node_call *call, const stru
 /* Handles NODE_CALL_PLACEMENT: answers with the members, their numbers of slots, and the progress of the last
  * change. */
 void member_placement(struct group *group, struct node_call *call);
-/* Handles NODE_CALL_ANNOUNCE: another node sends the member table and the slots' leaders. */
+/* Handles NODE_CALL_ANNOUNCE: another node sends the member table and the slots' leaders. Answers with this node's
+ * report. */
 void member_announcement(struct group *group, struct node_call *call);
 /* Handles NODE_CALL_GONE: another node asks the slot's leader whether it may remove its replica. */
 void replica_has_left(struct group *group, struct node_call *call);
