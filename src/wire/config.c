@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes Raft configurations, for CONFIG entries and for installs. config.h describes the format.
+/* Encodes and decodes Raft configurations, for CONFIG entries and for installs (copies of a slot that are sent to
+ * another node). config.h describes the format.
  *
  * Terms:
  * - A slot is a shard of the data, with its own Raft log.
@@ -94,7 +95,7 @@ enum err wire_config_decode(struct bytes bytes, struct raft_config *ret, struct 
         return why_set(why, ERR_BAD_FORMAT, "a configuration fails its checksum");
 
     struct raft_config config = {0};
-    struct codec codec = codec_reader(bytes_of(reader.at, reader_left(&reader)), NULL);
+    struct codec codec = codec_reader(bytes_of(reader.at, reader_left(&reader)), /* arena */ NULL);
     config_fields(&codec, &config);
     if (!codec_is_done(&codec) || !wire_config_is_valid(&config))
         return why_set(why, ERR_BAD_FORMAT, "a configuration has invalid lists");
