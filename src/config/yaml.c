@@ -33,7 +33,7 @@ struct loader {
 
 /* Prepends file:line:column of the current event to the error in loader->why, unless err is OK. Returns err. libyaml
  * counts lines and columns from 0. */
-static enum err locate_if_error(struct loader *loader, enum err err)
+static enum err add_position_to_error(struct loader *loader, enum err err)
 {
     if (err == OK)
         return OK;
@@ -45,7 +45,7 @@ static enum err locate_if_error(struct loader *loader, enum err err)
 /* Sets loader->why to the sentence and the position of the current event. Returns ERR_BAD_CONFIG. */
 static enum err fail_at_event(struct loader *loader, const char *sentence)
 {
-    return locate_if_error(loader, why_set(loader->why, ERR_BAD_CONFIG, "%s", sentence));
+    return add_position_to_error(loader, why_set(loader->why, ERR_BAD_CONFIG, "%s", sentence));
 }
 
 /* Returns whether the event defines a YAML anchor (&name). */
@@ -106,7 +106,7 @@ static enum err read_list_option(struct loader *loader, enum config_option optio
 {
     struct config_list items = {NULL, 0};
     if (config_table_rows[option].type != CONFIG_IS_LIST)
-        return locate_if_error(
+        return add_position_to_error(
             loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' must be a single value, not a list", loader->path));
 
     enum err err = next_event(loader);
@@ -127,7 +127,8 @@ static enum err read_list_option(struct loader *loader, enum config_option optio
         config_list_done(&items);
         return err;
     }
-    return locate_if_error(loader, config_table_set_list_take(loader->config, option, items, CONFIG_FILE, loader->why));
+    return add_position_to_error(loader,
+                                 config_table_set_list_take(loader->config, option, items, CONFIG_FILE, loader->why));
 }
 
 /* Sets the option at loader->path from the current event. */
@@ -139,13 +140,13 @@ static enum err read_option(struct loader *loader)
     if (loader->event.type == YAML_SEQUENCE_START_EVENT)
         return read_list_option(loader, option);
     if (loader->event.type != YAML_SCALAR_EVENT)
-        return locate_if_error(
+        return add_position_to_error(
             loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' must be a single value, not a section", loader->path));
 
     char *text = NULL;
     enum err err = copy_scalar(loader, &text);
     if (err == OK)
-        err = locate_if_error(loader, config_table_set(loader->config, option, text, CONFIG_FILE, loader->why));
+        err = add_position_to_error(loader, config_table_set(loader->config, option, text, CONFIG_FILE, loader->why));
     free(text);
     return err;
 }
@@ -164,8 +165,8 @@ static enum err read_option_or_section(struct loader *loader, unsigned depth)
     bool is_empty = loader->event.type == YAML_SCALAR_EVENT && loader->event.data.scalar.length == 0;
     if (is_empty)
         return OK; /* a section whose options are all commented out */
-    return locate_if_error(loader,
-                           why_set(loader->why, ERR_BAD_CONFIG, "'%s' is a section, not an option", loader->path));
+    return add_position_to_error(
+        loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' is a section, not an option", loader->path));
 }
 
 /* Appends the key in the current event to loader->path. The path must then name a section, or an option that the
@@ -191,16 +192,17 @@ static enum err push_key(struct loader *loader)
     if (option == CONFIG_OPTIONS_COUNT) {
         if (is_section(loader->path))
             return OK;
-        return locate_if_error(loader, config_table_unknown(loader->path, loader->why));
+        return add_position_to_error(loader, config_table_unknown(loader->path, loader->why));
     }
 
     if (loader->is_given[option])
-        return locate_if_error(loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' is given twice", loader->path));
+        return add_position_to_error(loader, why_set(loader->why, ERR_BAD_CONFIG, "'%s' is given twice", loader->path));
     loader->is_given[option] = true;
     return OK;
 }
 
-/* Reads the keys and values of a mapping whose start event has just been read. */
+/* Reads the keys and values of a mapping whose start event has just been read. depth: the number of mappings around
+ * it. */
 static enum err read_mapping(struct loader *loader, unsigned depth)
 {
     if (depth > DEPTH_MAX)
@@ -256,8 +258,8 @@ static enum err read_stream(struct loader *loader)
 
 enum err config_yaml_load(struct config *config, const char *path, struct bytes text, struct why *why)
 {
-    struct why unused_why = {0};
-    struct loader loader = {.config = config, .file = path, .why = why != NULL ? why : &unused_why};
+    struct why fallback_why = {0};
+    struct loader loader = {.config = config, .file = path, .why = why != NULL ? why : &fallback_why};
     int status = yaml_parser_initialize(&loader.parser);
     assert(status == 1 && "out of memory");
     yaml_parser_set_input_string(&loader.parser, text.data, text.len);
