@@ -67,7 +67,7 @@ static void ask_owner(struct request *req, node_id owner, enum node_job_ask what
 
 /* Takes the other node's answer, which is valid until the request ends. If the call has failed, replies with its
  * error and returns false. */
-static bool take_answer(struct request *req, struct bytes *ret_answer)
+static bool take_answer_or_reply_error(struct request *req, struct bytes *ret_answer)
 {
     if (reply_calls_error(req))
         return false;
@@ -82,7 +82,7 @@ static void on_owner_showed(struct request *req)
     struct why why = {.err = OK};
     struct bytes answer;
     struct node_job job;
-    if (!take_answer(req, &answer))
+    if (!take_answer_or_reply_error(req, &answer))
         return;
 
     if (node_job_answer_decode(answer, &req->arena, &job)) {
@@ -99,7 +99,7 @@ static void on_owner_showed(struct request *req)
 static void on_owner_began(struct request *req)
 {
     struct bytes id;
-    if (take_answer(req, &id))
+    if (take_answer_or_reply_error(req, &id))
         jobs_accept(req, arena_string(&req->arena, id));
 }
 
@@ -142,11 +142,12 @@ void node_jobs_cancel(struct request *req, uint64_t owner)
         node_jobs_show(req, owner);
 }
 
-/* Runs when the reports of all nodes have been collected. Adds their jobs to the list, and goes on with the list. */
+/* Runs when the reports of all nodes have been collected. Adds their jobs to the list, and passes the list to the
+ * provider of the next kind of jobs. */
 static void list_reported(struct request *req, const struct reports *reports)
 {
     struct job_list *list = reports->arg;
-    list->reports = reports;
+    list->reports = reports; /* for the unreachable nodes in the reply */
     for (uint32_t at = 0; at < reports->count; at++) {
         const struct reported *reported = &reports->nodes[at];
         if (reported->failure != NULL)
@@ -167,7 +168,7 @@ void node_jobs_list(struct request *req, struct job_list *list)
 
 /* ---- starting jobs --------------------------------------------------------------------------- */
 
-/* POST /v1/admin/checks: starts a job that compares the replicas of one slot, or of all slots. */
+/* POST /v1/admin/checks: starts a job that compares the replicas of one slot (shard), or of all slots. */
 void check_run(struct request *req)
 {
     struct why why = {.err = OK};
@@ -202,7 +203,8 @@ void compaction_run(struct request *req)
     if (err == OK)
         err = json_fields_name(body, "family", &family, &why);
 
-    /* If the body names another node, jobs_begin_elsewhere forwards the request to it, and takes care of the reply. */
+    /* If the body names another node, jobs_begin_elsewhere forwards the request to it, and takes care of the reply.
+     * If "node" is invalid, it sets err and returns false. */
     if (err == OK && jobs_begin_elsewhere(req, body, NODE_JOB_ASK_COMPACT, family, &err, &why))
         return;
 

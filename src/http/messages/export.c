@@ -102,7 +102,7 @@ static enum stream_next write_next_part(struct request *req)
                                                             .max_bytes = PART_MAX_BYTES,
                                                             .lists_damaged = true}};
     enum err err = stream_query_read(req, &export->reader, &waits, &why);
-    if (waits)
+    if (waits) /* the server calls this function again when the page has been read */
         return STREAM_WAITS;
     if (err != OK) {
         log_every(/* ms */ 100, LOG_LEVEL_WARN, "http", "an export failed", "code=%s why=%s " ORIGIN_FIELDS,

@@ -221,13 +221,13 @@ static enum err read_time_member(const struct jvalue *object, const char *name, 
 }
 
 /* Reads `version`, `edited_at` and `expires_at`, which an imported message keeps from its export. The caller has
- * already read `timestamp`. */
+ * already read `timestamp`, and `ttl` into expire_s. */
 static enum err read_edit_and_expiry(struct request *req, struct message_input *item, const struct jvalue *object,
                                      struct why *why)
 {
     struct message_body *message = &item->message;
     uint64_t version = 1, expires_ms = 0, sent_ms = item->original.timestamp_ms;
-    enum err err = json_fields_number(object, "version", 1, MESSAGE_VERSION_MAX, &version, NULL, why);
+    enum err err = json_fields_number(object, "version", 1, MESSAGE_VERSION_MAX, &version, /* ret_has */ NULL, why);
     if (err == OK)
         err = read_time_member(object, "edited_at", &message->edited_ms, why);
     if (err == OK)
@@ -247,7 +247,7 @@ static enum err read_edit_and_expiry(struct request *req, struct message_input *
         return OK;
 
     /* A message stores its expiry as whole seconds after its timestamp. */
-    uint64_t ttl_ms = expires_ms - sent_ms;
+    uint64_t ttl_ms = expires_ms - sent_ms; /* meaningful only if is_after_send */
     bool has_ttl = message->expire_s != 0;
     bool is_after_send = sent_ms != 0 && expires_ms > sent_ms;
     bool fits_seconds = ttl_ms % 1000 == 0 && ttl_ms / 1000 <= UINT32_MAX;
@@ -268,12 +268,13 @@ static enum err read_import_position(struct request *req, const struct jvalue *o
     if (value == NULL)
         return OK;
 
-    /* The parser of the body has left nested objects as text, so parse this one now. */
+    /* The parser of the body has left nested objects as text, so replace `value` with its parsed form. */
     enum err err = jvalue_parse(value->raw, /* node_depth */ 1, &req->arena, &value, why);
     if (err == OK && value->kind == JVALUE_OBJECT)
         err = json_fields_number(value, "timestamp", 0, INT64_MAX, &ret->time_ms, &has_time, why);
     if (err == OK && value->kind == JVALUE_OBJECT)
-        err = json_fields_number(value, "count", 1, ORIGINAL_SEQ_MAX, &ret->count, NULL, why);
+        err = json_fields_number(value, "count", 1, ORIGINAL_SEQ_MAX, &ret->count, /* ret_has */ NULL, why);
+    /* A missing 'count' leaves ret->count at 0. value->count is the number of members in the JSON object. */
     if (err == OK && (!has_time || ret->count == 0 || value->count != 2))
         err = why_set(why, ERR_BAD_PARAMETER, "'import_position' must be an object with 'timestamp' and 'count'");
     return err;
@@ -289,7 +290,7 @@ static enum err read_original(struct request *req, struct message_input *item, c
     if (err == OK)
         err = read_edit_and_expiry(req, item, object, &why);
     if (err == OK)
-        err = json_fields_number(object, "message_seq", 1, ORIGINAL_SEQ_MAX, &original->seq, NULL, &why);
+        err = json_fields_number(object, "message_seq", 1, ORIGINAL_SEQ_MAX, &original->seq, /* ret_has */ NULL, &why);
     if (err == OK)
         err = read_import_position(req, object, &original->import_position, &why);
 
@@ -324,9 +325,10 @@ static enum err read_hole(struct request *req, struct message_input *item, const
     const struct jvalue *range = NULL;
     enum err err = jvalue_parse(hole->raw, /* node_depth */ 1, &req->arena, &range, why);
     if (err == OK && range->kind == JVALUE_OBJECT)
-        err = json_fields_number(range, "start_seq", 1, ORIGINAL_SEQ_MAX, &original->seq, NULL, why);
+        err = json_fields_number(range, "start_seq", 1, ORIGINAL_SEQ_MAX, &original->seq, /* ret_has */ NULL, why);
     if (err == OK && range->kind == JVALUE_OBJECT)
-        err = json_fields_number(range, "end_seq", 1, ORIGINAL_SEQ_MAX, &original->end_seq, NULL, why);
+        err = json_fields_number(range, "end_seq", 1, ORIGINAL_SEQ_MAX, &original->end_seq, /* ret_has */ NULL, why);
+    /* The object must have both seqs, and no third member. */
     if (err == OK && (original->seq == 0 || original->end_seq == 0 || range->count != 2))
         err = why_set(why, ERR_BAD_PARAMETER, "'%s' must be an object with 'start_seq' and 'end_seq'", name);
     if (err == OK && original->seq > original->end_seq)
@@ -391,7 +393,7 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
     if (err == OK)
         err = read_expected_last_seq(req, item, value);
     const struct jvalue *ttl = jvalue_find(value, "ttl");
-    if (err == OK && ttl != NULL)
+    if (err == OK && ttl != NULL) /* a JSON number is parsed from its raw text */
         err = parse_ttl(req, item, ttl->kind == JVALUE_STRING ? ttl->string : ttl->raw);
     return err == OK ? read_original(req, item, value) : err;
 }
@@ -448,7 +450,7 @@ void message_input_explain(const struct message_input *item, const struct msg_ap
     else if (result->err == ERR_SEQ_TAKEN)
         why_set(ret_why, result->err, "the channel has or had another message at seq %" PRIu64, seq);
     else if (result->err == ERR_SEQ_SKIPPED && !is_import_with_seq)
-        /* This import relies on the channel's import position to skip the messages that were imported before. A
+        /* An import without seqs relies on the channel's import position to skip what was imported before. A
          * forgotten channel has lost that position, so the import could bring a deleted message back. */
         why_set(ret_why, result->err,
                 "a forgotten channel had this name, and may have had this message: use another name");

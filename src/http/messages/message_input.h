@@ -36,12 +36,13 @@ enum err message_input_read_json(struct request *req, const struct jvalue *value
  * and also stored in item. */
 enum err message_input_read_raw(struct request *req, struct message_input *item);
 
-/* Words the error for a message that its channel has refused to store. item is the message as the client sent it, and
+/* Explains why a channel has refused to store a message. item is the message as the client sent it, and
  * result has the error. Errors about the timestamp or the seq get a text in *ret_why. For any other error *ret_why is
  * cleared, and the error's standard text applies. in_batch: the message is part of a batch. */
 void message_input_explain(const struct message_input *item, const struct msg_append_result *result, bool in_batch,
                            struct why *ret_why);
-/* Writes the JSON members that report a stored message into the object that is open in buf. */
+/* Writes the JSON members that report a stored message into the object that is open in buf. with_channel adds the
+ * channel's type and id. */
 void message_input_write_result(struct buf *buf, const struct message_input *item, bool with_channel,
                                 const struct msg_append_result *result);
 

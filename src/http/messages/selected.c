@@ -10,7 +10,7 @@
  * the end. A channel is held while a legal hold forbids deletes and edits in it. A blocked user cannot send. An
  * erasure is a job that also removes the messages' bytes from the files at once. The salt is a random secret with
  * which the selector's names are hashed, so that the cluster can drop the names while the client can still show what
- * the job was for. A limited token is an access token for only some channels. */
+ * the job's certificate of erasure is about. A limited token is an access token for only some channels. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -80,7 +80,7 @@ static void count_channel(struct request *req, struct count_state *state, const 
  * scan adds one answer to the counts. */
 static enum err take_counts(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct count_state *state = (struct count_state *)scan;
+    struct count_state *state = (struct count_state *)scan; /* scan is its first member */
     struct msg_answer answer;
     struct arena arena;
     arena_init(&arena);
@@ -222,7 +222,7 @@ static enum err read_body(struct request *req, struct command_delete_job *ret, b
     const struct jvalue *body;
     enum err err = selector_of_body(req, &body, &ret->selection, why);
     if (err == OK)
-        err = json_fields_texts(body, delete_origin_given(&ret->origin), why);
+        err = json_fields_texts(body, delete_origin_given(&ret->origin), why); /* "operator" and "reason" */
     if (err == OK)
         err = json_fields_bool(body, "dry_run", ret_dry_run, why);
     if (err == OK)
@@ -250,9 +250,10 @@ static void reply_job_begun(struct request *req, bool is_repeated)
     jwrite_member_text(&req->out, "id", req->job);
     jwrite_member_text(&req->out, "salt", deletion->salt);
     jwrite_member_bool(&req->out, "repeated", is_repeated);
+    /* "purged_everywhere" says whether the messages have left all files: false for a new job, or else null. */
     delete_reply_write_purged(&req->out, /* is_new */ !is_repeated);
 
-    /* Only the reply to an erasure has this member. It is null if the count took too long or a slot failed. */
+    /* Only the reply to an erasure has the count. It is null if counting took too long or a slot failed. */
     if (deletion->is_counted)
         jwrite_member_u64(&req->out, "matching_message_count", deletion->count.walk.messages);
     else if (deletion->command.delete_job.erases)
@@ -262,7 +263,8 @@ static void reply_job_begun(struct request *req, bool is_repeated)
 }
 
 /* Sets the job's id, in req->job and in the command, to a hash of the salt and the command. So a repeated request
- * continues the same job, and a different request cannot. */
+ * continues the same job, and a different request cannot. Also completes the selector with the hash of its names and
+ * the token's channel prefix. */
 static void set_job_id(struct request *req, const char *salt, struct command *command)
 {
     struct command_delete_job *job = &command->delete_job;
@@ -316,7 +318,7 @@ static void begin_job(struct request *req)
      * channels have confirmed the deletes. Normally the job's selector tells which consumers those are.
      *
      * But some jobs remove the channel id or prefix from their selector when they end, because it can be personal data.
-     * For them, read the consumers now. note_excluded_consumers records which ones need not confirm, and then begins
+     * Such a job reads the consumers now. note_excluded_consumers records which ones need not confirm, and then begins
      * the job. */
     if (selection_loses_channels(&deletion->command.delete_job.selection))
         confirmations_ask(req, note_excluded_consumers);
@@ -365,6 +367,7 @@ void selector_delete_run(struct request *req)
     job->job = bytes_of_string(DELETE_JOBS_PREFIX);
 
     enum err err = read_body(req, job, &deletion->dry_run, &why);
+    /* Record who has ordered the job. The name of the caller's token overrides an operator in the body. */
     access_set_operator(req, &job->origin);
     if (err == OK && job->blocks && !access_is_unlimited(req))
         err =

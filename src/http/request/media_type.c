@@ -98,7 +98,7 @@ static int parse_quality(struct slice parameter)
 
     /* The first digit is worth 1000, the next one 100, and so on. */
     int value = 0, scale = FULL_QUALITY;
-    for (size_t i = 2; i < parameter.len && scale > 0; i++) {
+    for (size_t i = strlen("q="); i < parameter.len && scale > 0; i++) {
         char c = parameter.at[i];
         if (c == '.')
             continue;
@@ -168,7 +168,7 @@ static bool has_unsupported_charset(const char *at, const char *end)
         size_t name_len = strlen("charset=");
         struct slice value = {parameter.at + name_len, parameter.len - name_len};
         if (value.len >= 2 && value.at[0] == '"')
-            value = (struct slice){value.at + 1, value.len - 2};
+            value = (struct slice){value.at + 1, value.len - 2}; /* without the quotes */
         return !equals_ignoring_case(value, "utf-8") && !equals_ignoring_case(value, "utf8") &&
                !equals_ignoring_case(value, "us-ascii");
     }
