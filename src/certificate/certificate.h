@@ -45,7 +45,7 @@ enum { CERTIFICATE_SALT_DIGITS = 32 };
 
 /* Generates a random salt of hex digits. The salt must be kept secret. */
 void certificate_make_salt(char ret_salt[CERTIFICATE_SALT_DIGITS + 1]);
-bool certificate_is_salt(struct bytes text); /* true if text has the form of a salt */
+bool certificate_is_salt(struct bytes text); /* true for CERTIFICATE_SALT_DIGITS lower-case hex digits */
 /* Returns the SHA-256 of the salt, a newline and `secret`, as hex digits allocated in arena. */
 struct bytes certificate_hash_salted(const char *salt, struct bytes secret, struct arena *arena);
 /* Returns the SHA-256 of the salt and the user and channel names in the selection, as hex digits allocated in arena.

@@ -24,7 +24,7 @@ static struct bytes sha256_hex(struct bytes text, struct arena *arena)
     int status = EVP_Digest(text.data, text.len, hash, NULL, EVP_sha256(), NULL);
     assert(status == 1 && "out of memory");
 
-    static_assert(2 * sizeof(hash) == SELECTION_HASH_DIGITS, "the hash must fit into a selection");
+    static_assert(2 * sizeof(hash) == SELECTION_HASH_DIGITS, "the hash must fit into selection.names_hash");
     char *digits = arena_alloc(arena, SELECTION_HASH_DIGITS + 1);
     format_hex(hash, sizeof(hash), digits);
     return bytes_of(digits, SELECTION_HASH_DIGITS);

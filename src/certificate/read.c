@@ -136,7 +136,7 @@ static const struct msg_delete_record *read_record(const struct jvalue *object, 
 
     record->deleted_count = get_count(object, "deleted_count");
     record->already_deleted = get_count(object, "already_deleted");
-    record->origin.replaced_version = get_count(object, "replaced_version");
+    record->origin.replaced_version = get_count(object, "replaced_version"); /* 0 unless the record is an edit */
     record->deleted_at_ms = get_time(object, "deleted_at");
     get_texts(object, delete_origin_texts(&record->origin)); /* "request_id", "operator" and "reason" */
     return record;
@@ -162,7 +162,7 @@ static const struct certificate_job *read_job(const struct jvalue *object, struc
     uint64_t type;
     bool has_type = canonical_get_number(find_field(object, "channel_type"), &type);
     job->selection.channel_type = type_filter_of(has_type ? (uint8_t)type : CHANNEL_TYPE_ANY);
-    job->selection.channel_prefix = get_text(object, "channel_prefix");
+    job->selection.channel_prefix = get_text(object, "channel_prefix"); /* empty if it is withheld */
     job->selection.forget_channels = get_bool(object, "forget_channels");
 
     /* A document leaves out ("withholds") names of users and channels, which can be personal data. It only says which
@@ -233,6 +233,7 @@ static enum err read_shared(const struct jvalue *document, struct arena *arena, 
     *ret = (struct certificate_statement){.cluster = arena_string(arena, get_text(subject, "cluster")),
                                           .job = is_job ? read_job(subject, arena) : NULL,
                                           .record = is_job ? NULL : read_record(subject, arena)};
+    /* "remains" says where the data may still exist, such as on nodes that were removed from the cluster. */
     read_removed_nodes(find_field(find_field(document, "remains"), "removed_nodes"), arena, ret);
 
     if (is_job && (ret->job->slots_count == 0 || ret->job->slots_count > SLOTS_MAX))
@@ -259,7 +260,7 @@ static bool read_key_and_signature(const struct jvalue *object, struct arena *ar
 
 /* Parses what a member states about one slot of a job, and returns false if it has the wrong form. The form is
  * SLOT:VOTERS:PURGED_FROM:DELETES:MESSAGES:LAST_INDEX:END_INDEX:BEGAN_MS:ENDED_MS:PURGED_MS, with SLOT below
- * slots_count. */
+ * slots_count. PURGED_FROM lists the nodes that had a replica when the deleted bytes were removed. */
 static bool read_slot(struct bytes text, uint32_t slots_count, struct certificate_slot *ret)
 {
     enum { FIELDS = 10 };
@@ -349,7 +350,7 @@ static bool read_part(const struct jvalue *document, const struct jvalue *item, 
     if (!has_kind(find_field(member, "incarnation"), JVALUE_STRING) ||
         !has_kind(find_field(member, "build"), JVALUE_STRING))
         return false;
-    statement->incarnation = get_hex(member, "incarnation");
+    statement->incarnation = get_hex(member, "incarnation"); /* the id of its data directory */
     statement->build = arena_string(arena, get_text(member, "build"));
 
     if (statement->job != NULL)
@@ -406,6 +407,7 @@ enum err document_read(const struct jvalue *document, struct arena *arena, struc
     /* These sentences tell people which data may still exist, for example in backups. */
     read_sentences(find_field(find_field(document, "remains"), "in_words"), arena, ret);
 
+    /* Consumers are clients that keep copies of messages. The issuer is the node that signs the whole document. */
     if (!read_consumers(find_field(document, "consumers"), ret))
         return why_set(why, ERR_BAD_FORMAT, "'consumers' has the wrong form");
     if (!canonical_get_number(find_field(document, "issued_by"), &ret->issuer) ||

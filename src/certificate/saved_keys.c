@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Compares the keys of a certificate with saved ones, as docs/guides/check-a-certificate.md defines it. A line of the
- * saved text is: CLUSTER REPLICAS NODE KEY NAME.
+ * saved text is: CLUSTER REPLICAS NODE KEY NAME. REPLICAS is the number of replicas of a slot when the line was saved.
+ * The last three are a node's id, public key and name.
  *
  * Terms: A certificate of erasure is signed by nodes, and anyone can make one with keys of their own. So its reader
  * saves the cluster's public keys in advance: the output of `lethectl key list`. A part is one node's signed
