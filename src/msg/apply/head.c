@@ -112,8 +112,8 @@ static enum err head_read_error(const struct head *head, enum err err, const cha
 /* Fills head from the channel row. If there is none, head->exists stays false. */
 static enum err load_row(struct msg *msg, struct head *head, struct why *why)
 {
-    /* Read into a local variable. After an error, the caller frees head->row.skipped, which must then not point into
-     * the read buffer. */
+    /* The row has two slices: `retention` (the settings for expiry) and `skipped` (seqs that were never used). After
+     * an error the caller frees head->row.skipped, so head->row is set only when no error can follow. */
     struct row_channel row;
     enum err err = store_get_channel(msg->store, msg->snapshot, head->slot, head->channel, &msg->value, &row);
     if (err == ERR_NOT_FOUND) {
@@ -193,7 +193,7 @@ enum err head_get(struct msg *msg, struct slot *slot, struct channel channel, st
 
     uint8_t space[HEAD_KEY_MAX];
     struct bytes key = head_key(slot->id, channel, space);
-    struct head *head = map_find(msg->heads, key);
+    struct head *head = map_find(msg->heads, key); /* no lock: other threads only read the map */
     add_to_counter(head != NULL ? &msg->head_hits : &msg->head_misses, 1);
 
     /* The head is cached. The current entry may change it, so mark it as valid only from this entry on. Threads that
@@ -285,16 +285,16 @@ void head_put_row(struct msg *msg, struct slot *slot, struct head *head, uint64_
     assert_in_tests(index >= head->row.log_index); /* of two versions, the higher index marks the newer */
     assert_in_tests(head->last_seq >= head->row.last_seq);
     assert_in_tests(head->row.deleted_count <= head->last_seq);
-    assert_in_tests(head->row.first_deleted_end <= head->row.deleted_count);
+    assert_in_tests(head->row.first_deleted_end <= head->row.deleted_count); /* that range starts at seq 1 */
     assert_in_tests(head->row.edited_count <= head->last_seq - head->row.deleted_count);
 
     if (head->exists) {
         slot_digest_sub(slot, head->row_hash);
     } else {
         head->exists = true;
-        /* Give the new channel a number that identifies it in its slot without its name. The log index alone is not
-         * unique, because one entry can create up to ENTRY_MESSAGES_MAX channels. The slot's count of channels, modulo
-         * that limit, differs for each of them. message_id_of only packs the two into one number. */
+        /* Give the new channel a number that identifies it in its slot without its name. The number has the layout
+         * of a message id: the log index, and a counter below ENTRY_MESSAGES_MAX. One entry can create that many
+         * channels, and the counter tells them apart. */
         head->row.number = message_id_of(/* slot */ 0, index, (uint32_t)(slot->state.channels % ENTRY_MESSAGES_MAX));
         slot->state.channels++;
         slot->state_changed = true;
@@ -322,7 +322,7 @@ void head_uncache(struct msg *msg, struct head *head)
 }
 
 /* Removes a head from the cache. The store must already have all its changes. */
-static void evict(struct msg *msg, struct head *head)
+static void uncache_written_head(struct msg *msg, struct head *head)
 {
     /* Otherwise the next load would not see the open batch, and the channel would use its seqs again. */
     assert(!head_is_changed_in_batch(msg, head));
@@ -340,7 +340,7 @@ enum err heads_trim(struct msg *msg, struct why *why)
             if (err != OK)
                 return err;
         }
-        evict(msg, head);
+        uncache_written_head(msg, head);
     }
     return OK;
 }
@@ -357,6 +357,6 @@ void heads_uncache_slot(struct msg *msg, uint32_t slot)
         struct head *head = CONTAINER_OF(at, struct head, lru);
         next = at->next;
         if (head->slot == slot)
-            evict(msg, head);
+            uncache_written_head(msg, head);
     }
 }

@@ -251,9 +251,9 @@ bool head_is_known(const struct msg *msg, const struct slot *slot, struct channe
 struct head_version {
     uint64_t epoch, applied_index;
 };
-/* Saves a reader of messages two lookups in the store: copies the channel row, and the seq, time and totals of the last
- * message, from the cache. `version` describes the reader's snapshot. Returns false if the channel is not cached, or
- * may have changed since the snapshot. The reader must then use the store.
+/* Copies the channel row, and the seq, time and totals of the last message, from the cache. That saves two lookups in
+ * the store. `version` describes the caller's snapshot. Returns false if the channel is not cached, or may have changed
+ * since the snapshot. The caller must then use the store.
  * The slices of *ret_row point into `space`. Thread: any */
 bool head_copy(struct msg *msg, uint32_t slot, struct channel channel, struct head_version version, struct buf *space,
                struct row_channel *ret_row, struct found_message *ret_last);

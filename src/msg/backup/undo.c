@@ -18,7 +18,8 @@
  * above its floor. A job deletes messages in many channels. To forget a channel is to remove it and its name from
  * all rows; its successor is the channel that has the name in the restored store. The seal of a forgotten name is
  * what requests have asked to delete since then. A skipped seq counts as never used. A user row says that a user has
- * written in a channel.
+ * written in a channel. A slot is a shard. A seq is the number of a message in its channel; a row of a source has it
+ * in decoded.number. A channel's own number identifies it in its slot. A kept message is one that stays deleted.
  */
 #include <stdlib.h>
 
@@ -30,8 +31,8 @@ struct undo *undo_new(const struct msg_undo *wanted, uint32_t slot)
     struct undo *undo = alloc(sizeof(*undo));
     *undo = (struct undo){.wanted = wanted,
                           .named_jobs = map_new(),
-                          .first_index = UINT64_MAX,
-                          .last_channel = &undo->channels,
+                          .first_index = UINT64_MAX,       /* no undone record is known yet */
+                          .last_channel = &undo->channels, /* the tail of the empty list */
                           .by_number = map_new(),
                           .by_sender = map_new(),
                           .by_reason = map_new()};
@@ -99,13 +100,15 @@ static void adopt_seqs(struct msg_merge *merge, const struct undone_channel *cha
         row->last_timestamp_ms = MAX(old->row.last_timestamp_ms, channel->forgotten.time_ms);
 
         /* An import ignores the messages up to import_position, so that repeating it brings no deleted message back.
-         * The old position was lost with the channel, so ignore all messages from before the channel was forgotten. */
+         * The old position was lost with the channel, so ignore all messages from before the channel was forgotten.
+         * The count is 1 because 0 would mean that no position is set. */
         row->import_position = (struct import_position){.time_ms = channel->forgotten.time_ms, .count = 1};
         ranges_add(&successor->deleted, 1, last_seq);
     }
 
-    /* A successor with messages of its own began by skipping the seqs up to last_seq. So rebuild its list of skipped
-     * seqs. Above last_seq, keep what the successor has skipped. */
+    /* A successor with messages of its own began by skipping the seqs up to last_seq, which also put them among
+     * its deleted ranges. Only its list of skipped seqs must be rebuilt. Both lists come from sources, so invalid
+     * ranges are ignored. Above last_seq, keep what the successor has skipped. */
     struct ranges skipped = {0};
     for (uint32_t i = 0; i < skipped_count(row->skipped); i++) {
         struct range range = skipped_at(row->skipped, i);
@@ -150,7 +153,8 @@ static enum err check_forgotten_name(struct msg_merge *merge, const struct undon
                                        pseudonym_of(channel->name, merge->state.name_key, &id_memory), &row);
 
     /* Later requests have asked to delete all messages up to sealed_seq, and all from before sealed_ms. */
-    bool is_sealed = message->decoded.number <= row.sealed_seq || message->decoded.message.timestamp_ms < row.sealed_ms;
+    uint64_t seq = message->decoded.number;
+    bool is_sealed = seq <= row.sealed_seq || message->decoded.message.timestamp_ms < row.sealed_ms;
     /* The record that forgot the channel must itself be undone (forgotten.index != 0). The channel must also be the
      * last one that was forgotten under this name, in which case the row has its last seq. If a later channel was
      * forgotten too, its records have lost the name, so nobody can tell what they asked to delete. */
@@ -185,7 +189,7 @@ static enum err find_target(struct msg_merge *merge, struct undone_channel *chan
         bool may_return = false;
         err = check_forgotten_name(merge, channel, message, &may_return, why);
         if (err == OK && may_return && channel->successor == NULL)
-            err = prepare_successor(merge, channel, message->listed, why);
+            err = prepare_successor(merge, channel, /* old */ message->listed, why);
 
         /* In a channel, times must ascend with seqs. The message keeps its seq, which puts it before the successor's
          * own messages. So its time must not exceed latest_ms, the time of the first of those messages. */
@@ -194,7 +198,7 @@ static enum err find_target(struct msg_merge *merge, struct undone_channel *chan
     }
 
     /* A message can return only to a seq that is deleted. */
-    bool is_deleted = target != NULL && ranges_has(&target->deleted, message->decoded.number);
+    bool is_deleted = target != NULL && ranges_has(&target->deleted, /* seq */ message->decoded.number);
     *ret = is_deleted ? target : NULL;
     return err;
 }
@@ -203,8 +207,8 @@ static enum err find_target(struct msg_merge *merge, struct undone_channel *chan
 
 /* Sets *ret to the entry in which the undo tracks the messages of the user `name` in a channel. Creates the entry if
  * there is none. `name` is empty for messages without a sender. */
-static enum err find_sender(struct msg_merge *merge, const struct undone_channel *channel, struct bytes name,
-                            struct sender **ret, struct why *why)
+static enum err find_or_add_sender(struct msg_merge *merge, const struct undone_channel *channel, struct bytes name,
+                                   struct sender **ret, struct why *why)
 {
     struct undo *undo = merge->undo;
     if (name.len > MESSAGE_FROM_UID_MAX_BYTES)
@@ -260,7 +264,8 @@ static void count_kept(struct undo *undo, struct undone_channel *channel, struct
     map_put(undo->by_reason, buf_bytes(&undo->key), known);
 }
 
-/* Notes that a message returns into `target`: for the report, for the sender's user row, and for the channel row. */
+/* Notes that a message returns into `target`: for the report, for the sender's user row, and for the channel row.
+ * `channel` is the one from which it was deleted; `target` is that channel or its successor. */
 static void note_returned(struct undone_channel *channel, struct sender *sender, struct listed_channel *target,
                           const struct backup_row *message)
 {
@@ -307,7 +312,7 @@ static enum err judge_message(struct msg_merge *merge, struct undone_channel *ch
     struct sender *sender = NULL;
     const struct row_delete_job *job = NULL;
     bool is_certain = false;
-    enum err err = find_sender(merge, channel, message->decoded.message.body.from_uid, &sender, why);
+    enum err err = find_or_add_sender(merge, channel, message->decoded.message.body.from_uid, &sender, why);
     if (err == OK)
         err = undo_find_job(merge, channel, sender, &message->decoded.message, removed_index, &job, &is_certain, why);
     if (err != OK)
@@ -395,8 +400,8 @@ enum err undo_end_source(struct msg_merge *merge, struct backup_scope scope, boo
 
     /* The source has the changes between the log indexes scope.since and scope.index. If it has everything from the
      * start, and was made before the first undone delete, an older source cannot bring more messages back. */
-    bool is_full = is_whole && scope.since == 0;
-    if (is_full && scope.index < undo->first_index)
+    bool has_all_from_start = is_whole && scope.since == 0;
+    if (has_all_from_start && scope.index < undo->first_index)
         undo->has_read_all = true;
     return err;
 }
@@ -458,9 +463,9 @@ static void report_channel(struct msg_merge *merge, struct undone_channel *chann
 enum err undo_end(struct msg_merge *merge, struct why *why)
 {
     struct undo *undo = merge->undo;
-    /* undo_survey finds the undone records in the delete log. Normally undo_end_source has already run it on all
-     * records. The exception is a log with a gap (complete_after > 0): for example, one backup has supplied the records
-     * after index 100, and an older one only those up to 80. The records below the gap are surveyed here. */
+    /* undo_remove needs all undone records, which undo_survey finds in the delete log. undo_end_source repeats the
+     * survey only when a source extends the log without a gap. A log that is still incomplete (complete_after > 0)
+     * may have records from an older source below a gap, so survey it once more. */
     enum err err = merge->complete_after > 0 ? undo_survey(merge, why) : OK;
     if (err == OK)
         err = undo_remove(merge, why);
