@@ -144,7 +144,7 @@ void raftlog_apply(struct raftlog *log, struct bytes records, uint64_t place);
 void raftlog_add_segment(struct raftlog *log, const struct segment *segment);
 
 /* ---- load.c ----------------------------------------------------------------------------------- */
-/* Reads all segments. Errors: as raftlog_open */
+/* Reads the log from its files, and builds the index. Errors: as raftlog_open */
 MUST_USE enum err raftlog_load(struct raftlog *log, struct why *why);
 
 #endif

@@ -13,7 +13,8 @@
  *   share the files.
  * - A segment is one file of the log. Its generation is its position in the log: 1, 2, 3 and so on. A segment is
  *   sealed when a record marks it as complete.
- * - A place is an address in the files: a generation and an offset in one number.
+ * - A segment's number names its file. Its secret is a random value that changes when the file is reused.
+ * - A place is an address in the files: a generation (high 32 bits) and an offset in one number.
  * - A record is the unit of the format: an entry, a slot's state, or a removal of entries. A batch holds the records
  *   of one atomic write, from a START to an END record.
  * - The chain is the checksum of the record before a write. The START record repeats it, which ties each write to
@@ -299,7 +300,7 @@ static void discard_unused_last_segment(struct raftlog *log)
 
 /* Handles a log that belongs to another data directory. An empty log is discarded, because an interrupted creation
  * of a data directory leaves one. Any other log is an error. */
-static enum err handle_other_owner(struct raftlog *log, struct why *why)
+static enum err discard_or_refuse_foreign_log(struct raftlog *log, struct why *why)
 {
     for (const struct slot_log *slot = log->slots; slot < log->slots + log->slot_count; slot++)
         if (slot->has_state || slot->base + slot->count > 0)
@@ -357,6 +358,6 @@ enum err raftlog_load(struct raftlog *log, struct why *why)
         log->damaged_to = UINT64_MAX;
 
     if (err == OK && log->has_other_owner)
-        err = handle_other_owner(log, why);
+        err = discard_or_refuse_foreign_log(log, why);
     return err;
 }
