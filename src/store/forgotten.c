@@ -63,6 +63,6 @@ enum err store_get_forgotten(struct store *store, const struct store_snapshot *s
 
     /* In an ordinary range, before_start.bytes and at_end.bytes count bytes of messages. A forgotten channel has none
      * to count, so row_forgotten stores the seal in these two fields. If no row was found, `row` is still all zero. */
-    *ret = (struct forgotten){row.end, .sealed_seq = row.before_start.bytes, .sealed_ms = row.at_end.bytes};
+    *ret = (struct forgotten){.last_seq = row.end, .sealed_seq = row.before_start.bytes, .sealed_ms = row.at_end.bytes};
     return err == ERR_NOT_FOUND ? OK : err;
 }
