@@ -11,7 +11,8 @@ enum quorum_vote { QUORUM_PENDING, QUORUM_WON, QUORUM_LOST };
 typedef uint64_t quorum_index_of(const void *arg, node_id voter);
 typedef int quorum_ballot_of(const void *arg, node_id voter);
 
-/* Highest index that a majority has reached; UINT64_MAX without voters. */
+/* Highest index that a majority has reached. An empty list gives UINT64_MAX, so that it does not limit the index of a
+ * joint configuration. */
 uint64_t quorum_majority_index(const node_id *voters, uint8_t count, quorum_index_of *index_of, const void *arg);
 enum quorum_vote quorum_majority_vote(const node_id *voters, uint8_t count, quorum_ballot_of *ballot_of,
                                       const void *arg);
