@@ -2,10 +2,10 @@
 /* Writes and reads the frames of a backup. The checksum of a frame is seeded with that of the frame before it in the
  * same slot, so it also detects frames that are missing, repeated or out of order.
  *
- * Terms: A backup has the slots (shards) of a cluster in ascending order, each as a BEGIN frame, ROWS frames and an
- * END frame. A frame is a header, a body and a checksum. The mark (FRAME_MARK) is the five bytes with which every
- * header begins. The head is the body of a BEGIN frame. A reader accepts a frame when it has checked it and moved
- * past it. */
+ * Terms: A backup has the slots (shards) of a cluster in ascending order, each as a BEGIN frame, ROWS frames and an END
+ * frame. A writer that gives up sends a FAILURE frame. A frame is a header, a body and a checksum. The mark
+ * (FRAME_MARK) is the five bytes with which every header begins: MAGIC and the version. The head is the body of a BEGIN
+ * frame. A reader accepts a frame when it has checked it and moved past it. */
 #include "backup/backup.h"
 
 #include <errno.h>
@@ -53,7 +53,7 @@ static void head_fields(struct codec *codec, struct backup_head *head)
      * be 0. */
     codec_u64(codec, &head->since, head->is_differential ? head->index : 0);
 
-    codec_u64(codec, &head->known_ms, TIME_MAX_MS);
+    codec_u64(codec, &head->known_ms, TIME_MAX_MS); /* the rows have all writes acknowledged before this time */
     codec_check(codec, head->slot < head->slot_count && head->cluster_id[0] != '\0');
 }
 
@@ -72,7 +72,7 @@ enum err backup_check_level(const struct backup_head *head, uint32_t feature_lev
 }
 
 /* Returns the offset after the first FRAME_MARK at or after `from`, or 0 if there is none. */
-static size_t end_of_mark(struct bytes bytes, size_t from)
+static size_t end_of_next_mark(struct bytes bytes, size_t from)
 {
     if (from >= bytes.len)
         return 0;
@@ -146,7 +146,7 @@ void backup_write_begin(struct backup_writer *writer, const struct backup_head *
 static void escape_marks(struct buf *out, size_t start)
 {
     struct buf rest = BUF_INIT;
-    size_t first_mark_end = end_of_mark(buf_bytes(out), start), copied_bytes = 0;
+    size_t first_mark_end = end_of_next_mark(buf_bytes(out), start), copied_bytes = 0;
     if (first_mark_end == 0) /* the body has no mark */
         return;
 
@@ -155,7 +155,7 @@ static void escape_marks(struct buf *out, size_t start)
     out->len = first_mark_end;
     buf_put_u8(out, 0);
 
-    for (size_t end; (end = end_of_mark(buf_bytes(&rest), copied_bytes)) != 0; copied_bytes = end) {
+    for (size_t end; (end = end_of_next_mark(buf_bytes(&rest), copied_bytes)) != 0; copied_bytes = end) {
         buf_append(out, rest.data + copied_bytes, end - copied_bytes);
         buf_put_u8(out, 0);
     }
@@ -169,7 +169,8 @@ void backup_write_rows(struct backup_writer *writer, struct bytes rows, struct b
     assert(rows.len <= BACKUP_ROWS_MAX_BYTES);
 
     /* Compress directly into `out`, and give back the space that was not needed. */
-    size_t start = begin_frame(BACKUP_ROWS, out), bound = ZSTD_compressBound(rows.len);
+    size_t start = begin_frame(BACKUP_ROWS, out);
+    size_t bound = ZSTD_compressBound(rows.len);
     size_t len = ZSTD_compressCCtx(writer->zstd, buf_extend(out, bound), bound, rows.data, rows.len, COMPRESSION_LEVEL);
     assert(!ZSTD_isError(len) && "out of memory");
     out->len -= bound - len;
@@ -283,7 +284,7 @@ static enum err accept_begin(struct backup_reader *reader, struct bytes body, st
 {
     struct backup_state *state = &reader->state;
     struct backup_head head = {0};
-    struct codec codec = codec_reader(body, NULL);
+    struct codec codec = codec_reader(body, /* arena */ NULL);
     bool is_first = state->head.slot_count == 0; /* no BEGIN frame was accepted before */
 
     head_fields(&codec, &head);
@@ -312,7 +313,7 @@ static enum err accept_begin(struct backup_reader *reader, struct bytes body, st
 /* Handles an END frame: decodes the slot's totals into *ret, adds them to the reader's state, and finishes the slot. */
 static enum err accept_end(struct backup_reader *reader, struct bytes body, struct backup_counts *ret, struct why *why)
 {
-    struct codec codec = codec_reader(body, NULL);
+    struct codec codec = codec_reader(body, /* arena */ NULL);
     counts_fields(&codec, ret);
     if (!codec_is_done(&codec))
         return damage_error(reader, ERR_BAD_FORMAT, "the end of the slot is invalid", why);
@@ -379,7 +380,8 @@ enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, str
     if (in.failed)
         return OK;
 
-    /* The checksum comes first, so that a damaged version byte counts as damage, and not as a newer format. */
+    /* The checksum comes first, so that a damaged version byte counts as damage, and not as a newer format.
+     * The kind decides whether the previous checksum is the seed. */
     if (checksum != checksum_of(kind, bytes_of(start, HEADER_BYTES + body.len), reader->checksum))
         return damage_error(reader, ERR_CORRUPT, "a frame has a wrong checksum", why);
     if (version != VERSION)
@@ -496,7 +498,7 @@ void backup_skip_rows(struct backup_reader *reader, int fd)
     backup_discard(reader);
     reader->checksum = checksum;
     reader->state.bytes += (uint64_t)(end_frame_offset - rows_offset);
-    reader->has_jumped = true;
+    reader->has_jumped = true; /* makes the next read of the file a short one */
 }
 
 /* Accepts a valid BEGIN frame, if the input continues with one, and returns whether it did. backup_skip_damage calls
@@ -516,7 +518,7 @@ static bool accept_if_begin(struct backup_reader *reader)
     /* The header looks right, so let backup_next check the whole frame. It normally insists that no slot is left out.
      * is_skipping lifts that rule, because the damage may have destroyed whole slots. */
     reader->is_skipping = true;
-    enum err err = backup_next(reader, &frame, NULL);
+    enum err err = backup_next(reader, &frame, /* why */ NULL);
     reader->is_skipping = false;
     return err == OK && frame.kind == BACKUP_BEGIN;
 }
@@ -553,7 +555,7 @@ static struct bytes unescape_marks(struct backup_reader *reader, struct bytes bo
     buf_clear(&reader->body);
 
     /* Copy up to the end of each mark, and leave out the zero byte that follows it. */
-    for (size_t end; (end = end_of_mark(body, copied_bytes)) != 0; copied_bytes = end + 1)
+    for (size_t end; (end = end_of_next_mark(body, copied_bytes)) != 0; copied_bytes = end + 1)
         buf_append(&reader->body, body.data + copied_bytes, end - copied_bytes);
     if (copied_bytes == 0) /* there was no mark */
         return body;
