@@ -103,7 +103,7 @@ static void add_row(struct client_table *table, const json_t *record)
 static int show_newest(struct ctl *ctl, const struct newest *newest)
 {
     static const char *const headings[] = {"TIME",     "OPERATOR", "CHANNEL", "SEQS",
-                                           ">DELETED", "REASON",   "DELETE",  "REQUEST"};
+                                           ">DELETED", "REASON",   "DELETE",  "REQUEST"}; /* '>' aligns to the right */
     struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     struct buf json = BUF_INIT, out = BUF_INIT;
 
@@ -112,7 +112,7 @@ static int show_newest(struct ctl *ctl, const struct newest *newest)
     for (size_t i = newest->count; i-- > 0;) {
         json_t *record = NULL;
         enum err err = jtree_parse(bytes_of_string(newest->records[i].json), &record, NULL);
-        if (err == OK) /* cannot fail for a record that is a JSON object */
+        if (err == OK) /* fails only if the server has listed something other than an object */
             add_row(table, record);
         json_decref(record);
         buf_printf(&json, "%s%s", newest->records[i].json, i > 0 ? "," : "");
@@ -136,7 +136,7 @@ static int show_newest(struct ctl *ctl, const struct newest *newest)
 /* Reads all records of the list at path, and prints the newest ones: --limit of them, or SHOWN_DEFAULT. */
 static int list_newest(struct ctl *ctl, const char *path)
 {
-    uint64_t limit = ctl->flags.has_limit ? ctl->flags.limit : SHOWN_DEFAULT;
+    uint64_t limit = ctl->flags.has_limit ? ctl->flags.limit : SHOWN_DEFAULT; /* at least 1 */
     if (limit > SHOWN_MAX)
         return ctl_fail(CTL_USAGE, "--limit is at most %d; use -o ndjson for more", SHOWN_MAX);
 
@@ -180,7 +180,7 @@ static int list_deletes(struct ctl *ctl, const struct ctl_channel *channel)
         if (filters[i][1] != NULL)
             client_url_append_query(&path, filters[i][0], filters[i][1]);
 
-    int code = ctl->is_ndjson || ctl->is_csv ? ctl_write_lines(ctl, buf_string(&path), "deletes")
+    int code = ctl->is_ndjson || ctl->is_csv ? ctl_write_lines(ctl, buf_string(&path), /* list */ "deletes")
                                              : list_newest(ctl, buf_string(&path));
     buf_done(&path);
     return code;
@@ -226,49 +226,49 @@ static const char *awaited_state(const struct ctl *ctl)
     return ctl->flags.is_purged ? "purged" : "applied";
 }
 
-/* Returns whether the delete has the awaited state everywhere. `root` is the reply to GET /v1/deletes/ID, which has
+/* Returns whether the delete has the awaited state everywhere. `reply` comes from GET /v1/deletes/ID, which has
  * members such as "purged_everywhere". */
-static bool has_reached_state(const struct ctl *ctl, const json_t *root)
+static bool has_reached_state(const struct ctl *ctl, const json_t *reply)
 {
     char key[32];
     snprintf(key, sizeof(key), "%s_everywhere", awaited_state(ctl));
-    return jtree_get_bool(root, key, false);
+    return jtree_get_bool(reply, key, false);
 }
 
 /* Formats the progress of a delete, such as "applied on 2 of 3 replicas", and returns `text`. */
-static const char *format_progress(const struct ctl *ctl, const json_t *root, char *text, size_t size)
+static const char *format_progress(const struct ctl *ctl, const json_t *reply, char *text, size_t size)
 {
-    const json_t *replicas = json_object_get(root, "replicas");
+    const json_t *replicas = json_object_get(reply, "replicas");
     size_t done = count_replicas_in_state(ctl, replicas), count = json_array_size(replicas);
     const char *verb = awaited_state(ctl);
     if (ctl->flags.is_confirmed)
-        snprintf(text, size, "%sconfirmed by all consumers", has_reached_state(ctl, root) ? "" : "not yet ");
-    else if (has_reached_state(ctl, root))
+        snprintf(text, size, "%sconfirmed by all consumers", has_reached_state(ctl, reply) ? "" : "not yet ");
+    else if (has_reached_state(ctl, reply))
         snprintf(text, size, "%s on all replicas", verb);
     else
         snprintf(text, size, "%s on %zu of %s", verb, done, client_plural(count, "replica").text);
     return text;
 }
 
-/* Prints the progress of a delete, a table of its replicas, and its consumers. `root` is the reply to GET
+/* Prints the progress of a delete, a table of its replicas, and its consumers. `reply` comes from GET
  * /v1/deletes/ID. */
-static int show_one_delete(const struct ctl *ctl, const json_t *root)
+static int show_one_delete(const struct ctl *ctl, const json_t *reply)
 {
-    static const char *const headings[] = {">NODE", "STATE", "NOT PURGED BECAUSE"};
+    static const char *const headings[] = {">NODE", "STATE", "NOT PURGED BECAUSE"}; /* '>' aligns to the right */
     struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
-    JTREE_EACH (replica, json_object_get(root, "replicas")) {
+    JTREE_EACH (replica, json_object_get(reply, "replicas")) {
         ctl_add_u64(table, replica, "node");
         ctl_add_text(table, replica, "state");
-        const char *reason = json_string_value(json_array_get(json_object_get(replica, "blocked_by"), 0));
-        client_table_addf(table, "%s", reason != NULL ? ctl_plain_reason(reason) : "-");
+        const char *first_reason = json_string_value(json_array_get(json_object_get(replica, "blocked_by"), 0));
+        client_table_addf(table, "%s", first_reason != NULL ? ctl_plain_reason(first_reason) : "-");
     }
 
     struct buf out = BUF_INIT;
     char text[80];
-    buf_printf(&out, "delete %s: %s\n", jtree_get_text(root, "delete_id", "?"),
-               format_progress(ctl, root, text, sizeof(text)));
+    buf_printf(&out, "delete %s: %s\n", jtree_get_text(reply, "delete_id", "?"),
+               format_progress(ctl, reply, text, sizeof(text)));
     client_table_print(table, &out);
-    ctl_append_consumers(root, &out);
+    ctl_append_consumers(reply, &out);
 
     int code = ctl_write(buf_bytes(&out));
     client_table_free(table);
@@ -290,13 +290,13 @@ static void append_wait(const struct ctl *ctl, uint64_t until_ms, struct buf *pa
  * repeats the request and shows a progress line, until the delete is applied everywhere (or purged or confirmed, as the
  * flags say) or the time is up. A timeout also returns CTL_OK.
  *
- * *ret_root must be NULL at first. It gets the last reply, which the caller frees. */
-static int poll_delete(struct ctl *ctl, json_t **ret_root)
+ * *ret_reply must be NULL at first. It gets the last reply, which the caller frees. */
+static int poll_delete(struct ctl *ctl, json_t **ret_reply)
 {
     struct client_line line;
     uint64_t until_ms = clock_mono_ms() + ctl->flags.wait_ms;
     int code = CTL_OK;
-    client_line_start(&line, ctl->flags.is_quiet || !ctl->flags.has_wait);
+    client_line_start(&line, /* is_quiet */ ctl->flags.is_quiet || !ctl->flags.has_wait);
 
     bool is_first = true, is_last = !ctl->flags.has_wait;
     for (;;) {
@@ -309,17 +309,17 @@ static int poll_delete(struct ctl *ctl, json_t **ret_root)
         if (lets_server_wait)
             append_wait(ctl, until_ms, &path);
 
-        json_decref(*ret_root);
-        *ret_root = NULL;
-        code = ctl_get(ctl, buf_string(&path), ret_root);
+        json_decref(*ret_reply);
+        *ret_reply = NULL;
+        code = ctl_get(ctl, buf_string(&path), ret_reply);
         buf_done(&path);
-        if (code != CTL_OK || is_last || has_reached_state(ctl, *ret_root))
+        if (code != CTL_OK || is_last || has_reached_state(ctl, *ret_reply))
             break;
 
         char text[160], state[80];
-        (void)format_progress(ctl, *ret_root, state, sizeof(state));
+        (void)format_progress(ctl, *ret_reply, state, sizeof(state));
         snprintf(text, sizeof(text), "delete %.60s: %s", ctl->words[0], state);
-        client_line_set(&line, state, text);
+        client_line_set(&line, state, text); /* shows text, at once if state has changed */
 
         is_first = false;
         is_last = clock_mono_ms() >= until_ms;
@@ -333,16 +333,16 @@ static int poll_delete(struct ctl *ctl, json_t **ret_root)
  * everywhere (or purged, with --purged; or confirmed, with --confirmed), and returns CTL_NOT_YET if time runs out. */
 int ctl_run_delete_log_show(struct ctl *ctl)
 {
-    json_t *root = NULL;
+    json_t *reply = NULL;
     if (ctl->flags.is_purged && ctl->flags.is_confirmed)
         return ctl_fail(CTL_USAGE, "give --purged or --confirmed, not both");
 
-    int code = poll_delete(ctl, &root);
+    int code = poll_delete(ctl, &reply);
     if (code == CTL_OK)
-        code = ctl->is_json ? ctl_write_tree(ctl, root, /* list */ NULL) : show_one_delete(ctl, root);
+        code = ctl->is_json ? ctl_write_tree(ctl, reply, /* list */ NULL) : show_one_delete(ctl, reply);
 
-    bool is_reached = has_reached_state(ctl, root);
-    json_decref(root);
+    bool is_reached = has_reached_state(ctl, reply);
+    json_decref(reply);
     if (code == CTL_OK && ctl->flags.has_wait && !is_reached)
         return CTL_NOT_YET;
     return code;

@@ -32,7 +32,8 @@
 #include <string.h>
 
 /* Passes worker->filling, the batch that the main thread has filled, to the worker's thread, and takes the empty
- * spare batch in exchange. Waits until that thread has finished the previous batch. An empty batch is not passed.
+ * spare batch in exchange. Waits until that thread has finished the previous batch. An empty batch is not passed. Also
+ * updates the progress line.
  * Returns false if the import has stopped. */
 static bool hand_over_batch(struct import *import, struct import_worker *worker)
 {
@@ -44,7 +45,7 @@ static bool hand_over_batch(struct import *import, struct import_worker *worker)
     if (may_continue && worker->filling->count > 0) {
         worker->handed_over = worker->filling;
         worker->filling = worker->spare;
-        worker->spare = NULL;
+        worker->spare = NULL; /* the worker puts its batch here when it has finished */
         cond_broadcast(&import->changed);
     }
     mutex_unlock(&import->mutex);
@@ -63,7 +64,7 @@ static enum err read_channel(const struct import *import, const struct jvalue *l
     }
 
     const struct jvalue *id = jvalue_find(line, "channel_id");
-    uint64_t type = client_json_u64(line, "channel_type", UINT64_MAX);
+    uint64_t type = client_json_u64(line, "channel_type", /* if missing */ UINT64_MAX);
     *ret = (struct channel){(uint8_t)type, client_json_text_of(id)};
     if (id == NULL)
         return why_set(why, ERR_BAD_CHANNEL, "no channel_id: use --channel TYPE/ID");
@@ -85,7 +86,7 @@ static struct import_target *find_or_add_target(struct import *import, const str
     memcpy(key + 1, channel.id.data, channel.id.len);
     struct import_target *target = map_find(import->targets, bytes_of(key, 1 + channel.id.len));
     if (target == NULL) {
-        target = alloc_zero(sizeof(*target) + channel.id.len + 1);
+        target = alloc_zero(sizeof(*target) + channel.id.len + 1); /* the id ends with a NUL */
         memcpy(target->id, channel.id.data, channel.id.len);
         target->channel = (struct ctl_channel){channel.type, target->id};
 
@@ -105,7 +106,8 @@ static struct import_target *find_or_add_target(struct import *import, const str
 /* Returns whether a JSON member of a line is left out of the request. An export has values that a request may not
  * have: a message_id, and an empty client_msg_no. The import supplies its own timestamp for a retimed item, its own
  * import position for an item without a seq, and the channel of --channel. */
-static bool is_omitted(const struct import *import, const struct import_item *item, const struct jvalue *member)
+static bool is_omitted_from_request(const struct import *import, const struct import_item *item,
+                                    const struct jvalue *member)
 {
     if (words_has("message_id", member->key))
         return true;
@@ -127,7 +129,7 @@ static void write_members(struct import *import, const struct jvalue *line, cons
 {
     buf_append_string(out, "{");
     JSON_EACH (member, line) {
-        if (is_omitted(import, item, member))
+        if (is_omitted_from_request(import, item, member))
             continue;
 
         jwrite_comma(out);
@@ -212,7 +214,7 @@ static bool add_to_batch(struct import *import, struct import_item item, struct 
 static bool flush_waiting(struct import *import, struct import_target *target)
 {
     bool may_continue = true;
-    target->has_flushed = true;
+    target->has_flushed = true; /* from now on, no line waits for the channel's first timestamp */
 
     /* If the channel is still waiting because of a stray line, the lines below the stray line are not safe to send.
      * They are reported as failed, and so are all further lines of the channel. */
@@ -237,7 +239,7 @@ static bool flush_waiting(struct import *import, struct import_target *target)
 }
 
 /* Appends a copy of the line to the waiting lines of its channel. */
-static void keep_waiting(struct import *import, const struct import_item *item, struct bytes text)
+static void add_waiting_line(struct import *import, const struct import_item *item, struct bytes text)
 {
     struct import_target *target = item->target;
     struct waiting_line *waiting = alloc_zero(sizeof(*waiting) + text.len);
@@ -275,8 +277,9 @@ static void set_import_position(const struct import *import, const struct jvalue
     if (has_time)
         item->time_ms = read_time(time);
 
-    /* A time in the future is an error. A dry run goes on to check the channel's following lines, so it must keep the
-     * wrong time out of channel_position. Otherwise these lines would inherit it, and be reported too. */
+    /* The server refuses a time in the future, which stops the channel. But a dry run goes on to check the channel's
+     * following lines, so it must keep the wrong time out of channel_position. Otherwise these lines would inherit it,
+     * and be reported too. */
     bool is_future_in_dry_run = import_is_dry_run(import) && item->time_ms > clock_wall_ms();
 
     /* A later time starts a new count. Holes are not counted. */
@@ -336,7 +339,7 @@ static void track_stray_line(const struct import *import, const struct import_it
     uint64_t newest_stray_line = import->strays.count == 0 ? 0 : import->strays.lines[import->strays.count - 1];
 
     /* Start to wait if there is a stray line between the channel's previous line and this one, because it may belong to
-     * this channel. A channel that is already waiting keeps the number of its first stray line. */
+     * this channel. A channel that is already waiting keeps the stray line that began its wait. */
     if (newest_stray_line > target->last_line) {
         target->stray_max_ms = 0; /* not known yet; set below */
         if (target->stray_line == 0)
@@ -379,6 +382,9 @@ static bool must_wait(const struct import *import, const struct import_target *t
 static bool queue_message(struct import *import, const struct jvalue *line, struct import_target *target)
 {
     struct import_item item = begin_item(import, line, target);
+
+    /* Track the channel's last seq, which the import of its retention limits needs. A line without a seq takes the next
+     * one. */
     target->last_seq = item.seqs.end != 0 ? item.seqs.end : target->last_seq + 1;
 
     /* Earlier lines of the channel were given up because of a stray line. This line must not overtake them. */
@@ -395,14 +401,15 @@ static bool queue_message(struct import *import, const struct jvalue *line, stru
         track_stray_line(import, &item);
     target->last_line = item.line;
 
-    /* The worker does not get the parsed line. Extract what it needs to decide the outcome, and the JSON to send. */
+    /* The worker does not get the parsed line. It gets a fingerprint, to compare the line with stored messages, whether
+     * the sender is blocked, and the JSON to send. */
     item.fingerprint = import_fingerprint(line, &import->arena);
     item.is_blocked = is_sender_blocked(import, line);
     buf_clear(&import->text);
     write_members(import, line, &item, &import->text);
 
     if (must_wait(import, target)) {
-        keep_waiting(import, &item, buf_bytes(&import->text));
+        add_waiting_line(import, &item, buf_bytes(&import->text));
         return true;
     }
 
@@ -436,6 +443,8 @@ static void defer_setting(struct import *import, struct bytes text, struct impor
     struct deferred_settings *list = target == NULL ? &import->settings : &target->worker->limits;
     struct deferred_setting setting = {.line = import->line, .target = target};
     struct why why = {0};
+
+    /* Parse the text again, because the result of parse_line lasts only until the next line. */
     if (jtree_parse(text, &setting.json, &why) != OK) {
         fail_line(import, target, &why);
         return;
@@ -453,7 +462,7 @@ static bool apply_hold(struct import *import, struct bytes text)
     json_t *hold = NULL;
     struct ctl_setting setting = {.client = import->ctl->client, .is_dry_run = import_is_dry_run(import)};
     struct why why = {0};
-    int code = CTL_LOCAL;
+    int code = CTL_LOCAL; /* the exit code if the text cannot be parsed */
 
     if (jtree_parse(text, &hold, &why) == OK) {
         setting.line = hold;
@@ -464,7 +473,7 @@ static bool apply_hold(struct import *import, struct bytes text)
     if (code == CTL_OK) {
         import_count(import, import->line, setting.is_known ? KNOWN : OTHER_STORED);
     } else {
-        import_fail_lines(import, import->line, import->line, code,
+        import_fail_lines(import, /* first */ import->line, /* last */ import->line, code,
                           why.err != OK ? why.text : buf_string(&setting.problem));
         import_stop(import, ctl_fail(code, "the import stops, because held messages could expire without their hold"));
     }
@@ -481,7 +490,8 @@ static bool is_setting(const struct jvalue *line, const char *member)
     return jvalue_find(line, member) != NULL && jvalue_find(line, "payload") == NULL;
 }
 
-/* Returns the JSON object of a line, allocated in import->arena. Returns NULL if the line is not such an object. */
+/* Returns the JSON object of a line, parsed one level deep. It is valid until the next call. Returns NULL if the line
+ * is not such an object. */
 static const struct jvalue *parse_line(struct import *import, struct bytes text, struct why *why)
 {
     const struct jvalue *line = NULL;
@@ -541,10 +551,11 @@ static bool hand_over_all_batches(struct import *import)
     return may_continue;
 }
 
-/* Returns a line from getline without its leading spaces and its newline. The first line may have a byte order mark. */
-static struct bytes trim_line(const char *raw, size_t len, bool is_first)
+/* Returns a line from getline without its leading spaces and its newline. The first line may have a byte order mark
+ * (BOM). */
+static struct bytes trim_line(const char *raw, size_t len, bool may_have_bom)
 {
-    bool has_byte_order_mark = is_first && strncmp(raw, "\xef\xbb\xbf", 3) == 0;
+    bool has_byte_order_mark = may_have_bom && strncmp(raw, "\xef\xbb\xbf", 3) == 0;
     size_t start = has_byte_order_mark ? 3 : 0;
     start += strspn(raw + start, " \t\r\n");
 
@@ -563,9 +574,11 @@ void import_read_all(struct import *import)
     while ((len = getline(&raw, &raw_size, import->in)) >= 0) {
         import->line++;
         import->bytes += (uint64_t)len;
-        struct bytes text = trim_line(raw, (size_t)len, /* is_first */ import->line == 1);
+        struct bytes text = trim_line(raw, (size_t)len, /* may_have_bom */ import->line == 1);
         if (text.len > 0 && !process_line(import, text))
             break;
+
+        /* Send partly filled batches now and then, so that their lines do not wait for the end of the input. */
         if (import->line % FLUSH_EVERY_LINES == 0 && !hand_over_all_batches(import))
             break;
     }
