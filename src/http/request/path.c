@@ -92,7 +92,8 @@ enum err path_parse(struct bytes target, struct arena *arena, struct path *ret, 
     if (path.raw.len == 0 || path.raw.data[0] != '/')
         return why_set(why, ERR_BAD_REQUEST, "the request target must begin with '/'");
 
-    /* Split first and decode afterwards, so that "%2F" stays inside its segment. */
+    /* Split first and decode afterwards, so that "%2F" stays inside its segment. A final '/' gives an empty last
+     * segment. */
     size_t start = 1;
     while (start <= path.raw.len) {
         size_t end = start;

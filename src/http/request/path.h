@@ -22,7 +22,8 @@ struct bytes path_origin_form(struct bytes target);
  * Errors: ERR_BAD_REQUEST  an invalid percent escape, no '/' at the start, or a '#'
  *         ERR_NO_ROUTE     more segments than any route has */
 MUST_USE enum err path_parse(struct bytes target, struct arena *arena, struct path *ret, struct why *why);
-/* Decodes %XX, and '+' as a space if plus_is_space. Returns false for an invalid escape. */
+/* Decodes %XX, and '+' as a space if plus_is_space. *ret borrows from raw or is in arena. Returns false for an invalid
+ * escape. */
 bool path_decode(struct bytes raw, bool plus_is_space, struct arena *arena, struct bytes *ret);
 
 #endif

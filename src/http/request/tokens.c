@@ -22,7 +22,7 @@
 #include "sys/random.h"
 #include "text/number.h"
 
-#define HASH_NAME "sha256:"
+#define HASH_PREFIX "sha256:"
 
 enum { EXCERPT_MAX_BYTES = 60 };
 
@@ -103,7 +103,7 @@ static bool is_space(uint8_t c)
     return c == ' ' || c == '\t' || c == '\r';
 }
 
-/* Returns the next word of the line; empty at the end of the line or at a comment. */
+/* Removes the next word from line->rest and returns it. The word is empty at the end of the line or at a comment. */
 static struct bytes take_word(struct token_line *line)
 {
     size_t start = 0;
@@ -191,7 +191,7 @@ static enum err parse_grant(struct token_line *line, struct bytes text, struct t
     *grant = (struct token_grant){0};
     for (unsigned i = 0; i < ROLES_COUNT; i++)
         if (bytes_is_equal(role, bytes_of_string(role_names[i])))
-            grant->role = (uint8_t)(1u << i);
+            grant->role = (uint8_t)(1u << i);           /* its ROLE_* bit */
     if (grant->role == 0 && role.len > TOKEN_MIN_BYTES) /* may be a misplaced secret, so do not print it */
         return refuse_line(line, "the second word must be a list of roles: read, write, delete, admin, metrics");
     if (grant->role == 0)
@@ -206,7 +206,7 @@ static enum err parse_grant(struct token_line *line, struct bytes text, struct t
 }
 
 /* Parses a list of grants, separated by commas, into token. */
-static enum err parse_roles(struct token_line *line, struct bytes text, struct token *token)
+static enum err parse_grants(struct token_line *line, struct bytes text, struct token *token)
 {
     struct token_grant grants[TOKEN_GRANTS_MAX];
     if (text.len == 0)
@@ -236,16 +236,16 @@ static enum err parse_roles(struct token_line *line, struct bytes text, struct t
 /* Parses "sha256:" and 64 hexadecimal digits into token->hash. */
 static enum err parse_hash(struct token_line *line, struct bytes text, struct token *token)
 {
-    size_t name_len = strlen(HASH_NAME);
-    if (text.len < name_len || memcmp(text.data, HASH_NAME, name_len) != 0)
+    size_t prefix_len = strlen(HASH_PREFIX);
+    if (text.len < prefix_len || memcmp(text.data, HASH_PREFIX, prefix_len) != 0)
         return refuse_line(line, "the third word must be 'sha256:' and a hash; 'lethed token' prints complete lines");
-    if (text.len != name_len + 2 * (size_t)TOKEN_HASH_BYTES)
-        return refuse_line(line, "the hash has %zu hexadecimal digits, but needs %d", text.len - name_len,
+    if (text.len != prefix_len + 2 * (size_t)TOKEN_HASH_BYTES)
+        return refuse_line(line, "the hash has %zu hexadecimal digits, but needs %d", text.len - prefix_len,
                            2 * TOKEN_HASH_BYTES);
 
     for (size_t i = 0; i < TOKEN_HASH_BYTES; i++) {
-        int high = number_hex_digit(text.data[name_len + 2 * i]);
-        int low = number_hex_digit(text.data[name_len + 2 * i + 1]);
+        int high = number_hex_digit(text.data[prefix_len + 2 * i]);
+        int low = number_hex_digit(text.data[prefix_len + 2 * i + 1]);
         if (high < 0 || low < 0)
             return refuse_line(line, "the hash must have only hexadecimal digits");
         token->hash[i] = (uint8_t)(high << 4 | low);
@@ -290,7 +290,8 @@ static const struct token *find_newest(const struct tokens *tokens, const char *
 /* Checks that token has the same grants, in any order, as the earlier lines with its name. What a client creates, such
  * as a delete job, belongs to the name of its token, and so to all secrets of that name. If their grants differed, one
  * secret could see a job on channels that it may not read. */
-static enum err check_same_grants(const struct tokens *tokens, const struct token_line *line, const struct token *token)
+static enum err check_grants_match_earlier(const struct tokens *tokens, const struct token_line *line,
+                                           const struct token *token)
 {
     const struct token *earlier = find_newest(tokens, token->name);
     if (earlier == NULL)
@@ -316,13 +317,13 @@ static enum err add_token(struct tokens *tokens, struct token_line *line, struct
 
     struct token *token = &tokens->items[tokens->count];
     *token = (struct token){.name = arena_string(&tokens->arena, name), .line = line->number};
-    enum err err = parse_roles(line, take_word(line), token);
+    enum err err = parse_grants(line, take_word(line), token);
     if (err == OK)
         err = parse_hash(line, take_word(line), token);
     if (err == OK && take_word(line).len > 0)
         err = refuse_line(line, "unexpected text after the hash");
     if (err == OK)
-        err = check_same_grants(tokens, line, token);
+        err = check_grants_match_earlier(tokens, line, token);
     if (err != OK)
         return err;
 
@@ -338,7 +339,7 @@ static enum err add_token(struct tokens *tokens, struct token_line *line, struct
     return OK;
 }
 
-/* Parses all lines of text. Empty lines and comments are skipped. */
+/* Adds the tokens of all lines of text. `line` is the parser's state. Empty lines and comments are skipped. */
 static enum err parse_lines(struct tokens *tokens, struct token_line *line, struct bytes text)
 {
     while (text.len > 0) {
@@ -434,7 +435,7 @@ enum err token_make_line(const char *name, const char *roles, struct bytes token
 
     size_t start = line->len;
     token_hash(token, hash);
-    buf_printf(line, "%s %s " HASH_NAME, name, roles);
+    buf_printf(line, "%s %s " HASH_PREFIX, name, roles);
     for (size_t i = 0; i < sizeof(hash); i++)
         buf_printf(line, "%02x", hash[i]);
     buf_append_string(line, "\n");
@@ -442,7 +443,7 @@ enum err token_make_line(const char *name, const char *roles, struct bytes token
     /* The names of the roles are not checked yet. Let the parser of the tokens file do that, and take the line back if
      * it is refused. */
     struct tokens *tokens = NULL;
-    enum err err = tokens_parse("the line", bytes_of(line->data + start, line->len - start), &tokens, why);
+    enum err err = tokens_parse(/* path */ "the line", bytes_of(line->data + start, line->len - start), &tokens, why);
     tokens_free(tokens);
     if (err != OK) {
         line->len = start;
@@ -454,7 +455,7 @@ enum err token_make_line(const char *name, const char *roles, struct bytes token
 enum err token_make(const char *name, const char *roles, char ret_token[TOKEN_TEXT_SIZE], struct buf *line,
                     struct why *why)
 {
-    uint8_t random[TOKEN_HASH_BYTES];
+    uint8_t random[256 / 8];
     char token[TOKEN_TEXT_SIZE];
     int len = snprintf(token, sizeof(token), "lethe_");
     random_fill(random, sizeof(random));

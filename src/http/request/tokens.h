@@ -67,7 +67,8 @@ const char *token_role_names(unsigned roles, struct arena *arena);
  * Errors: ERR_BAD_CONFIG  why has file:line and the reason; a file without tokens is an error too
  *         ERR_NOT_FOUND, ERR_IO, ERR_TOO_LARGE  the file cannot be read */
 MUST_USE enum err tokens_load(const char *path, struct tokens **ret_tokens, struct why *why);
-/* Like tokens_load, for text in memory. path is only used in errors. */
+/* Parses the text of a tokens file. The caller frees *ret_tokens with tokens_free. path is only used in errors.
+ * Errors: ERR_BAD_CONFIG  a line is invalid, or there is no token */
 MUST_USE enum err tokens_parse(const char *path, struct bytes text, struct tokens **ret_tokens, struct why *why);
 void tokens_free(struct tokens *tokens); /* tokens may be NULL */
 uint32_t tokens_count(const struct tokens *tokens);
@@ -80,7 +81,7 @@ void token_hash(struct bytes token, uint8_t ret_hash[TOKEN_HASH_BYTES]);
  * much of a hash matches. */
 const struct token *tokens_find(const struct tokens *tokens, const uint8_t hash[TOKEN_HASH_BYTES]);
 
-/* Generates a token of 256 random bits and appends its line for the file.
+/* Generates a token of 256 random bits in ret_token, and appends its line for the tokens file to `line`.
  * Errors: ERR_BAD_PARAMETER  the name or the roles are invalid */
 MUST_USE enum err token_make(const char *name, const char *roles, char ret_token[TOKEN_TEXT_SIZE], struct buf *line,
                              struct why *why);

@@ -19,8 +19,8 @@
 #include "http/server/server.h"
 #include "text/number.h"
 
-/* Sizes in bytes of the separators in a head. */
-enum { BLANK = 1, COLON = 1, LINE_END = 2 };
+/* The separators in a head. */
+enum { BLANK_LEN = 1, COLON_LEN = 1, LINE_END_LEN = 2 };
 
 /* What on_header has found in the header lines so far. */
 struct head_scan {
@@ -85,7 +85,7 @@ static void keep_header(struct request_headers *headers, const char *name, const
         break;
     case 'e':
         if (strcasecmp(name, "Expect") == 0)
-            headers->expects_continue = true;
+            headers->expects_continue = true; /* HTTP defines no value but "100-continue" */
         break;
     case 'h':
         if (strcasecmp(name, "Host") == 0) {
@@ -167,7 +167,7 @@ static bool hides_framing(const char *name)
 
 /* Returns value without trailing blanks (RFC 9110, 5.5), which an old library keeps. Transfer-Encoding is not
  * trimmed: that library does not decode "chunked ", so the value must be refused. */
-static const char *trim_value(struct exchange *ex, const char *name, const char *value, size_t len)
+static const char *trim_unless_transfer_encoding(struct exchange *ex, const char *name, const char *value, size_t len)
 {
     size_t trimmed_len = len;
     while (trimmed_len > 0 && (value[trimmed_len - 1] == ' ' || value[trimmed_len - 1] == '\t'))
@@ -199,10 +199,10 @@ static enum MHD_Result on_header(void *cls, enum MHD_ValueKind kind, const char 
     /* For the two checks at the top of this file: note whether this line begins where the previous one should end, and
      * add up the size that the lines have in the usual form. */
     head->has_gap |= (uintptr_t)name != head->next_line_address;
-    head->next_line_address = (uintptr_t)value + value_len + LINE_END;
-    head->usual_size += name_len + COLON + BLANK + value_len + LINE_END;
+    head->next_line_address = (uintptr_t)value + value_len + LINE_END_LEN;
+    head->usual_size += name_len + COLON_LEN + BLANK_LEN + value_len + LINE_END_LEN;
 
-    keep_header(&head->ex->req.headers, name, trim_value(head->ex, name, value, value_len));
+    keep_header(&head->ex->req.headers, name, trim_unless_transfer_encoding(head->ex, name, value, value_len));
     return MHD_YES;
 }
 
@@ -223,13 +223,13 @@ static enum err check_layout(const struct head_scan *head, const char *method, s
     const union MHD_ConnectionInfo *info =
         MHD_get_connection_info(connection_of(head->ex)->handle, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
     size_t size = info == NULL ? SIZE_MAX : info->header_size; /* an unknown size counts as too large */
-    size_t usual_size = head->usual_size + LINE_END;
+    size_t usual_size = head->usual_size + LINE_END_LEN;
 
     /* A gap means that a line does not begin where the previous one should end. head->has_gap covers the header lines.
      * Check the end here: `method` points to the first byte of the head, and the empty line after the last header must
      * end exactly `size` bytes later. */
     uintptr_t start_address = (uintptr_t)method;
-    uintptr_t expected_end_address = head->next_line_address + LINE_END;
+    uintptr_t expected_end_address = head->next_line_address + LINE_END_LEN;
     bool has_gap_at_end = expected_end_address - start_address != size;
     bool has_gap = head->has_gap || has_gap_at_end;
     head->ex->must_close |= has_gap || size != usual_size;
@@ -263,10 +263,10 @@ enum err head_read(struct exchange *ex, const char *method, const char *version,
 {
     /* Prepare the two checks for an old library: compute the usual size of the request line, and the address at which
      * the first header should begin. `method` points to the first byte of the received head. */
-    size_t request_line_len = strlen(method) + BLANK + ex->req.target.len + BLANK + strlen(version);
+    size_t request_line_len = strlen(method) + BLANK_LEN + ex->req.target.len + BLANK_LEN + strlen(version);
     struct head_scan head = {.ex = ex,
-                             .usual_size = request_line_len + LINE_END,
-                             .next_line_address = (uintptr_t)method + request_line_len + LINE_END};
+                             .usual_size = request_line_len + LINE_END_LEN,
+                             .next_line_address = (uintptr_t)method + request_line_len + LINE_END_LEN};
     if (!is_good_target(ex->req.target))
         return why_set(why, ERR_BAD_REQUEST, "the request target must not have blanks or control characters");
 
@@ -282,7 +282,7 @@ enum err head_read(struct exchange *ex, const char *method, const char *version,
      * a chunked body on the same connection. */
     ex->must_close |= ex->req.headers.is_chunked;
     enum err err = check_framing(&ex->req.headers, is_http_1_0, why);
-    if (err == OK && !head_library_is_strict())
+    if (err == OK && !head_library_is_strict()) /* an old library */
         err = check_layout(&head, method, why);
     return err;
 }
