@@ -29,7 +29,7 @@
  * - An *import position* is a timestamp, and a count among messages with that timestamp. A count of 0 means none.
  * - A *deleted range* is a row that says that the seqs from A to B are deleted.
  * - The *seq base* is the seq after which a new channel begins. A restore raises it, so that no seq is used twice.
- * - A *skipped* seq was left out, for example by a restore, and never had a message.
+ * - A *skipped* seq was left out, for example by a restore, and has no message in this channel.
  * - A *dedup row* remembers the client_msg_no (the sender's own id) of a message, so that a retry is recognized.
  * - A *forgotten* channel was removed together with its name (forget.c).
  * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
@@ -153,10 +153,11 @@ static enum err compare_with_stored(struct msg *msg, const struct head *head, co
     /* Find the message, or the deleted range that has its seq. The seqs 1 to first_deleted_end are known to be deleted,
      * and need no read. */
     struct row_deleted deleted_range = {.end = head->row.first_deleted_end};
-    enum err err = ERR_NOT_FOUND;
+    enum err message_err = ERR_NOT_FOUND;
     if (original->seq > deleted_range.end) { /* try the message first: searching for a deleted range costs much more */
-        err = store_get_message(msg->store, msg->snapshot, head->slot, head->channel, original->seq, &msg->value, &row);
-        if (err == ERR_NOT_FOUND) {
+        message_err = store_get_message(msg->store, msg->snapshot, head->slot, head->channel, original->seq,
+                                        /* buffer */ &msg->value, &row);
+        if (message_err == ERR_NOT_FOUND) {
             enum err range_err = read_deleted_range(msg, head, original->seq, &deleted_range, why);
             if (range_err != OK)
                 return range_err;
@@ -172,13 +173,15 @@ static enum err compare_with_stored(struct msg *msg, const struct head *head, co
         return OK;
     }
 
-    if (err != OK)
-        return why_set(why, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, "cannot read message %" PRIu64 " in slot %u",
-                       original->seq, head->slot);
+    /* The seq is in use and not deleted, so its message must exist. A missing row means damage. */
+    if (message_err != OK)
+        return why_set(why, message_err == ERR_NOT_FOUND ? ERR_CORRUPT : message_err,
+                       "cannot read message %" PRIu64 " in slot %u", original->seq, head->slot);
 
     /* The seq has a stored message. The imported one is a duplicate if the time (if it has one), the fields and the
      * payload all match. In two cases the payload is not compared: the stored message has been edited more often, or
-     * the leader has left the imported payload out of the log (is_withheld). */
+     * the leader has left the imported payload out of the log (is_withheld), so that no deleted text is written
+     * again. */
     bool is_edited = row.body.edits > message->edits;
     bool has_same_payload = original->is_withheld || bytes_is_equal(row.body.payload, message->payload);
     bool is_same_version = row.body.edits == message->edits && has_same_payload;
@@ -202,8 +205,8 @@ static enum err compare_with_stored(struct msg *msg, const struct head *head, co
 /* Checks an imported message that has only an original time. append.c refuses such a message in any case if it is older
  * than the channel's last one. If it may also be a copy of a message that was deleted or edited here, this puts that
  * refusal into *ret, with `deleted` set to say so. Otherwise *ret stays zero. */
-static void refuse_early_time(const struct head *head, const struct command_original *original,
-                              struct msg_append_result *ret)
+static void refuse_if_old_copy(const struct head *head, const struct command_original *original,
+                               struct msg_append_result *ret)
 {
     const struct row_channel *row = &head->row;
     if (row->deleted_count == 0 && row->edited_count == 0)
@@ -229,7 +232,7 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
      * import position, the caller decides by that. Otherwise only its time can be checked. */
     if (seq == 0) {
         if (original->import_position.count == 0)
-            refuse_early_time(head, original, &ret->result);
+            refuse_if_old_copy(head, original, &ret->result);
         return OK;
     }
 
@@ -239,7 +242,8 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
     if (head->last_seq != 0)
         is_skipped = !is_hole && skipped_in(head->row.skipped, (struct range){seq, seq}) > 0;
     if (is_skipped) {
-        /* Treat the message as deleted: an earlier channel with this name may have had it, and deleted it. */
+        /* An earlier channel with this name may have had the message, and deleted it. So the refusal has `deleted` set,
+         * which keeps the payload out of the log. */
         ret->result = (struct msg_append_result){.err = ERR_SEQ_SKIPPED, .seq = seq, .deleted = !is_hole};
         return OK;
     }
@@ -249,7 +253,8 @@ enum err original_look_up(struct msg *msg, const struct head *head, uint64_t seq
         return OK;
 
     /* The rest needs rows from the store, so write the open batch first if it changes them. For a hole, only changes of
-     * the channel's deleted ranges matter. For a message, any change of the channel does. */
+     * the channel's deleted ranges matter; deleted_batch_no is the last batch that may have had one. For a message, any
+     * change of the channel does. */
     bool needs_flush = is_hole ? head->deleted_batch_no == msg->batch_no : head_is_changed_in_batch(msg, head);
     enum err err = needs_flush ? msg_apply_flush(msg, why) : OK;
     if (err != OK)

@@ -21,7 +21,7 @@
 /* Windows grow so that a slot needs only about this many passes. Otherwise the cost would be quadratic. */
 enum { PASSES = 16 };
 
-/* Copies a row and its two names into one allocation, which the caller frees. */
+/* Copies a row with its channel id and user id into one allocation, which the caller frees. */
 static struct window_row *copy_row(const struct window_row *row)
 {
     const struct bytes id = row->channel.id, from_uid = row->from_uid;
@@ -43,7 +43,7 @@ static void replace_with_copy(struct window_row **place, const struct window_row
 }
 
 /* Orders rows by channel type, channel id and user. */
-static bool is_below(const struct window_row *a, const struct window_row *b)
+static bool sorts_before(const struct window_row *a, const struct window_row *b)
 {
     if (a->channel.type != b->channel.type)
         return a->channel.type < b->channel.type;
@@ -62,7 +62,7 @@ static void heap_push(struct sweep_window *window, struct window_row *row)
 
     /* Move the gap up from the end of the heap to where the row fits. */
     uint32_t gap = window->count++;
-    for (; gap > 0 && is_below(window->heap[(gap - 1) / 2], row); gap = (gap - 1) / 2)
+    for (; gap > 0 && sorts_before(window->heap[(gap - 1) / 2], row); gap = (gap - 1) / 2)
         window->heap[gap] = window->heap[(gap - 1) / 2];
     window->heap[gap] = row;
 }
@@ -81,9 +81,9 @@ struct window_row *window_take(struct sweep_window *window)
     /* Taking the top row leaves a gap. Move the gap down to where the last row of the heap fits. */
     uint32_t gap = 0;
     for (uint32_t child = 1; child < window->count; gap = child, child = 2 * gap + 1) {
-        if (child + 1 < window->count && is_below(heap[child], heap[child + 1]))
+        if (child + 1 < window->count && sorts_before(heap[child], heap[child + 1]))
             child++;
-        if (!is_below(last, heap[child]))
+        if (!sorts_before(last, heap[child]))
             break;
         heap[gap] = heap[child];
     }
@@ -96,12 +96,12 @@ struct window_row *window_take(struct sweep_window *window)
 /* Adds a row to the window, unless an earlier window has had it. A full window keeps its lowest rows. */
 static void add_if_in_window(struct sweep_window *window, const struct window_row *row)
 {
-    if (window->previous_highest != NULL && !is_below(window->previous_highest, row))
+    if (window->previous_highest != NULL && !sorts_before(window->previous_highest, row))
         return;
 
     if (window->count == window->rows_max) {
         window->has_more = true;
-        if (!is_below(row, window_peek(window)))
+        if (!sorts_before(row, window_peek(window)))
             return;
         free(window_take(window));
     }
@@ -112,13 +112,13 @@ enum err window_fill(struct sweep_window *window, struct store *store, uint32_t 
 {
     assert(!window->is_filled);
     const struct window_row before_all_rows = {0};
-    const struct window_row *from = window->last_read == NULL ? &before_all_rows : window->last_read;
-    struct store_iter *iter = store_iter_users_after(store, /* snapshot */ NULL, slot, from->from_uid, from->channel);
+    const struct window_row *after = window->last_read == NULL ? &before_all_rows : window->last_read;
+    struct store_iter *iter = store_iter_users_after(store, /* snapshot */ NULL, slot, after->from_uid, after->channel);
 
     uint32_t count = 0;
     while (count < limit && store_iter_next(iter)) {
         struct window_row row = {.channel = store_iter_channel(iter)};
-        row.row = *store_iter_user_channel_row(iter, &row.from_uid);
+        row.row = *store_iter_user_channel_row(iter, &row.from_uid); /* also sets row.from_uid */
         add_if_in_window(window, &row);
         count++;
 
