@@ -72,7 +72,7 @@ struct node_found {
     struct cluster_standing standing;
     const char *cluster_id, *text; /* text: why there was no answer; borrowed for the call */
 };
-/* Delivers the result of the call of world.probe that had this number. */
+/* Delivers the result of the probe that world.probe has sent with this number. */
 void node_found(struct node *node, uint64_t number, const struct node_found *found);
 /* Checks a connecting node against the member table. Call it before you pass on anything from that node.
  * has_identity: the node's data directory belongs to this cluster. Such a node is accepted even if the table here

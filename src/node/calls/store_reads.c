@@ -27,10 +27,10 @@ static const char *unready_reason(const struct group *group)
  * and otherwise the error for the client. Also reports damaged rows and disk failures to the event loop.
  *
  * No check is needed before the read, because an install marks the replica as unreadable before it changes any row. */
-static enum err check_read(struct node *node, uint32_t slot, enum err err, struct why *why)
+static enum err outcome_for_client(struct node *node, uint32_t slot, enum err err, struct why *why)
 {
     if (err == ERR_DISK_FAILED)
-        atomic_store(&node->read_failed, true); /* the next turn stops the node */
+        atomic_store(&node->read_failed, true); /* the event loop then stops the node */
     if (err == ERR_CORRUPT)
         damage_found(node, slot);
 
@@ -88,7 +88,7 @@ static uint32_t query_slot(const struct node *node, const struct msg_query *quer
     case MSG_QUERY_SEQS:
     case MSG_QUERY_CLIENT_MSG_NO:
     case MSG_QUERY_CHANNEL:
-    case MSG_QUERY_KINDS:
+    case MSG_QUERY_KINDS: /* only the number of kinds */
         break;
     }
     return slot_of(node, query->channel);
@@ -118,28 +118,28 @@ uint64_t node_history(const struct node *node)
 
 /* Returns a copy of the query, with the inputs filled in that only the answering node can supply: whether to tolerate
  * damaged rows, the history, and values that depend on the current time. */
-static struct msg_query complete_query(struct node *node, const struct msg_query *query, uint32_t slot)
+static struct msg_query with_local_inputs(struct node *node, const struct msg_query *query, uint32_t slot)
 {
-    struct msg_query completed = *query;
+    struct msg_query local_query = *query;
 
     /* A read normally fails at a damaged row, so that the client asks another node. If this node has the only copy, it
-     * is better to return the rows that are intact. The flags lists_damaged and takes_damaged allow that. For a page of
-     * messages, the caller must also have set the flag itself. */
+     * is better to return the rows that are intact. The flags lists_damaged and takes_damaged allow that. A page of
+     * messages lists damaged rows only if the query has asked for that too. */
     bool has_only_copy = slot < node->groups_count && group_has_only_copy(&node->groups[slot]);
     if (query->kind == MSG_QUERY_PAGE)
-        completed.page.lists_damaged &= has_only_copy;
+        local_query.page.lists_damaged &= has_only_copy;
     else if (query->kind == MSG_QUERY_CHANNEL || query->kind == MSG_QUERY_CHANNELS)
-        completed.channels.takes_damaged = has_only_copy;
+        local_query.channels.takes_damaged = has_only_copy;
     else if (query->kind == MSG_QUERY_CHANGES)
-        completed.changes.history = node_history(node); /* to reject a client's position from before a restore */
+        local_query.changes.history = node_history(node); /* to reject a client's position from before a restore */
     else if (query->kind == MSG_QUERY_FEED)
-        completed.feed.history = node_history(node);
+        local_query.feed.history = node_history(node);
     else if (query->kind == MSG_QUERY_RULES)
-        completed.rules.now_ms = node_time_ms(node);
+        local_query.rules.now_ms = node_time_ms(node);
     else if (query->kind == MSG_QUERY_DELETE_JOBS)
-        /* The period in which a client may still fetch the certificate of a finished delete. */
-        completed.jobs.recent = query_recent_proofs(node);
-    return completed;
+        /* If the purge of a delete job was proved in this period, its client may still fetch the certificate. */
+        local_query.jobs.recent = query_recent_proofs(node);
+    return local_query;
 }
 
 enum err node_ask(struct node *node, const struct msg_query *query, struct arena *arena, struct msg_answer *ret,
@@ -147,11 +147,11 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
 {
     uint32_t slot = query_slot(node, query);
 
-    struct msg_query completed = complete_query(node, query, slot);
-    enum err err = msg_ask(node->msg, &completed, arena, ret, why);
+    struct msg_query local_query = with_local_inputs(node, query, slot);
+    enum err err = msg_ask(node->msg, &local_query, arena, ret, why);
 
-    /* A thread that must not block forbids disk reads before it comes here (node_try_ask). If the query has then needed
-     * a row that is not in memory, the answer is unreliable, so discard it. */
+    /* This happens only if the caller has forbidden disk reads on this thread, as node_try_ask does. The query has
+     * needed a row that is not in memory, so its answer is unreliable. */
     if (store_would_have_waited()) {
         *ret = (struct msg_answer){.err = ERR_WOULD_WAIT};
         return why_set(why, ERR_WOULD_WAIT, "%s", err_sentence(ERR_WOULD_WAIT));
@@ -162,12 +162,13 @@ enum err node_ask(struct node *node, const struct msg_query *query, struct arena
     if (err == OK && query->kind == MSG_QUERY_PAGE && ret->page.damaged_count > 0)
         damage_found(node, slot);
 
-    /* The replica may have become unreadable during the read. The answer is then discarded. */
-    struct why check_why = {.err = OK};
-    enum err check_err = check_read(node, slot, err, &check_why);
-    if (check_err != err) {
-        *ret = (struct msg_answer){.err = check_err, .text = arena_copy(arena, bytes_of_string(check_why.text))};
-        return why_set(why, check_err, "%s", check_why.text);
+    /* The replica may have become unreadable during the read. The outcome for the client then differs from err, and
+     * replaces the answer. */
+    struct why client_why = {.err = OK};
+    enum err client_err = outcome_for_client(node, slot, err, &client_why);
+    if (client_err != err) {
+        *ret = (struct msg_answer){.err = client_err, .text = arena_copy(arena, bytes_of_string(client_why.text))};
+        return why_set(why, client_err, "%s", client_why.text);
     }
     return err;
 }
@@ -185,7 +186,7 @@ enum err node_open_backup(struct node *node, struct backup_head *head, struct ms
 {
     struct msg_backup *backup = NULL;
     enum err err = msg_backup_open(node->msg, head->slot, head->since, &backup, why);
-    err = check_read(node, head->slot, err, why);
+    err = outcome_for_client(node, head->slot, err, why);
     if (err != OK) {
         msg_backup_close(backup);
         return err;
@@ -211,5 +212,5 @@ enum err node_read_backup(struct node *node, uint32_t slot, struct msg_backup *b
                           bool *ret_is_last, struct why *why)
 {
     enum err err = msg_backup_next(backup, ret_rows, ret_is_last, why);
-    return err == OK ? OK : check_read(node, slot, err, why);
+    return err == OK ? OK : outcome_for_client(node, slot, err, why);
 }

@@ -17,7 +17,8 @@ struct marker;
 
 /* on_offer is called whenever this node offers an install of a slot to a peer. */
 struct catchup *catchup_new(uint32_t slots, void (*on_offer)(struct group *group, node_id peer));
-void catchup_free(struct node *node); /* no background or disk work may be pending */
+/* Frees the catch-up state of all slots. No background or disk work may be pending. */
+void catchup_free(struct node *node);
 /* Starts the installs that have waited for a free session. Call it in each turn of the event loop. */
 void catchup_run(struct node *node);
 /* Ends sessions that have timed out, and repeats requests that got no answer. Call it at each tick of the Raft

@@ -112,15 +112,15 @@ static void add_to_place(struct planner *planner, struct members_place *place, n
     find_holder(planner, id)->load++;
 }
 
-/* Counts the replicas of a slot (`place`) in `zone`, without that on the node `except`. Returns 0 for "", the zone
+/* Counts the replicas of a slot (`place`) in `zone`, without that on the node `not_counted`. Returns 0 for "", the zone
  * of nodes that have none. */
 static uint32_t count_in_zone(struct planner *planner, const struct members_place *place, const char *zone,
-                              node_id except)
+                              node_id not_counted)
 {
     uint32_t ret = 0;
     for (uint8_t i = 0; i < place->count && zone[0] != 0; i++) {
         const struct holder *holder = find_holder(planner, place->ids[i]);
-        ret += holder != NULL && holder->id != except && strcmp(holder->zone, zone) == 0;
+        ret += holder != NULL && holder->id != not_counted && strcmp(holder->zone, zone) == 0;
     }
     return ret;
 }
@@ -132,12 +132,12 @@ struct burden {
     uint32_t load;
 };
 
-/* Returns the holder's burden for this slot. The replica on the node `except` does not count for its zone. */
+/* Returns the holder's burden for this slot. The replica on the node `not_counted` does not count for its zone. */
 static struct burden burden_of(struct planner *planner, const struct members_place *place, const struct holder *holder,
-                               node_id except)
+                               node_id not_counted)
 {
     return (struct burden){.handicap = handicap_of(holder),
-                           .in_zone = count_in_zone(planner, place, holder->zone, except),
+                           .in_zone = count_in_zone(planner, place, holder->zone, not_counted),
                            .load = holder->load};
 }
 
@@ -150,9 +150,9 @@ static bool is_lighter(struct burden a, struct burden b)
     return a.load < b.load;
 }
 
-/* Returns the best node to add to a slot's place: the holder outside it with the lightest burden. `except` is the
+/* Returns the best node to add to a slot's place: the holder outside it with the lightest burden. `replaced` is the
  * node that it would replace, or 0. Returns NULL if the place has all holders. */
-static struct holder *find_best_to_add(struct planner *planner, const struct members_place *place, node_id except)
+static struct holder *find_best_to_add(struct planner *planner, const struct members_place *place, node_id replaced)
 {
     struct holder *best = NULL;
     struct burden lightest = {0};
@@ -160,7 +160,7 @@ static struct holder *find_best_to_add(struct planner *planner, const struct mem
         struct holder *holder = &planner->holders[i];
         if (members_has(place, holder->id))
             continue;
-        struct burden burden = burden_of(planner, place, holder, except);
+        struct burden burden = burden_of(planner, place, holder, replaced);
         if (best == NULL || is_lighter(burden, lightest)) {
             best = holder;
             lightest = burden;
@@ -172,17 +172,17 @@ static struct holder *find_best_to_add(struct planner *planner, const struct mem
 /* Returns the best node to remove from a slot's place: the one with the heaviest burden. */
 static struct holder *find_best_to_remove(struct planner *planner, const struct members_place *place)
 {
-    struct holder *worst = NULL;
-    struct burden heaviest = {0};
+    struct holder *ret = NULL;
+    struct burden heaviest_so_far = {0};
     for (uint8_t i = 0; i < place->count; i++) {
         struct holder *holder = find_holder(planner, place->ids[i]);
-        struct burden burden = burden_of(planner, place, holder, holder->id);
-        if (worst == NULL || is_lighter(heaviest, burden)) {
-            worst = holder;
-            heaviest = burden;
+        struct burden burden = burden_of(planner, place, holder, /* not_counted */ holder->id);
+        if (ret == NULL || is_lighter(heaviest_so_far, burden)) {
+            ret = holder;
+            heaviest_so_far = burden;
         }
     }
-    return worst;
+    return ret;
 }
 
 /* Step 1: drops the nodes that may no longer hold the slot, and counts the load of the others. */
@@ -195,25 +195,26 @@ static void keep_allowed_holders(struct planner *planner, struct members_place *
             add_to_place(planner, place, old.ids[i]);
 }
 
-/* Step 2: moves replicas that share a zone to zones without a replica. */
+/* Step 2: moves replicas that share a zone to zones without a replica. It takes the replica with the heaviest burden
+ * first, and stops at the first one that need not or cannot move. */
 static void spread_zones(struct planner *planner, struct members_place *place)
 {
     /* Each iteration moves one replica, so the greatest number of replicas bounds the loop. */
     for (uint8_t i = 0; i < RAFT_MEMBERS_MAX && place->count > 1; i++) {
-        struct holder *worst = find_best_to_remove(planner, place);
-        bool shares_zone = count_in_zone(planner, place, worst->zone, worst->id) > 0;
+        struct holder *from = find_best_to_remove(planner, place);
+        bool shares_zone = count_in_zone(planner, place, from->zone, /* not_counted */ from->id) > 0;
         if (!shares_zone)
             return;
 
-        struct holder *best = find_best_to_add(planner, place, worst->id);
-        if (best == NULL || handicap_of(best) > 0)
+        struct holder *to = find_best_to_add(planner, place, /* replaced */ from->id);
+        if (to == NULL || handicap_of(to) > 0)
             return;
-        bool is_zone_free = count_in_zone(planner, place, best->zone, worst->id) == 0;
+        bool is_zone_free = count_in_zone(planner, place, to->zone, /* not_counted */ from->id) == 0;
         if (!is_zone_free)
             return;
 
-        remove_from_place(planner, place, worst->id);
-        add_to_place(planner, place, best->id);
+        remove_from_place(planner, place, from->id);
+        add_to_place(planner, place, to->id);
     }
 }
 
@@ -278,7 +279,7 @@ static uint32_t find_chain(struct planner *planner, uint32_t first, uint32_t par
 
 /* Step 4, if zones forbid a direct move: takes one slot off planner->holders[first] through a chain of holders. For
  * example, A gives a slot to B, and B gives another slot to C, so only the loads of A and C change. Returns false if
- * there is no chain, or if a move fails. */
+ * there is no chain, or if a move fails. The moves before that one are kept. */
 static bool move_by_chain(struct planner *planner, uint32_t first)
 {
     /* In the chain, holder parent[k] gives a slot to holder k. find_chain returns `first` if it finds no chain. */
@@ -343,7 +344,7 @@ void placement_substitute(struct members *table, node_id from, node_id to)
     }
 }
 
-/* Asserts that the slot has the wanted number of replicas, on different nodes that may hold it. */
+/* Asserts that the slot has the wanted number of replicas, on nodes that may hold it, in ascending order of id. */
 static void assert_placed(struct planner *planner, const struct members_place *place)
 {
     assert(place->count == planner->replicas_wanted);
@@ -369,7 +370,7 @@ bool placement_plan_around(struct members *table, uint32_t slot_count, const str
         return false;
     planner.replicas_wanted = MIN(planner.holders_count, table->replica_count);
 
-    /* A new table has no places yet. */
+    /* A new table has no places yet. The spare element avoids an allocation of size 0. */
     if (table->places_count != slot_count) {
         free(table->places);
         table->places = alloc_zero((slot_count + 1) * sizeof(*table->places));
@@ -387,7 +388,7 @@ bool placement_plan_around(struct members *table, uint32_t slot_count, const str
         while (place->count > planner.replicas_wanted)
             remove_from_place(&planner, place, find_best_to_remove(&planner, place)->id);
         while (place->count < planner.replicas_wanted)
-            add_to_place(&planner, place, find_best_to_add(&planner, place, /* except */ 0)->id);
+            add_to_place(&planner, place, find_best_to_add(&planner, place, /* replaced */ 0)->id);
     }
 
     /* Step 4. Move slots until the load is even. The limit of the loop only guarantees that it ends. */

@@ -30,7 +30,7 @@ bool probe_start(struct node *node, struct node_call *call, const struct node_me
 enum err probe_check(const struct node *node, const char *name, const char *address, const struct node_found *found,
                      struct why *why)
 {
-    const char *cluster = store_identity(node->store)->cluster_id;
+    const char *cluster_name = store_identity(node->store)->cluster_id;
     uint32_t level = node->membership->table.feature_level;
 
     if (!found->is_answered) {
@@ -39,11 +39,11 @@ enum err probe_check(const struct node *node, const char *name, const char *addr
                        found->text, name);
     }
 
-    if (strcmp(found->cluster_id, cluster) != 0) {
+    if (strcmp(found->cluster_id, cluster_name) != 0) {
         return why_set(why, ERR_CONFLICT,
                        "the node at '%.100s' belongs to cluster '%s', not to '%s': correct its "
                        "'cluster.name'",
-                       address, found->cluster_id, cluster);
+                       address, found->cluster_id, cluster_name);
     }
 
     if (strcmp(found->name, name) != 0) {
@@ -93,7 +93,8 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
     if (grow_found(node, number, found) || replace_found(node, number, found))
         return;
 
-    /* Otherwise the probe was for a call. `call` is NULL if it has ended meanwhile, for example by a timeout. */
+    /* Otherwise the probe was for a call. `call` is NULL if it has ended meanwhile, for example by a timeout.
+     * Its command is valid, because member_change has decoded it before the probe. */
     if (call == NULL || !placement_read_change(blob_bytes(call->command), &change))
         return;
 
@@ -106,6 +107,6 @@ void node_found(struct node *node, uint64_t number, const struct node_found *fou
         return;
     }
     /* Handle the request again from the start, because the member table may have changed during the probe. is_probed
-     * prevents a second probe. */
+     * prevents a second probe. Slot 0 stores the member table. */
     member_change(&node->groups[0], call);
 }

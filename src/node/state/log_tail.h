@@ -23,7 +23,8 @@ struct group_log_tail {
 };
 
 void tail_done(struct group_log_tail *tail);
-/* Takes its own reference to payload. index must be tail->next, unless the tail is empty. */
+/* Appends a log entry, with its own reference to payload, which may be NULL. index must be tail->next, unless the tail
+ * is empty. */
 void tail_append(struct group_log_tail *tail, raft_index index, raft_term term, uint8_t kind, struct blob *payload);
 /* Returns NULL if the entry is not in the tail. */
 const struct tail_entry *tail_find(const struct group_log_tail *tail, raft_index index);

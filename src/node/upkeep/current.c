@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Stores for each replica the last time at which it was known to be up to date. A restore from this data directory
  * can then report up to which time its knowledge of deletes is complete. The log cannot show that: a slot without
- * new entries may be idle, or this node may be cut off. */
+ * new entries may be idle, or this node may be cut off.
+ *
+ * A *slot* is a shard of the data, a *replica* is its copy on this node, and a *group* is this node's state for it. */
 #include "node/disk/disk.h"
 #include "node/state/clock.h"
 #include "node/upkeep/state.h"
@@ -20,6 +22,8 @@ void current_second(struct group *group, uint64_t time_ms)
         upkeep->current_ms == 0 || node->now_ms / CURRENT_INTERVAL_MS != upkeep->current_ms / CURRENT_INTERVAL_MS;
     if (!is_due || !time_is_known(node))
         return;
+
+    /* Only a replica whose rows may be read counts as up to date. */
     if (replica_is_absent(group) || !replica_may(group, REPLICA_READ))
         return;
 
