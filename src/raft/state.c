@@ -12,7 +12,7 @@
  *   towards a majority.
  * - A replica is quarantined if its database rows are damaged, and suspect if its log is damaged.
  *
- * Labels such as R19 name the safety rules in src/raft/README.md. */
+ * Labels such as R19 name the safety rules in src/raft/README.md. "Thesis" is Diego Ongaro's thesis on Raft. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -83,7 +83,7 @@ static void drop_leadership(struct raft *raft)
     raft->transfer_to = 0;
     raft->take_over_sent = raft->leaving = false;
     raft->replicate_wanted = raft->installs_due = raft->owes_commit = raft->sends_commit = false;
-    raft->leader_tick = raft->tick;
+    raft->leader_tick = raft->tick; /* the time without a leader counts from now */
 
     read_refuse_all(raft);
     state_reset_timer(raft);
@@ -115,7 +115,7 @@ void state_become_candidate(struct raft *raft, bool pre)
 {
     assert(raft->role != RAFT_LEADER);
 
-    state_set_leader(raft, 0);
+    state_set_leader(raft, /* unknown */ 0);
     raft->ballots_count = 0;
     raft->campaign++;
 
@@ -134,7 +134,7 @@ void state_become_candidate(struct raft *raft, bool pre)
 void state_become_leader(struct raft *raft)
 {
     assert(raft->role == RAFT_CANDIDATE);
-    /* The term and this node's own vote are durable. */
+    /* The term and this node's own vote are durable: their last write, hard_seq, has finished. */
     assert(!raft->hard_dirty && raft->hard_seq <= raft->durable_seq);
 
     set_role(raft, RAFT_LEADER);
