@@ -37,14 +37,14 @@ static bool has_valid_origin(const struct call_request *request)
 /* Writes or reads a request, with which one node asks another to execute a call. */
 static void request_fields(struct codec *codec, struct call_request *request)
 {
-    CODEC_NUMBERS(codec, &request->id);
+    CODEC_NUMBERS(codec, &request->id); /* matches the response to this request */
 
     /* Kinds begin at 1. An unknown kind is accepted here, so that the receiver can answer ERR_NOT_SUPPORTED. */
     codec_u8(codec, &request->kind, UINT8_MAX);
     codec_check(codec, request->kind != 0);
     codec_u8(codec, &request->hops, WIRE_HOPS_MAX);
     codec_u32(codec, &request->slot, SLOTS_MAX - 1);
-    codec_u32(codec, &request->deadline_ms, UINT32_MAX);
+    codec_u32(codec, &request->deadline_ms, UINT32_MAX); /* the time left */
     codec_block(codec, &request->body, call_max_body_bytes());
     codec_block(codec, &request->request_id, ORIGIN_ID_MAX_BYTES);
     codec_block(codec, &request->trace_id, ORIGIN_TRACE_BYTES);
@@ -79,11 +79,11 @@ static void response_fields(struct codec *codec, struct call_response *response)
 {
     CODEC_NUMBERS(codec, &response->id);
     codec_err(codec, &response->err);
-    codec_u64(codec, &response->leader, WIRE_NODE_ID_MAX);
+    codec_u64(codec, &response->leader, WIRE_NODE_ID_MAX); /* the node to call instead, or 0 */
     codec_u64(codec, &response->served_by, WIRE_NODE_ID_MAX);
     codec_check(codec, response->err != OK || response->served_by != 0);
     CODEC_NUMBERS(codec, &response->applied_index);
-    codec_block(codec, &response->text, WIRE_WHY_MAX_BYTES);
+    codec_block(codec, &response->text, WIRE_WHY_MAX_BYTES); /* the error message */
     codec_block(codec, &response->result, call_max_body_bytes());
 }
 

@@ -55,7 +55,8 @@ enum err marker_decode(struct bytes bytes, struct marker *ret, struct why *why)
 
     bool is_known_kind = install->kind == RAFT_DELTA || install->kind == RAFT_FULL;
     bool is_valid = !reader.failed && version == VERSION && is_known_kind && install->session != 0;
-    if (!is_valid || wire_config_decode(bytes_of(reader.at, reader_left(&reader)), &install->config, NULL) != OK)
+    if (!is_valid ||
+        wire_config_decode(bytes_of(reader.at, reader_left(&reader)), &install->config, /* why */ NULL) != OK)
         return why_set(why, ERR_CORRUPT, "the marker of an unfinished install is damaged");
     *ret = marker;
     return OK;

@@ -39,7 +39,6 @@ void members_operation_clear(struct members_operation *operation)
     *operation = (struct members_operation){0};
 }
 
-/* Makes a deep copy, which the caller frees with members_done. */
 void members_copy(const struct members *from, struct members *ret)
 {
     *ret = *from;
@@ -127,7 +126,7 @@ bool members_has(const struct members_place *place, node_id id)
 /* ---- fields ---------------------------------------------------------------------------------- */
 
 /* Writes or reads a string that must be safe to print: valid UTF-8 without control characters. */
-static void text_field(struct codec *codec, char *value, size_t size)
+static void printable_string_field(struct codec *codec, char *value, size_t size)
 {
     codec_string(codec, value, size);
     struct bytes text = bytes_of_string(value);
@@ -142,9 +141,9 @@ static void row_fields(struct codec *codec, struct members_row *row)
     CODEC_NUMBERS(codec, &row->incarnation);
     codec_u32(codec, &row->feature_level, UINT32_MAX);
 
-    text_field(codec, row->address, sizeof(row->address));
-    text_field(codec, row->http_address, sizeof(row->http_address));
-    text_field(codec, row->zone, sizeof(row->zone));
+    printable_string_field(codec, row->address, sizeof(row->address));
+    printable_string_field(codec, row->http_address, sizeof(row->http_address));
+    printable_string_field(codec, row->zone, sizeof(row->zone));
 
     codec_string(codec, row->name, sizeof(row->name));
     codec_check(codec, row->name[0] == 0 || name_is_valid(bytes_of_string(row->name)));
@@ -179,8 +178,8 @@ static void operation_fields(struct codec *codec, struct members_operation *oper
     if (operation->state == MEMBERS_OPERATION_NONE)
         return;
 
-    codec_u8(codec, &operation->what, UINT8_MAX);
-    CODEC_NUMBERS(codec, &operation->revision);
+    codec_u8(codec, &operation->what, UINT8_MAX); /* enum node_member_what */
+    CODEC_NUMBERS(codec, &operation->revision);   /* of the table that the operation has created */
     codec_u64(codec, &operation->node, WIRE_NODE_ID_MAX);
     codec_u64(codec, &operation->replaced, WIRE_NODE_ID_MAX);
     CODEC_NUMBERS(codec, &operation->started_ms, &operation->ended_ms);
@@ -214,7 +213,7 @@ static bool are_rows_valid(const struct members *members)
     node_id previous_id = 0;
     for (uint32_t i = 0; i < members->rows_count; i++) {
         const struct members_row *row = &members->rows[i];
-        if (row->state < MEMBERS_ACTIVE || row->id <= previous_id)
+        if (row->state < MEMBERS_ACTIVE || row->id <= previous_id) /* ACTIVE is the lowest state */
             return false;
         previous_id = row->id;
         live_count += members_is_live(row);

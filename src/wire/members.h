@@ -90,12 +90,13 @@ struct members {
 };
 
 void members_done(struct members *members); /* members may be zeroed */
+/* Makes a deep copy, which the caller frees with members_done. */
 void members_copy(const struct members *from, struct members *ret);
 struct members_row *members_find(const struct members *members, node_id id); /* NULL if unknown */
 /* Returns the live member with this name, or NULL. Two members can share a name while one replaces the other. Then the
  * one with the given incarnation wins. If neither has it, or incarnation is 0, the one that is not leaving wins. */
 struct members_row *members_find_named(const struct members *members, const char *name, uint64_t incarnation);
-/* Adds a row, zeroed except for the id, which must be new. */
+/* Adds a row, zeroed except for the id, which must be new. The rows stay sorted by id, and may move in memory. */
 struct members_row *members_insert(struct members *members, node_id id);
 /* Returns whether slots may be moving between nodes, because an operation is running or the last one was cancelled. */
 bool members_may_move(const struct members *table);

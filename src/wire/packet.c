@@ -88,7 +88,7 @@ static uint16_t field_mask_of(const struct raft_packet *packet)
     ret |= packet->install.session != 0 ? FIELD_SESSION : 0;
     ret |= is_install_set(&packet->install) ? FIELD_INSTALL : 0;
     ret |= packet->entries_count != 0 ? FIELD_ENTRIES : 0;
-    ret |= packet->tick != 0 || packet->echo != 0 ? FIELD_TICK : 0;
+    ret |= (packet->tick != 0 || packet->echo != 0) ? FIELD_TICK : 0;
     return ret;
 }
 
@@ -106,11 +106,11 @@ static void pos_fields(struct codec *codec, struct raft_pos *pos)
 
 /* Decodes a configuration, unless the codec has already failed. Keeps the error, so that packet_in_decode can tell
  * an unknown version from damage. */
-static void read_config(struct packet_codec *packets, struct bytes encoded, struct raft_config *ret)
+static void read_config(struct packet_codec *frame, struct bytes encoded, struct raft_config *ret)
 {
-    if (!packets->codec.in.failed) {
-        packets->config_err = wire_config_decode(encoded, ret, NULL);
-        codec_check(&packets->codec, packets->config_err == OK);
+    if (!frame->codec.in.failed) {
+        frame->config_err = wire_config_decode(encoded, ret, NULL);
+        codec_check(&frame->codec, frame->config_err == OK);
     }
 }
 
@@ -118,10 +118,10 @@ static void read_config(struct packet_codec *packets, struct bytes encoded, stru
  * - kind: whether all rows are sent, or only those that have changed since the log index `base`;
  * - target: the last log entry whose changes the rows contain;
  * - config: the Raft configuration as of `target`. config_pos is the log entry that has set it. */
-static void install_fields(struct packet_codec *packets, struct raft_install *install)
+static void install_fields(struct packet_codec *frame, struct raft_install *install)
 {
-    struct codec *codec = &packets->codec;
-    codec_u8(codec, &install->kind, RAFT_FULL);
+    struct codec *codec = &frame->codec;
+    codec_u8(codec, &install->kind, /* max */ RAFT_FULL);
     CODEC_NUMBERS(codec, &install->base);
     pos_fields(codec, &install->target);
     pos_fields(codec, &install->config_pos);
@@ -140,7 +140,7 @@ static void install_fields(struct packet_codec *packets, struct raft_install *in
     struct bytes bytes = buf_bytes(&encoded);
     codec_block(codec, &bytes, WIRE_CONFIG_MAX_BYTES);
     if (codec_is_reading(codec))
-        read_config(packets, bytes, &install->config);
+        read_config(frame, bytes, &install->config);
     buf_done(&encoded);
 }
 
@@ -172,22 +172,22 @@ static void write_entry(struct codec *codec, const struct raft_entry *entry, raf
 
 /* Decodes one log entry into *ret. Its term and index are computed from `before`, the position of the previous entry.
  * *ret gets a copy of the payload, which packet_in_done releases. An invalid entry makes the codec fail. */
-static void read_entry(struct packet_codec *packets, struct raft_pos before, struct raft_entry *ret)
+static void read_entry(struct packet_codec *frame, struct raft_pos before, struct raft_entry *ret)
 {
-    struct codec *codec = &packets->codec;
+    struct codec *codec = &frame->codec;
     struct bytes payload;
     uint64_t term_increase;
 
-    codec_u8(codec, &ret->kind, RAFT_ENTRY_CONFIG);
+    codec_u8(codec, &ret->kind, /* max */ RAFT_ENTRY_CONFIG);
     codec_u64(codec, &term_increase, UINT64_MAX - before.term);
     codec_block(codec, &payload, COMMAND_MAX_BYTES);
     ret->pos = (struct raft_pos){before.term + term_increase, before.index + 1};
-    codec_check(codec, ret->kind >= RAFT_ENTRY_EMPTY && ret->pos.term > 0);
+    codec_check(codec, ret->kind >= RAFT_ENTRY_EMPTY && ret->pos.term > 0); /* EMPTY is the lowest kind */
 
     /* The payload of a CONFIG entry is an encoded Raft configuration. The entry gets the decoded form too. */
     if (ret->kind == RAFT_ENTRY_CONFIG) {
         struct raft_config *config = arena_zero(codec->arena, sizeof(*config));
-        read_config(packets, payload, config);
+        read_config(frame, payload, config);
         ret->config = config;
     }
 
@@ -198,12 +198,12 @@ static void read_entry(struct packet_codec *packets, struct raft_pos before, str
 }
 
 /* Writes or reads the log entries that a leader sends in a packet. packet->pos is the position just before the first of
- * them. packets->entries_left is how many more entries the whole frame may have. */
-static void entries_fields(struct packet_codec *packets, struct raft_packet *packet)
+ * them. frame->entries_left is how many more entries the whole frame may have. */
+static void entries_fields(struct packet_codec *frame, struct raft_packet *packet)
 {
-    struct codec *codec = &packets->codec;
+    struct codec *codec = &frame->codec;
     uint32_t count = packet->entries_count;
-    codec_count(codec, &count, MIN(packets->entries_left, WIRE_PACKET_ENTRIES_MAX));
+    codec_count(codec, &count, MIN(frame->entries_left, WIRE_PACKET_ENTRIES_MAX));
 
     /* A packet without entries omits the whole list, so a count of 0 is invalid. Also, the index of the last entry,
      * pos.index + count, must be below INDEX_LIMIT. */
@@ -226,18 +226,19 @@ static void entries_fields(struct packet_codec *packets, struct raft_packet *pac
     /* Attach the entries before they are read, so that packet_in_done releases their payloads after a failure too. */
     packet->entries = entries;
     packet->entries_count = count;
-    packets->entries_left -= count;
+    frame->entries_left -= count;
 
     for (uint32_t i = 0; i < count && !codec->in.failed; i++) {
-        read_entry(packets, previous_pos, &entries[i]);
+        read_entry(frame, previous_pos, &entries[i]);
         previous_pos = entries[i].pos;
     }
 }
 
-/* Writes or reads one packet. A writer computes the mask of optional fields, and a reader gets it from the input. */
-static void packet_fields(struct packet_codec *packets, struct raft_packet *packet)
+/* Writes or reads one packet. A writer computes the mask of optional fields, and a reader gets it from the input.
+ * struct raft_packet describes the fields. */
+static void packet_fields(struct packet_codec *frame, struct raft_packet *packet)
 {
-    struct codec *codec = &packets->codec;
+    struct codec *codec = &frame->codec;
     uint16_t mask = codec_is_reading(codec) ? 0 : field_mask_of(packet);
 
     /* All packets have these fields. */
@@ -268,9 +269,9 @@ static void packet_fields(struct packet_codec *packets, struct raft_packet *pack
     if (mask & FIELD_SESSION)
         CODEC_NUMBERS(codec, &packet->install.session);
     if (mask & FIELD_INSTALL)
-        install_fields(packets, &packet->install);
+        install_fields(frame, &packet->install);
     if (mask & FIELD_ENTRIES)
-        entries_fields(packets, packet);
+        entries_fields(frame, packet);
     if (mask & FIELD_TICK)
         CODEC_NUMBERS(codec, &packet->tick, &packet->echo);
 }
@@ -318,8 +319,8 @@ bool packet_out_add(struct packet_out *out, const struct raft_packet *packet)
     if (body_bytes + packet_max_bytes(packet) > out->max_bytes)
         return false;
 
-    struct packet_codec packets = {.codec = codec_writer(out->buf), .entries_left = WIRE_FRAME_ENTRIES_MAX};
-    packet_fields(&packets, (struct raft_packet *)packet);
+    struct packet_codec frame = {.codec = codec_writer(out->buf), .entries_left = WIRE_FRAME_ENTRIES_MAX};
+    packet_fields(&frame, (struct raft_packet *)packet);
     out->count++;
     out->entries_count += packet->entries_count;
     return true;
@@ -349,8 +350,8 @@ enum err packet_in_decode(struct bytes body, struct packet_in *ret, struct why *
 {
     struct packet_in in = {0};
     arena_init(&in.arena);
-    struct packet_codec packets = {.codec = codec_reader(body, &in.arena), .entries_left = WIRE_FRAME_ENTRIES_MAX};
-    struct codec *codec = &packets.codec;
+    struct packet_codec frame = {.codec = codec_reader(body, &in.arena), .entries_left = WIRE_FRAME_ENTRIES_MAX};
+    struct codec *codec = &frame.codec;
 
     /* The body begins with the number of packets. Refuse more than the body can hold, so that a short frame cannot
      * cause a large allocation. */
@@ -364,7 +365,7 @@ enum err packet_in_decode(struct bytes body, struct packet_in *ret, struct why *
     uint32_t read_count = 0; /* includes a packet that has failed, which the error then names */
     while (read_count < in.packets_count && !codec->in.failed) {
         struct raft_packet *packet = &in.packets[read_count++];
-        packet_fields(&packets, packet);
+        packet_fields(&frame, packet);
 
         /* The indexes of the first and the last entry are not encoded, because the entries follow packet->pos. A packet
          * without entries gets the empty range from 1 to 0. */
@@ -379,7 +380,7 @@ enum err packet_in_decode(struct bytes body, struct packet_in *ret, struct why *
     }
 
     packet_in_done(&in);
-    if (packets.config_err == ERR_WRONG_FORMAT)
+    if (frame.config_err == ERR_WRONG_FORMAT) /* set by read_config */
         return why_set(why, ERR_WRONG_FORMAT, "packet %u of %u has a configuration of an unknown version", read_count,
                        count);
     return why_set(why, ERR_BAD_FORMAT, "packet %u of %u is invalid", read_count, count);

@@ -24,8 +24,8 @@ struct packet_out {
 /* Begins a frame in buf. kind: FRAME_PACKETS or FRAME_HEARTBEATS. Do not write to buf until packet_out_end. */
 void packet_out_begin(struct packet_out *out, struct buf *buf, enum frame_kind kind);
 /* Encodes a packet into the frame that packet_out_begin has begun. Returns false if the packet does not fit: call
- * packet_out_end, and add the packet to a new frame. A new PACKETS frame has room for a packet whose entries have
- * COMMAND_MAX_BYTES of payload. A new HEARTBEATS frame has room for a packet without entries.
+ * packet_out_end, and add the packet to a new frame. A new FRAME_PACKETS has room for a packet whose entries have
+ * COMMAND_MAX_BYTES of payload. A new FRAME_HEARTBEATS has room for a packet without entries.
  *
  * Asserts that the packet is valid. In particular, its log entries must follow packet->pos without a gap, their terms
  * must not decrease, and a CONFIG entry must have a payload or a config. */
