@@ -75,7 +75,7 @@ static void write_hold(struct buf *out, const struct hold *hold)
     jwrite_member_u64(out, "set_at", hold->set_ms);
 }
 
-static void end_reply(struct request *req)
+static void close_object_and_reply(struct request *req)
 {
     buf_put_u8(&req->out, '}');
     reply_send(req, 200, MEDIA_JSON);
@@ -96,7 +96,7 @@ static void ask_revision(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
  * request. */
 static enum err take_revision(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct holds_state *state = (struct holds_state *)scan;
+    struct holds_state *state = (struct holds_state *)scan; /* the state begins with the scan */
     struct msg_answer answer;
     struct arena arena;
     arena_init(&arena);
@@ -127,7 +127,7 @@ static void reply_list(struct request *req)
         buf_put_u8(&req->out, '}');
     }
     buf_put_u8(&req->out, ']');
-    end_reply(req);
+    close_object_and_reply(req);
 }
 
 /* Continues a GET after the holds were read from slot 0. The reply says for each hold whether it has reached all slots.
@@ -173,7 +173,7 @@ static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
 }
 
 /* The dry run of a PUT reads each slot's channels page by page, to count what the new hold would protect. This function
- * adds the matching channels of one page, `found`, to the counts. */
+ * adds the matching channels of one page, `found`, to the counts, and notes where the next page begins. */
 static void add_covered_channels(struct holds_state *state, const struct msg_channels *found)
 {
     struct selection filter = hold_filter(&state->hold);
@@ -206,7 +206,7 @@ static enum err take_channels(struct request *req, struct slot_scan *scan, struc
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK)
-        add_covered_channels((struct holds_state *)scan, &answer.channels);
+        add_covered_channels((struct holds_state *)scan, &answer.channels); /* the state begins with the scan */
     arena_done(&arena);
     return err;
 }
@@ -220,7 +220,7 @@ static void reply_covered_counts(struct request *req)
     jwrite_member_u64(&req->out, "channel_count", state->channels);
     jwrite_member_u64(&req->out, "message_count", state->messages);
     jwrite_member_u64(&req->out, "bytes", state->bytes);
-    end_reply(req);
+    close_object_and_reply(req);
 }
 
 /* Starts the dry run of setting a hold: counts the channels and messages that it would cover. */
@@ -307,7 +307,7 @@ static void reply_after_set(struct request *req)
     const struct holds_state *state = req->state;
     write_hold(&req->out, &state->hold);
     jwrite_member_bool(&req->out, "complete", true);
-    end_reply(req);
+    close_object_and_reply(req);
 }
 
 /* Parses the body of a PUT into state->hold and state->is_dry_run. */
@@ -373,11 +373,11 @@ static void reply_expiring_counts(struct request *req)
     jwrite_member_bool(&req->out, "dry_run", true);
     jwrite_member_u64(&req->out, "channel_count", state->update.counted.channels);
     jwrite_member_u64(&req->out, "message_count", state->update.counted.messages);
-    end_reply(req);
+    close_object_and_reply(req);
 }
 
 /* Continues a DELETE after the list of holds was read from slot 0. Removes the hold, and has all slots store the new
- * list. A dry run instead counts the messages that would expire without the hold. */
+ * list. A dry run instead counts the messages that the limits on age and size would delete without the hold. */
 static void lift_hold(struct request *req)
 {
     struct holds_state *state = req->state;
@@ -405,7 +405,7 @@ static void reply_after_lift(struct request *req)
     const struct holds_state *state = req->state;
     if (state->hold.name.len > 0) {
         write_hold(&req->out, &state->hold);
-        end_reply(req);
+        close_object_and_reply(req);
         return;
     }
 

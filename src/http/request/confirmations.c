@@ -48,12 +48,12 @@ static bool has_confirmed(const struct consumer *consumer, uint64_t history, con
 }
 
 /* Lists in ret the consumers that follow a channel of the deletes, and notes for each whether it has confirmed them.
- * ret->is_confirmed says whether all have. */
+ * ret->is_confirmed says whether all have. *ret must be zeroed, which also terminates the copied names. */
 static void fill_confirmations(struct request *req, const struct consumers *consumers,
                                const struct confirmable *deletes, struct confirmations *ret)
 {
     ret->is_known = true;
-    /* A job that may still delete more is never confirmed, even if it concerns no consumer. */
+    /* While more deletes may follow, they are not confirmed, even if they concern no consumer. */
     ret->is_confirmed = !deletes->is_incomplete;
 
     for (uint32_t i = 0; i < consumers->count; i++) {

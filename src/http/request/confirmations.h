@@ -51,10 +51,11 @@ struct json_t *confirmations_json(const struct confirmations *confirmations);
 /* Appends the members of confirmations_json to an open JSON object that already has a member. */
 void confirmations_write(struct buf *out, const struct confirmations *confirmations);
 /* Parses the query parameter `wait`, which says how long the client wants to wait for the progress of a delete. Sets
- * *ret_until_ms to the monotonic time at which the wait ends.
+ * *ret_until_ms to the monotonic time at which the wait ends. The default is 30 seconds if the query has `wait_for`,
+ * and no wait otherwise.
  *
  * A request for a status must also say what to wait for, as in "wait_for=purged&wait=30s", so its handler passes
- * needs_wait_for. A request for a certificate need not, because it always waits for the purge.
+ * needs_wait_for. A request for a certificate need not, because it can wait only for the purge.
  * Errors: ERR_BAD_PARAMETER */
 MUST_USE enum err confirmations_read_wait(const struct request *req, bool needs_wait_for, uint64_t *ret_until_ms,
                                           struct why *why);
