@@ -80,8 +80,9 @@ static uint64_t visit_blocks(struct store_batch *batch, uint32_t slot, const str
         return 1;
     }
 
-    /* Some records that are not notes have deleted nothing either, such as an erasure of messages that were already
-     * deleted. The index serves to find the record that has deleted a seq, so it leaves them out. */
+    /* Some records that are not notes have deleted nothing either, for example if the request was to remove the bytes
+     * of already deleted messages from the files. The index serves to find the record that has deleted a seq, so it
+     * leaves them out. */
     if (row->deleted_count == 0)
         return 0;
 
@@ -120,7 +121,7 @@ void store_put_delete_record(struct store_batch *batch, uint32_t slot, const str
     struct store_key key;
     key_delete_record(&key, slot, row->log_index);
     record_delete_record_encode(&batch->value, key_bytes(&key), row);
-    store_batch_put(batch, STORE_DELETE_LOG, &key);
+    store_batch_put(batch, STORE_DELETE_LOG, &key); /* with batch->value */
 
     key_delete_index(&key, slot, row->channel, row->log_index);
     put_index_row(batch, STORE_DELETE_LOG, &key);
@@ -175,7 +176,8 @@ enum err store_has_same_request(struct store *store, const struct store_snapshot
         return err;
 
     /* A client chooses all that is hashed, and could cause a collision. So read the note, and compare the requests.
-     * The note must exist, because it is written and removed together with its index row. */
+     * After a collision, the request counts as new. The note must exist, because it is written and removed together
+     * with its index row. */
     struct store_value value;
     struct row_delete_record found;
     store_value_init(&value);

@@ -320,7 +320,7 @@ enum err record_channel_decode(struct bytes key, struct bytes value, struct row_
 static void deleted_fields(struct codec *codec, void *row)
 {
     struct row_deleted *deleted = row;
-    uint64_t length_minus_one = deleted->end - deleted->start;
+    uint64_t length_minus_one = deleted->end - deleted->start; /* overwritten when decoding */
     CODEC_NUMBERS(codec, &length_minus_one);
     codec_check(codec, length_minus_one <= UINT64_MAX - deleted->start);
     deleted->end = deleted->start + length_minus_one;
@@ -338,13 +338,15 @@ void record_deleted_encode(struct buf *value, struct bytes key, const struct row
     encode_row(value, STORE_DELETED, key, deleted_fields, &stored);
 }
 
+/* Decodes the row of a deleted range. *ret is valid only if the result is OK. */
 enum err record_deleted_decode(struct bytes key, struct bytes value, struct row_deleted *ret)
 {
     struct row_deleted row = {0};
     struct channel channel;
     uint32_t slot;
 
-    /* Parse the key first: it has the start of the range, from which deleted_fields computes the end. */
+    /* Parse the key first: it has the start of the range, from which deleted_fields computes the end. If both the key
+     * and the value are invalid, the error of the value is returned. */
     bool is_key_valid = key_channel_seq_parse(key, &slot, &channel, &row.start);
     enum err err = decode_row(STORE_DELETED, key, value, deleted_fields, &row);
     if (err != OK)
@@ -441,25 +443,25 @@ enum err record_dedup_decode(struct bytes key, struct bytes value, struct row_de
 /* The row that says that a user has written in a channel. It is *idle* while the user has no message left there. */
 static void user_channel_fields(struct codec *codec, void *row)
 {
-    struct row_user_channel *channel = row;
-    CODEC_NUMBERS(codec, &channel->log_index, &channel->first_seq);
+    struct row_user_channel *user_channel = row;
+    CODEC_NUMBERS(codec, &user_channel->log_index, &user_channel->first_seq);
 
     /* The last two fields are stored only if the row has ever been idle. A writer sees that from idle_index, and a
      * reader from whether any bytes are left. */
     bool was_ever_idle;
     if (codec_is_reading(codec)) {
         was_ever_idle = reader_left(&codec->in) > 0;
-        channel->idle_index = 0;
-        channel->is_idle = false;
+        user_channel->idle_index = 0;
+        user_channel->is_idle = false;
     } else {
-        was_ever_idle = channel->idle_index != 0;
+        was_ever_idle = user_channel->idle_index != 0;
     }
     if (!was_ever_idle)
         return;
 
-    CODEC_NUMBERS(codec, &channel->idle_index);
-    codec_bool(codec, &channel->is_idle);
-    codec_check(codec, channel->idle_index != 0);
+    CODEC_NUMBERS(codec, &user_channel->idle_index);
+    codec_bool(codec, &user_channel->is_idle);
+    codec_check(codec, user_channel->idle_index != 0);
 }
 
 void record_user_channel_encode(struct buf *value, struct bytes key, const struct row_user_channel *row)
@@ -521,7 +523,7 @@ static void delete_job_fields(struct codec *codec, void *row)
     fields_codec(codec, delete_origin_fields(&job->origin));
     CODEC_NUMBERS(codec, &job->began_ms, &job->ended_ms, &job->deletes, &job->messages, &job->last_index,
                   &job->changed_ms, &job->held_messages);
-    codec_u8(codec, &job->channels, JOB_CHANNELS_NONE);
+    codec_u8(codec, &job->channels, JOB_CHANNELS_NONE); /* the last value of enum job_channels */
     codec_block(codec, &job->channel_numbers, JOB_LIST_MAX * sizeof(uint64_t));
     codec_bool(codec, &job->lists_left_rows);
     codec_block(codec, &job->left_rows, JOB_LIST_MAX * sizeof(uint64_t));

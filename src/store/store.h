@@ -349,7 +349,7 @@ MUST_USE enum err store_get_user_channel(struct store *store, const struct store
 MUST_USE enum err store_get_delete_job(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                        uint64_t log_index, struct store_value *value, struct row_delete_job *ret);
 /* Finds the log index of the first delete record that deletes `seq`. Records of edits do not count. `deleted_range` is
- * the deleted range that contains `seq`. */
+ * the deleted range that contains `seq`. Returns ERR_NOT_FOUND if there is no such record. */
 MUST_USE enum err store_find_delete_of(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                        struct channel channel, uint64_t seq, struct range deleted_range,
                                        uint64_t *ret_log_index);
