@@ -3,7 +3,7 @@
  * Finds messages and deleted ranges, at a cost that does not depend on how much was deleted.
  *
  * Until a compaction, RocksDB keeps each removed row and its tombstone, and an iterator steps over them one by one. So
- * no search here uses an iterator to find the next message. The deleted ranges give the seq of that message, and the
+ * no search here uses an iterator to cross deleted seqs. The deleted ranges give the seq of the next message, and the
  * search reads it directly. Seqs after last_seq of the channel row are never deleted, because each delete writes that
  * row.
  *
@@ -55,7 +55,7 @@ static enum err read_message(struct channel_rows rows, uint64_t seq, struct stor
     return err;
 }
 
-enum err rows_find_newest(struct channel_rows rows, struct store_value *value, struct found_message *ret)
+enum err rows_find_newest(struct channel_rows rows, struct store_value *scratch, struct found_message *ret)
 {
     uint64_t first_new_seq = rows.row->last_seq + 1;
     /* The messages from first_new_seq on are "new": none of them is deleted. A reverse iterator finds the last one. But
@@ -64,9 +64,9 @@ enum err rows_find_newest(struct channel_rows rows, struct store_value *value, s
      *
      * So in a channel with deletes, first test whether a second new message exists. If not, read the first directly. */
     if (rows.row->deleted_count > 0) {
-        enum err err = read_message(rows, first_new_seq + 1, value, ret);
+        enum err err = read_message(rows, first_new_seq + 1, scratch, ret);
         if (err == ERR_NOT_FOUND)
-            return read_message(rows, first_new_seq, value, ret);
+            return read_message(rows, first_new_seq, scratch, ret);
 
         /* ERR_CORRUPT also shows that the second message exists, which is all that matters here. */
         if (err != OK && err != ERR_CORRUPT)
@@ -82,18 +82,19 @@ enum err rows_find_newest(struct channel_rows rows, struct store_value *value, s
     return err == OK && !is_found ? ERR_NOT_FOUND : err;
 }
 
-enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_value *value, struct found_message *ret)
+enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_value *scratch,
+                          struct found_message *ret)
 {
     const struct row_channel *row = rows.row;
 
     /* First try the messages that were sent after the channel row was written. None of them is deleted. So if seq has
      * no message, it lies beyond the end of the channel, and the newest message is the answer. Callers pass MSG_SEQ_MAX
-     * to ask for the newest message, so that seq is not read. */
+     * to ask for the newest message, which needs no direct read. */
     enum err err = ERR_NOT_FOUND;
     if (seq > row->last_seq && seq < MSG_SEQ_MAX)
-        err = read_message(rows, seq, value, ret);
+        err = read_message(rows, seq, scratch, ret);
     if (err == ERR_NOT_FOUND && seq > row->last_seq) {
-        err = rows_find_newest(rows, value, ret);
+        err = rows_find_newest(rows, scratch, ret);
         if (err == OK && ret->seq > seq)
             return ERR_CORRUPT; /* seq has no row, and is not deleted */
     }
@@ -111,9 +112,9 @@ enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_v
 
     /* If seq is deleted, try the one before it. Most deleted ranges have only one seq, and reading a message is cheaper
      * than looking up the range. */
-    err = read_message(rows, seq, value, ret);
+    err = read_message(rows, seq, scratch, ret);
     if (err == ERR_NOT_FOUND)
-        err = read_message(rows, seq - 1, value, ret);
+        err = read_message(rows, seq - 1, scratch, ret);
     if (err != ERR_NOT_FOUND)
         return err;
 
@@ -122,7 +123,7 @@ enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_v
     struct row_deleted deleted_range;
     err = rows_find_deleted_range(rows, seq, &deleted_range);
     if (err == OK)
-        err = read_message(rows, deleted_range.start - 1, value, ret);
+        err = read_message(rows, deleted_range.start - 1, scratch, ret);
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 

@@ -140,8 +140,12 @@ MUST_USE enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since
  */
 MUST_USE enum err msg_get_delete(struct msg *msg, uint32_t slot, uint64_t log_index, struct arena *arena,
                                  struct msg_delete_record *ret, struct why *why);
-/* Returns what a delete would do now. ret->ranges are the ranges for COMMAND_DELETE; none: nothing to delete. If a
- * range ends above the last seq and clamp is not set, this returns OK and ret->err is ERR_END_BEYOND_LAST. */
+/* Returns what a delete would do now. ret->ranges are the ranges for COMMAND_DELETE; none: nothing to delete.
+ * *ret_applied_index (may be NULL) gets the last log index that the slot had applied at the time of the read.
+ *
+ * If the delete would be refused, this returns OK, and ret->err has the reason:
+ * - ERR_HELD: a legal hold covers the channel.
+ * - ERR_END_BEYOND_LAST: a range ends above the last seq, and request->clamp is not set. */
 MUST_USE enum err msg_preview_delete(struct msg *msg, const struct msg_delete_request *request, struct arena *arena,
                                      struct msg_delete_result *ret, uint64_t *ret_applied_index, struct why *why);
 /*
@@ -155,8 +159,8 @@ MUST_USE enum err msg_check_needed(struct msg *msg, uint32_t slot, struct bytes 
 bool msg_edit_is_blocked(struct msg *msg, uint32_t slot, struct bytes encoded);
 /* Keeps payloads that will not be stored out of the Raft log. These are the payloads of blocked users, and of imported
  * messages that the channel will not accept (apply/withhold.c). Returns a copy of the encoded append without them,
- * which the caller owns and proposes instead. Returns NULL if there is nothing to leave out, or the command is not an
- * append. */
+ * which the caller owns and proposes instead. Returns NULL if there is nothing to leave out, or the command is not a
+ * valid append. */
 struct blob *msg_withhold(struct msg *msg, uint32_t slot, struct bytes encoded);
 /* Finds the messages of a selection in one slot. If *ret has `more`, call it again with ret->next and ret->next_seq. */
 MUST_USE enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *query, struct arena *arena,

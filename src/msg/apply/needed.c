@@ -33,12 +33,13 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
     /* Compute the new floor. floor_raised caps it at the command's log index, which is not known here. */
     struct floor floor = floor_raised(state.floor, command, /* index */ UINT64_MAX);
 
-    /* The records to remove lie in two ranges of log indexes (floor_part). Stepping through them is enough to load them
+    /* A floor has two log indexes: `requested` for the deletes that clients have requested, and `index` for all other
+     * records. Each rises past one range of records (floor_part). Stepping through the records is enough to load them
      * and to find damage. */
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
         struct range range = floor_part(state.floor, floor, part);
-        struct store_iter *iter =
-            store_iter_delete_log(reader->store, reader->snapshot, slot, NULL, range.start, range.end);
+        struct store_iter *iter = store_iter_delete_log(reader->store, reader->snapshot, slot, /* channel: all */ NULL,
+                                                        range.start, range.end);
         while (store_iter_next(iter))
             continue;
         err = store_iter_done(iter);
@@ -46,20 +47,23 @@ static enum err check_floor(struct msg *reader, uint32_t slot, const struct comm
     if (err != OK)
         return why_set(why, err, "cannot read the delete log of slot %u", slot);
 
+    /* Read the jobs and the proofs too, and discard the results. */
     err = floor_read_jobs(reader, slot, state.floor, floor, &(struct expired_jobs){0}, &(struct job_rows){0}, why);
     if (err != OK)
         return err;
 
     /* Without a batch, proofs_remove_old only reads. */
-    return proofs_remove_old(reader->store, /* batch */ NULL, slot, floor.requested, &(struct hash128){0}, why);
+    return proofs_remove_old(reader->store, /* batch */ NULL, slot, floor.requested,
+                             /* ret_removed_hash */ &(struct hash128){0}, why);
 }
 
-/* Makes the reads of a command, without changing anything. */
+/* Reads the rows that applying the command would read. That loads them into the store's cache, and returns an error if
+ * one is damaged. The values are discarded. */
 static enum err check_command(struct msg *reader, uint32_t slot_id, const struct command *command, struct why *why)
 {
     struct slot slot = slot_for_reading(slot_id);
-    struct consumers consumers;
-    struct head *head;
+    struct consumers unused_consumers;
+    struct head *unused_head;
 
     switch ((enum command_kind)command->kind) {
     case COMMAND_APPEND:
@@ -67,15 +71,15 @@ static enum err check_command(struct msg *reader, uint32_t slot_id, const struct
     case COMMAND_DELETE:
         return delete_check(reader, &slot, command, why);
     case COMMAND_SET_RETENTION:
-        return head_get(reader, &slot, command->set_retention.channel, &head, why);
+        return head_get(reader, &slot, command->set_retention.channel, &unused_head, why);
     case COMMAND_DELETE_JOB:
         return job_check(reader, slot_id, &command->delete_job, why);
     case COMMAND_FORGET:
         return forget_check(reader, &slot, command, why);
     case COMMAND_CONSUMER:
-        return msg_list_consumers(reader, &reader->arena, &consumers, why);
+        return msg_list_consumers(reader, &reader->arena, &unused_consumers, why);
     case COMMAND_EDIT:
-        return edit_check(reader, &slot, command, &(struct bytes){0}, why);
+        return edit_check(reader, &slot, command, /* ret_sender */ &(struct bytes){0}, why);
     case COMMAND_RAISE_FLOOR:
         return check_floor(reader, slot_id, &command->raise_floor, why);
     case COMMAND_DROP_TTLS:
@@ -148,7 +152,7 @@ static enum err read_message(struct msg *reader, struct slot *slot, const struct
 
     struct dedup_hit hit;
     struct original_found found = {0};
-    uint64_t seq_base = 0;
+    uint64_t seq_base = 0; /* the seq after which the channel begins if it is new */
     enum err err = missing.has_head ? OK : append_look_up_channel(reader, slot, part->channel, &head, &seq_base, why);
 
     /* An imported message is first compared with what the channel already has. */
@@ -193,7 +197,8 @@ enum err msg_read_missing(struct msg *msg, uint32_t slot_id, struct bytes encode
     if (err == OK && encoded.len > 0 && missing->count == 0)
         err = check_command(&reader, slot_id, &command, why);
 
-    /* Otherwise read this thread's share of the list. Of 10 messages in 2 shares, share 1 has the messages 5 to 9. */
+    /* If there is a list, `command` is an append. Read this thread's share of the list. Of 10 messages in 2 shares,
+     * share 1 has the messages 5 to 9. */
     uint64_t first = (uint64_t)missing->count * share / shares;
     uint64_t end = (uint64_t)missing->count * (share + 1) / shares;
     for (uint64_t i = first; err == OK && i < end; i++)
@@ -203,16 +208,16 @@ enum err msg_read_missing(struct msg *msg, uint32_t slot_id, struct bytes encode
     return err;
 }
 
-/* Whether an edit would take effect, except that the sender of its message is blocked. Returns false if the message
- * could not be read without waiting for the disk. */
-static bool is_edit_blocked(struct msg *msg, uint32_t slot, const struct command *edit)
+/* Whether an edit would take effect, except that the sender of its message is blocked. The caller has forbidden the
+ * store to wait for the disk, so this returns false if the message is not in memory. */
+static bool is_edit_blocked(struct msg *msg, uint32_t slot_id, const struct command *edit)
 {
     struct msg reader;
     struct bytes sender;
     reader_open(&reader, msg);
-    struct slot stand_in = slot_for_reading(slot);
-    enum err err = edit_check(&reader, &stand_in, edit, &sender, NULL);
-    bool ret = err == OK && !store_would_have_waited() && blocks_has(msg->blocks, slot, sender);
+    struct slot slot = slot_for_reading(slot_id);
+    enum err err = edit_check(&reader, &slot, edit, &sender, NULL);
+    bool ret = err == OK && !store_would_have_waited() && blocks_has(msg->blocks, slot_id, sender);
     reader_close(&reader);
     return ret;
 }

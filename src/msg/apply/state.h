@@ -370,7 +370,8 @@ MUST_USE enum err append_look_up_message(struct msg *msg, struct slot *slot, str
 MUST_USE enum err append_check(struct msg *reader, struct slot *slot, const struct command_append *append,
                                struct why *why);
 /* withhold.c: replaces the payloads that must not enter the log with stand-ins, and returns whether there was one.
- * append->parts may afterwards point to a copy in arena. reader may be NULL if the append imports nothing. */
+ * append->parts may afterwards point to a copy in arena. `blocks` has the blocked users. `reader` serves to look up
+ * imported messages in the store, and may be NULL if the append has none. */
 bool withhold_payloads(struct msg *reader, struct blocks *blocks, uint32_t slot, struct command_append *append,
                        struct arena *arena);
 /* Applies DELETE: removes ranges of messages from one channel, and records that in the delete log. A refused delete has

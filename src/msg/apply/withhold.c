@@ -83,7 +83,7 @@ static void withhold_part(struct withholding *state, struct command_part *part)
         has_head = append_look_up_channel(state->reader, &state->slot, part->channel, &head, &seq_base, NULL) == OK;
 
     for (uint32_t m = 0; m < part->messages_count; m++) {
-        const struct command_original *original = original_of(part, m);
+        const struct command_original *original = original_of(part, m); /* all zero if this is no import */
         struct original_found found = {0};
         bool is_hole = original->end_seq != 0;
         bool is_skipped = false;
@@ -94,7 +94,7 @@ static void withhold_part(struct withholding *state, struct command_part *part)
         if (!is_skipped && !blocks_has(state->blocks, state->slot.id, part->messages[m].from_uid))
             continue;
 
-        /* Withhold this message. The part's arrays are read-only, so copy them the first time. */
+        /* Withhold this message's payload and topic. The part's arrays are read-only, so copy them the first time. */
         if (messages == NULL)
             make_part_writable(state->arena, part, &messages, &originals);
         originals[m].is_withheld = true;

@@ -38,7 +38,7 @@ static enum err add_range(struct preview *preview, uint64_t start, uint64_t end,
 
     end = MIN(end, last_seq);
     if (start > end)
-        return OK;
+        return OK; /* the whole range lies above last_seq */
 
     struct range *last = preview->count > 0 ? &preview->ranges[preview->count - 1] : NULL;
     if (last != NULL && start <= last->end)
@@ -82,7 +82,8 @@ static enum err resolve_before(struct preview *preview, uint64_t before_ms, stru
 }
 
 /* Replaces the preview's ranges with those that the request lists. */
-static enum err resolve_ranges(struct preview *preview, const struct msg_delete_request *request, struct why *why)
+static enum err replace_with_listed_ranges(struct preview *preview, const struct msg_delete_request *request,
+                                           struct why *why)
 {
     enum err err = OK;
     preview->count = 0;
@@ -96,7 +97,7 @@ static enum err resolve_request(struct preview *preview, const struct msg_delete
 {
     switch ((enum msg_delete_form)request->form) {
     case MSG_DELETE_RANGES:
-        return resolve_ranges(preview, request, why);
+        return replace_with_listed_ranges(preview, request, why);
     case MSG_DELETE_KEEP:
         return resolve_keep(preview, request->keep, why);
     case MSG_DELETE_BEFORE:
@@ -159,7 +160,8 @@ static enum err find_first_remaining(const struct preview *preview, uint64_t *re
 {
     const struct view *view = preview->view;
     uint64_t candidate = view->first_seq;
-    struct deleted_ranges deleted_ranges = {0};
+    struct deleted_ranges deleted_ranges = {0}; /* an iterator; it may be closed without being opened */
+
     /* The first visible seq changes only if the delete reaches it. Otherwise nothing needs to be read. */
     if (candidate != 0 && preview->ranges[0].start <= candidate)
         open_deleted_ranges(preview, &deleted_ranges);
@@ -227,11 +229,11 @@ static struct delete_demand demand_of_keep_or_before(const struct view *view, co
     return demand;
 }
 
-/* Completes the preview of a request "keep the newest N" or "delete before a time". On entry, the preview has the range
- * of visible messages that the request selects now, if any. Sets *ret to the request's demand. Normally the range stays
- * as it is. */
-static enum err complete_keep_or_before(struct preview *preview, const struct msg_delete_request *request,
-                                        struct delete_demand *ret, struct why *why)
+/* Sets *ret to the demand of a request "keep the newest N" or "delete before a time". On entry, the preview has the
+ * range of visible messages that the request selects now, if any. That range is replaced if the request brings ranges
+ * of its own, or is an erase. */
+static enum err find_demand_and_final_ranges(struct preview *preview, const struct msg_delete_request *request,
+                                             struct delete_demand *ret, struct why *why)
 {
     uint64_t seq_before_kept;
     enum err err = find_seq_before_kept(preview, &seq_before_kept, why);
@@ -239,9 +241,9 @@ static enum err complete_keep_or_before(struct preview *preview, const struct ms
         return err;
     *ret = demand_of_keep_or_before(preview->view, request, seq_before_kept);
 
-    /* The client has previewed this delete before, and has sent back the ranges that it saw. Use those instead. */
+    /* A plan is the ranges that the client saw in an earlier preview, and has sent back. */
     if (request->has_plan)
-        return resolve_ranges(preview, request, why);
+        return replace_with_listed_ranges(preview, request, why);
     if (!request->erase)
         return OK;
 
@@ -286,8 +288,8 @@ static enum err fill_result(const struct preview *preview, struct msg_delete_res
     ret->end_seq = preview->ranges[preview->count - 1].end;
     ret->deleted_count = seqs_count - ret->already_deleted;
 
-    /* A restore can skip seqs, which are then stored as deleted ranges. They never had messages, so do not report them
-     * as already deleted. */
+    /* A restore from a backup can skip seqs, so that none is used twice. They are stored as deleted ranges. They never
+     * had messages, so do not report them as already deleted. */
     for (uint32_t i = 0; i < preview->count; i++)
         ret->already_deleted -= skipped_in(preview->view->row.skipped, preview->ranges[i]);
     return err;
@@ -311,15 +313,15 @@ static enum err preview_delete(struct view *view, const struct msg_delete_reques
     /* Turn the request into ranges of seqs. "Keep the newest N" and "before a time" also have a demand. */
     struct preview preview = {.view = view};
     uint32_t capacity = MAX(request->ranges_count, 1);
-    preview.ranges = arena_alloc(arena, (capacity + 1) * sizeof(*preview.ranges));
+    preview.ranges = arena_alloc(arena, (capacity + 1) * sizeof(*preview.ranges)); /* one is spare */
     struct delete_demand demand = {0};
     err = resolve_request(&preview, request, why);
     if (err == OK && (request->form == MSG_DELETE_KEEP || request->form == MSG_DELETE_BEFORE))
-        err = complete_keep_or_before(&preview, request, &demand, why);
+        err = find_demand_and_final_ranges(&preview, request, &demand, why);
 
     if (err == ERR_END_BEYOND_LAST) { /* not a failure of the query: the result reports the last seq */
         *ret = (struct msg_delete_result){.err = err, .last_seq = view->last_seq};
-        /* The request is refused, so its demand must not be recorded. */
+        /* A refused request has no demand, except in a forgotten channel (below). */
         demand = (struct delete_demand){0};
         err = OK;
     } else if (err == OK) {
@@ -327,7 +329,8 @@ static enum err preview_delete(struct view *view, const struct msg_delete_reques
     }
 
     /* A channel that seems never to have had a message may have been forgotten. There is nothing to delete, but an undo
-     * could bring its old messages back, so the request may still need a demand. */
+     * could bring its old messages back, so the request may still need a demand. That holds even after
+     * ERR_END_BEYOND_LAST, because the ranges may refer to those old messages. */
     if (err == OK && view->last_seq == 0)
         err = find_demand_of_forgotten(view, request, &demand, why);
     ret->demand = demand;
