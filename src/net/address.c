@@ -165,7 +165,7 @@ static void deliver_result(void *arg)
 {
     struct net_lookup *lookup = arg;
     net_on_addresses *on_done = lookup->on_done;
-    bool is_cancelled = lookup->loop == NULL;
+    bool is_cancelled = lookup->loop == NULL; /* needs no lock, because only this thread cancels */
     if (!is_cancelled) {
         if (lookup->err == OK)
             on_done(&lookup->found, NULL, lookup->arg);

@@ -45,7 +45,7 @@ typedef void net_on_addresses(const struct net_addresses *found, const struct wh
  * - It returns NULL if the result is known at once: the host is numeric, or there is an error. *ret_err tells which,
  *   and *ret has the addresses if that is OK. on_done is not called.
  * - It returns a running lookup for a host name; ignore *ret and *ret_err then. Later the loop's thread calls
- *   on_done(found, NULL, arg), or on_done(NULL, why, arg) after a failure.
+ *   on_done(found, NULL, arg), or on_done(NULL, why, arg) after a failure. The lookup then frees itself.
  * Thread: loop */
 struct net_lookup *net_address_resolve(struct net_loop *loop, const char *text, net_on_addresses *on_done, void *arg,
                                        struct net_addresses *ret, enum err *ret_err, struct why *why);
