@@ -17,7 +17,7 @@ extern const size_t ctl_exit_rows_count;
 int ctl_help_all(const struct ctl_flag_table *table);
 /* Prints the usage line, the description and the flags of one command. */
 int ctl_help_one(const struct ctl_flag_table *table, const struct ctl_command *command);
-/* Prints the manual page. Defined in man.c. */
+/* Prints the manual page, and returns an exit code. `table` has all flags of lethectl. Defined in man.c. */
 int ctl_help_man(const struct ctl_flag_table *table);
 /* Prints the possible completions of the last of `words`, which are what the user has typed after "lethectl". `table`
  * has the flags of all commands. Returns an exit code. Defined in complete.c. */

@@ -110,7 +110,7 @@ int ctl_call(struct ctl *ctl, const struct client_request *request, struct clien
         struct buf problem = BUF_INIT, text = BUF_INIT;
         client_print_problem(reply->status, buf_bytes(&reply->body), &problem);
         ctl_append_explained(buf_string(&problem), &text);
-        ctl_fail(code, "%s", buf_string(&text));
+        ctl_fail(code, "%s", buf_string(&text)); /* only prints */
         buf_done(&problem);
         buf_done(&text);
     }
@@ -121,8 +121,8 @@ int ctl_call(struct ctl *ctl, const struct client_request *request, struct clien
 }
 
 /* Implements ctl_get and ctl_get_messages, which differ only in their JSON parser. Gets the document at `path`, and
- * prints any error. Exactly one of the two results is not NULL: ret_tree for an ordinary reply, or ret_messages for
- * a reply with messages, whose payloads must be kept byte for byte. */
+ * prints any error. The caller passes one result pointer, and NULL for the other: ret_tree for an ordinary reply, or
+ * ret_messages for a reply with messages, whose payloads must be kept byte for byte. */
 static int get_and_parse(struct ctl *ctl, const char *path, json_t **ret_tree, struct jvalue **ret_messages)
 {
     struct client_reply reply;
@@ -326,7 +326,7 @@ int ctl_each_list_item(struct ctl *ctl, const char *path, const char *list, uint
     bool more = true;
 
     while (code == CTL_OK && more && items_left > 0) {
-        json_t *root = NULL;
+        json_t *root = NULL; /* stays NULL after an error, and then reads as an empty last page */
         code = ctl_get(ctl, make_page_path(path, items_left, buf_string(&cursor), &page_path_buf), &root);
         JTREE_EACH (item, json_object_get(root, list)) {
             if (code != CTL_OK || items_left == 0)

@@ -48,7 +48,8 @@ struct ctl_item {
  * the seq after the last item. */
 uint64_t ctl_each_seq(const struct jvalue *page, uint64_t next_seq,
                       void (*on_item)(const struct ctl_item *item, void *arg), void *arg);
-/* Appends a message's payload on one line, shortened unless is_wide. */
+/* Appends a message's payload for display, shortened unless is_wide, and "(edited)" if it was edited. The caller must
+ * replace control characters such as line breaks before it prints the text. */
 void ctl_append_payload(const struct jvalue *message, bool is_wide, struct buf *out);
 
 /* Prints the consequence and asks the question, unless --yes is given. Returns CTL_OK or CTL_NOT_CONFIRMED. */

@@ -25,14 +25,14 @@ void ctl_append_payload(const struct jvalue *message, bool is_wide, struct buf *
     const struct jvalue *payload = client_json_find(message, "payload");
     bool is_base64 = strcmp(client_json_text(message, "payload_encoding", "utf8"), "base64") == 0;
     struct bytes text = client_json_text_of(payload);
-    struct arena decoded;
+    struct arena arena;
     struct buf json = BUF_INIT;
-    arena_init(&decoded);
+    arena_init(&arena);
 
     /* The server sends a payload as base64, as a JSON value such as an object, or as a plain string, which needs no
      * conversion. */
     if (is_base64) {
-        (void)base64_decode(text, &decoded, &text);
+        (void)base64_decode(text, &arena, &text); /* invalid base64 is shown as it is */
     } else if (payload != NULL && payload->kind != JVALUE_STRING) {
         buf_append_bytes(&json, payload->raw);
         text = buf_bytes(&json);
@@ -56,7 +56,7 @@ void ctl_append_payload(const struct jvalue *message, bool is_wide, struct buf *
     if (client_json_find(message, "edited_at") != NULL)
         buf_append_string(out, " (edited)");
 
-    arena_done(&decoded);
+    arena_done(&arena);
     buf_done(&json);
 }
 
@@ -125,8 +125,9 @@ uint64_t ctl_each_seq(const struct jvalue *page, uint64_t next_seq,
          * kind of gap. */
         uint64_t start = start_seq_of(json), end = client_json_u64(json, "end_seq", start);
         if (next_seq != 0 && start > next_seq)
-            on_item(&(struct ctl_item){next_seq, start - 1, "skipped", NULL}, arg);
-        on_item(&(struct ctl_item){start, end, earliest == MESSAGES_LIST ? NULL : names[earliest], json}, arg);
+            on_item(&(struct ctl_item){next_seq, start - 1, /* gap */ "skipped", /* json */ NULL}, arg);
+        on_item(&(struct ctl_item){start, end, /* gap */ earliest == MESSAGES_LIST ? NULL : names[earliest], json},
+                arg);
         next_seq = end + 1;
         fronts[earliest] = json->next;
     }
@@ -144,8 +145,8 @@ static void add_item(const struct ctl_item *item, void *arg)
     struct buf seqs = BUF_INIT;
     ctl_append_range(item->start, item->end, &seqs);
     client_table_add(output->table, buf_bytes(&seqs));
-    client_table_addf(output->table, "-");
-    client_table_addf(output->table, "-");
+    client_table_addf(output->table, "-"); /* no time */
+    client_table_addf(output->table, "-"); /* no sender */
     client_table_addf(output->table, "(%s)", item->gap);
     buf_done(&seqs);
 
@@ -322,6 +323,8 @@ static int write_output(struct ctl *ctl, struct get_output *output)
         ctl_append_json(ctl, buf_bytes(&json), "messages", &out);
     else
         client_table_print(output->table, &out);
+
+    /* last_seq is 0 if the channel has never had a message, or if only a single seq was fetched. */
     if (!ctl->is_json && output->last_seq != 0)
         buf_printf(&out, "%s shown; the channel has seq %" PRIu64 " to %" PRIu64 "%s\n",
                    client_plural(output->count, "message").text, output->first_seq, output->last_seq,
@@ -335,7 +338,7 @@ static int write_output(struct ctl *ctl, struct get_output *output)
 /* `get CHANNEL [SEQ or START-END ...]`: prints the named messages, or the newest ones if only the channel is given. */
 int ctl_run_get(struct ctl *ctl)
 {
-    static const char *const headings[] = {">SEQ", "TIME", "FROM", "PAYLOAD"};
+    static const char *const headings[] = {">SEQ", "TIME", "FROM", "PAYLOAD"}; /* ">" aligns to the right */
     struct ctl_channel channel;
     struct why why = {0};
     uint64_t starts[CTL_WORDS_MAX] = {0}, ends[CTL_WORDS_MAX] = {0};

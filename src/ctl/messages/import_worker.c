@@ -17,11 +17,11 @@
 
 /* Reports a line that the server has refused, and stops its channel. A dry run instead continues as if the line had
  * been corrected. */
-static void fail_item(struct import_worker *worker, struct import_item *item, int status, struct bytes problem)
+static void fail_item(struct import_worker *worker, struct import_item *item, int status, struct bytes error_json)
 {
     struct import_target *target = item->target;
     buf_clear(&worker->problem);
-    client_print_problem(status, problem, &worker->problem);
+    client_print_problem(status, error_json, &worker->problem);
     import_fail_lines(worker->import, item->line, item->line, CTL_REFUSED, buf_string(&worker->problem));
     item->is_settled = true;
 
@@ -141,7 +141,8 @@ static void handle_result_line(struct import_worker *worker, struct import_item 
         return;
     }
 
-    /* "batch_failed" means that the server has refused this line only because of another one. It is sent again. */
+    /* The error code "batch_failed" means that the server has refused this line only because of another one. It is sent
+     * again. */
     if (words_has("batch_failed", client_json_text_of(jvalue_find(result, "code"))))
         return;
     fail_item(worker, item, status, line);
@@ -177,7 +178,8 @@ static void handle_refused_request(struct import_worker *worker)
     worker->sent_count = 0; /* tells send_batch to retry without a pause */
 }
 
-/* Sends worker->body once, and processes the reply. After a failure, worker->problem has the reason. */
+/* Sends worker->body once, and processes the reply. After a failure, worker->problem has the reason. A temporary
+ * failure leaves the items unsettled, so the caller sends them again. */
 static void send_request(struct import_worker *worker)
 {
     struct client_reply *reply = &worker->reply;
@@ -208,8 +210,8 @@ static void send_request(struct import_worker *worker)
         handle_refused_request(worker);
 }
 
-/* Builds the next request in worker->body and worker->sent, from the batch's lines that have no outcome yet. Returns
- * false if there are none. */
+/* Builds the next request in worker->body and worker->sent, from the batch's lines that have no outcome yet. Lines of
+ * stopped channels fail instead. Returns false if no line is left to send. */
 static bool build_request(struct import_worker *worker, struct import_batch *batch)
 {
     fail_lines_of_stopped_channels(worker, batch);
@@ -256,6 +258,7 @@ static bool channel_has_failed_lines(const struct import_target *target)
 void import_apply_settings(struct import *import, struct client *client, const struct deferred_settings *list,
                            bool has_failed_lines)
 {
+    /* A setting that may delete messages is applied only with --yes. */
     struct ctl_setting setting = {
         .client = client, .may_delete = import->ctl->flags.is_yes, .is_dry_run = import_is_dry_run(import)};
     unsigned tries = 0;
@@ -263,6 +266,8 @@ void import_apply_settings(struct import *import, struct client *client, const s
     for (size_t i = 0; i < list->count && !import_has_stopped(import);) {
         const struct deferred_setting *deferred = &list->items[i];
         setting.line = deferred->json;
+
+        /* A setting without a target is for the whole cluster. */
         setting.channel = deferred->target == NULL ? NULL : &deferred->target->channel;
         setting.last_seq = deferred->target == NULL ? 0 : deferred->target->last_seq;
         setting.has_failed_lines = has_failed_lines || channel_has_failed_lines(deferred->target);
