@@ -78,8 +78,8 @@ enum err recv_vote(struct raft *raft, const struct raft_packet *packet)
         return recv_prevote(raft, packet);
 
     /* Vote for at most one candidate in a term (thesis 3.4), and for no rival of a known leader of this term. The
-     * chosen candidate gets the vote again if it repeats its request. In any case, the candidate's log must be at least
-     * as up-to-date as this one (thesis 3.6.1). */
+     * chosen candidate gets the vote again if it repeats its request. In any case, the candidate's log, which ends at
+     * packet->pos, must be at least as up-to-date as this one (thesis 3.6.1). */
     bool is_free_to_vote = raft->vote == 0 && (raft->leader == 0 || raft->leader == packet->from);
     bool may_vote = is_free_to_vote || raft->vote == packet->from;
     bool yes = may_vote && raft->role != RAFT_LEADER && is_log_up_to_date(raft, packet->pos);
@@ -89,7 +89,7 @@ enum err recv_vote(struct raft *raft, const struct raft_packet *packet)
         state_reset_timer(raft);
     }
 
-    /* The reply waits until the vote is durable (R1), as every packet from out_packet does. */
+    /* This only queues the reply. It is sent once the vote is durable (R1). */
     send_vote_reply(raft, packet, yes);
     return OK;
 }
@@ -98,11 +98,11 @@ enum err recv_vote(struct raft *raft, const struct raft_packet *packet)
  * amnesia. */
 enum err recv_vote_reply(struct raft *raft, const struct raft_packet *packet)
 {
-    bool pre = packet->kind == RAFT_PREVOTE_REPLY;
-    enum raft_role asking_role = pre ? RAFT_CANDIDATE_PRE : RAFT_CANDIDATE;
+    bool is_prevote = packet->kind == RAFT_PREVOTE_REPLY;
+    enum raft_role asking_role = is_prevote ? RAFT_CANDIDATE_PRE : RAFT_CANDIDATE;
     if (raft->role != asking_role)
         return ERR_IGNORED;
-    if (packet->number != raft->campaign)
+    if (packet->number != raft->campaign) /* a reply echoes the number of its campaign */
         return ERR_IGNORED;
 
     bool yes = !(packet->flags & RAFT_REFUSED);
