@@ -101,8 +101,11 @@ struct blob *node_job_ask_encode(enum node_job_ask what, struct bytes text);
  * newer build. */
 bool node_job_answer_decode(struct bytes answer, struct arena *arena, struct node_job *ret);
 struct certificate_part;
-/* Decodes a node's part of a certificate of erasure into arena. A part without slots comes from a node with
- * nothing to sign. The caller adds the removed nodes, and the record of a delete.
+/* Decodes the `answer` of a node that was asked for its signed statement for a certificate of erasure. *ret points
+ * into arena. If the node had nothing to sign, ret->statement.slots_count is 0.
+ *
+ * The signature also covers two fields that are not sent: statement.record (the delete) and statement.removed (the
+ * nodes that were removed from the cluster). The caller fills in its own values before it verifies the signature.
  * Returns false if the answer is malformed or from a newer build. */
 bool node_attested_decode(struct bytes answer, struct arena *arena, struct certificate_part *ret);
 /* Returns the node that runs the job with this id, or 0 if the id is malformed. */

@@ -36,12 +36,12 @@ static void attested_fields(struct codec *codec, struct attested *attested)
     codec_block(codec, &job->id, DELETE_TEXT_MAX_BYTES);
     fields_codec(codec, delete_origin_fields(&job->origin));
     fields_codec(codec, selection_fields(&job->selection));
-    codec_u32(codec, &job->slots_count, SLOTS_MAX);
+    codec_u32(codec, &job->slots_count, SLOTS_MAX); /* all slots (shards) of the cluster */
     CODEC_NUMBERS(codec, &statement->node, &statement->incarnation);
     codec_bool(codec, &job->has_blocked);
     codec_fixed(codec, attested->part.public_key, sizeof(attested->part.public_key));
     codec_fixed(codec, attested->part.signature, sizeof(attested->part.signature));
-    CODEC_ARRAY(codec, attested->slots, attested->slots_count, SLOTS_MAX, slot_fields);
+    CODEC_ARRAY(codec, attested->slots, attested->slots_count, SLOTS_MAX, slot_fields); /* the attested slots */
 }
 
 /* statement->record and statement->removed are not sent: the receiver fills them in from its own data. */

@@ -37,7 +37,8 @@ struct placement_progress {
     struct placement_down down;
 };
 /* Encodes the moves that lead from one table to the other, for node_placement_decode. If from and to are the same
- * table, encodes its progress instead. The caller owns one reference to the result. */
+ * table, encodes its progress instead. Both need `progress`, for the number of slots and the nodes that are down. The
+ * caller owns one reference to the result. */
 struct blob *placement_encode(const struct members *from, const struct members *to,
                               const struct placement_progress *progress);
 

@@ -82,7 +82,7 @@ static uint32_t count_slots(const struct members *table, node_id id)
 }
 
 /* Returns the nodes that the table assigns the slot to, or an empty set if the table does not have the slot yet. */
-static const struct members_place *place_of(const struct members *table, uint32_t slot)
+static const struct members_place *place_or_empty(const struct members *table, uint32_t slot)
 {
     static const struct members_place nowhere;
     return slot < table->places_count ? &table->places[slot] : &nowhere;
@@ -110,7 +110,7 @@ static void add_nodes(struct node_placement *ret, const struct members *from, co
 static void add_moves(struct node_placement *ret, const struct members *from, const struct members *to)
 {
     for (uint32_t i = 0; i < to->places_count; i++) {
-        const struct members_place *old = place_of(from, i), *new = &to->places[i];
+        const struct members_place *old = place_or_empty(from, i), *new = &to->places[i];
         if (!placement_is_equal(old, new)) {
             struct node_move *move = &ret->moves[ret->moves_count++];
             *move = (struct node_move){.slot = i, .from_count = old->count, .to_count = new->count};
@@ -150,7 +150,8 @@ static struct node_operation operation_of(const struct members_operation *operat
 }
 
 /* Builds the answer to the operator: the plan for changing the table `from` into `to`, or the progress of the last
- * operation if both are the same table. The caller frees the result. */
+ * operation if both are the same table. `progress` has the current counts of slots, and the nodes that are down. The
+ * caller frees the result. */
 static struct node_placement *placement_of(const struct members *from, const struct members *to,
                                            const struct placement_progress *progress)
 {
@@ -165,8 +166,8 @@ static struct node_placement *placement_of(const struct members *from, const str
 
     /* In a plan, no move has started, so exactly the slots that need not move are settled. The same count is right
      * for a table that has never changed (revision 0): nothing moves, and all slots are settled. */
-    bool is_plan = from != to || to->revision == 0;
-    ret->settled = is_plan ? progress->slots - ret->moves_count : progress->settled;
+    bool is_before_any_move = from != to || to->revision == 0;
+    ret->settled = is_before_any_move ? progress->slots - ret->moves_count : progress->settled;
 
     /* The progress of an operation is a pair of numbers: the slots that it must move, and how many of them are done. */
     ret->operation = operation_of(&to->operation, to->operation.moves_count, progress->moves_settled);
@@ -242,10 +243,10 @@ struct blob *placement_encode(const struct members *from, const struct members *
     return ret;
 }
 
-struct node_placement *node_placement_decode(struct bytes bytes)
+struct node_placement *node_placement_decode(struct bytes answer)
 {
     struct node_placement *ret = alloc_zero(sizeof(*ret));
-    struct codec codec = codec_reader(bytes, NULL);
+    struct codec codec = codec_reader(answer, /* arena */ NULL);
     placement_fields(&codec, ret);
 
     /* The moves are an array at the end of the struct. Their number is known only now, so make room for them. */

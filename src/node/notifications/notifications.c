@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Notifies other threads that calls have ended or that slots (shards) have applied log entries, so that they can
- * wake the clients that wait for that. Each slot also publishes its applied index.
+ * wake the clients that wait for that. Each slot also publishes its applied index. A *call* is an asynchronous
+ * operation that the node carries out for a request.
  *
  * A *notification* says that a slot has applied the entries with a log index in (after, through]. It is *local* if
  * this node has applied them, and *remote* if another node has reported them (subscriptions.c). Notifications are
@@ -62,8 +63,8 @@ void notifications_add(struct node *node, struct node_notification notification)
         *position = notifier->notifications_count;
     }
 
-    /* Merge the two ranges: (3, 5] and (5, 8] become (3, 8]. For a notification that was just appended, nothing
-     * changes. */
+    /* Merge the two ranges: (3, 5] and (5, 8] become (3, 8]. The newer range gives the end, but may also begin earlier:
+     * at 0, after a copy of the slot was installed. For a notification that was just appended, nothing changes. */
     struct node_notification *queued = &notifier->notifications[*position - 1];
     queued->after = MIN(queued->after, notification.after);
     queued->through = notification.through;
@@ -94,6 +95,7 @@ void node_notify_listener(struct node *node)
     if (notifier->notifications_count == 0 && !notifier->has_ended_call)
         return;
 
+    /* The lock keeps other threads from changing the listener. Only this thread uses the queue. */
     mutex_lock(&notifier->lock);
     if (notifier->on_notification != NULL)
         notifier->on_notification(notifier->arg, notifier->notifications, notifier->notifications_count);
