@@ -199,14 +199,14 @@ static enum err read_frame(struct frame_reader *reader, struct frame *ret, bool 
     }
 
     struct bytes unparsed = bytes_of(reader->buf.data + reader->at, unparsed_len);
-    struct reader header = reader_of(unparsed);
-    uint32_t magic = reader_le32(&header);
+    struct reader input = reader_of(unparsed);
+    uint32_t magic = reader_le32(&input);
     struct frame frame = {0};
-    frame.version = reader_u8(&header);
-    frame.kind = reader_u8(&header);
-    frame.flags = reader_le16(&header);
-    uint32_t body_len = reader_le32(&header);
-    uint32_t crc = reader_le32(&header);
+    frame.version = reader_u8(&input);
+    frame.kind = reader_u8(&input);
+    frame.flags = reader_le16(&input);
+    uint32_t body_len = reader_le32(&input);
+    uint32_t crc = reader_le32(&input);
 
     enum err err = check_header(reader, &frame, magic, body_len, why);
     if (err != OK) {
@@ -230,7 +230,7 @@ static enum err read_frame(struct frame_reader *reader, struct frame *ret, bool 
         return why_set(why, ERR_BAD_FORMAT, "a frame of kind %u fails its checksum", frame.kind);
     }
 
-    frame.body = reader_bytes(&header, body_len);
+    frame.body = reader_bytes(&input, body_len);
     reader->at += FRAME_HEADER_BYTES + body_len;
     *ret = frame;
     *ret_has = true;
@@ -245,8 +245,9 @@ enum err frame_reader_next(struct frame_reader *reader, struct frame *ret, bool 
     /* Normally skip_left is 0, and the loop calls read_frame once.
      *
      * But a peer that is not a known member may send only small frames. If read_frame meets a larger one, it sets
-     * skip_left to the frame's size. The loop discards that many bytes, and goes on to the next frame. Bytes that have
-     * not arrived yet are discarded by later calls. */
+     * skip_left to the frame's size. The loop discards that many bytes, and goes on to the next frame. If some of the
+     * bytes have not arrived yet, read_frame finds no data, and later calls discard them. After an error, skip_left is
+     * 0, so the loop ends. */
     enum err err;
     do {
         size_t skipped = MIN(reader->skip_left, reader->buf.len - reader->at);

@@ -69,7 +69,7 @@ struct frame_clock {
 };
 /* Appends the body of a CLOCK frame. */
 void frame_put_clock(struct buf *body, const struct frame_clock *clock);
-/* Decodes the body of a CLOCK frame, with which a node tells a peer its time.
+/* Decodes the body of a CLOCK frame, with which a node tells a peer its time and when the last backups ended.
  * Errors: ERR_BAD_FORMAT  the body has the wrong length; *ret is overwritten even then */
 MUST_USE enum err frame_decode_clock(struct bytes body, struct frame_clock *ret, struct why *why);
 
