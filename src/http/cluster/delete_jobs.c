@@ -282,8 +282,8 @@ static void list_unpurged(struct request *req, const struct one_job *job, struct
         for (uint32_t k = 0; k < call->admin->items_count; k++) {
             const struct node_admin_item *replica = &call->admin->items[k];
 
-            /* A replica has one purged index for all deletes, and one for erasures alone. `scope` selects the one for
-             * this job. */
+            /* A replica has one purged index for all deletes, and one for erasures alone: the deletes that must be
+             * purged at once. `scope` selects the one for this job. */
             bool has_purged = replica->purged[job->open[i].scope] >= job->open[i].index;
             if (has_purged)
                 continue;
@@ -345,7 +345,7 @@ static void reply_with_certificate(struct request *req, const struct one_job *jo
         return;
     }
     if (job_sum_is_purged(&job->reading, sum)) {
-        certificate_reply(req, /* record */ NULL, &job->confirmations);
+        certificate_reply(req, /* record */ NULL, &job->confirmations); /* only a single delete has a record */
         return;
     }
 
@@ -522,7 +522,8 @@ static void on_job_read(struct request *req)
         confirmations_ask(req, on_consumers_read);
 }
 
-/* Parses the query parameters wait_for (the state to wait for) and wait (for how long). */
+/* Parses the query parameters wait_for (the state to wait for) and wait (for how long). Both are optional, but wait
+ * needs wait_for. */
 static enum err parse_wait(struct request *req, struct one_job *job, struct why *why)
 {
     struct bytes text;
@@ -550,8 +551,8 @@ void delete_jobs_show(struct request *req, uint64_t number)
         reply_problem(req, err, &why);
 }
 
-/* GET /v1/jobs/{job_id}/certificate: reads the job, waits for its purge if the client asks for that, and replies
- * with the certificate of erasure. */
+/* GET /v1/jobs/{job_id}/certificate: reads the job, waits for its purge as long as the parameter `wait` allows, and
+ * replies with the certificate of erasure. */
 void job_certificate_run(struct request *req)
 {
     struct why why = {.err = OK};

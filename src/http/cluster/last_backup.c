@@ -46,8 +46,8 @@ static enum err check_cluster_id(struct request *req, const struct jvalue *body,
     if (identity.len == 0)
         return why_set(why, ERR_BAD_PARAMETER, "'cluster_id' is needed: the id of the cluster in the backup");
 
-    /* Only an accepted member can speak for the cluster. `rejection` says why this node is none, for example because it
-     * was removed. */
+    /* Only an accepted member can speak for the cluster. `rejection` says why this node is not accepted, for example
+     * because it was removed. */
     node_get_cluster(http_node(req->http), cluster);
     if (cluster->rejection != OK)
         return why_set(why, cluster->rejection, "%s", err_sentence(cluster->rejection));
@@ -79,8 +79,8 @@ void backup_confirm_run(struct request *req)
         return;
     }
 
-    /* node_record_backup returns the time that it records, but does not wait for the disk. The handlers below find that
-     * time in req->number, and reply when it is stored. */
+    /* node_record_backup returns the time that it records, but does not wait for the disk. The await_ handlers find
+     * that time in req->number, and reply when it is stored. */
     req->number = node_record_backup(http_node(req->http), is_full ? NODE_BACKUP_FULL : NODE_BACKUP_ANY);
     if (is_full)
         await_full_backup_stored(req);

@@ -107,7 +107,7 @@ static void send_change(struct request *req, const struct node_member_change *ch
 static enum err parse_new_node(struct request *req, struct node_member_change *change, struct why *why)
 {
     const struct jvalue *body = NULL;
-    uint64_t replaces = 0;
+    uint64_t replaced_node_id = 0;
     enum err err = json_fields_parse(req, &body, why);
 
     if (err == OK)
@@ -115,7 +115,7 @@ static enum err parse_new_node(struct request *req, struct node_member_change *c
     if (err == OK && !name_is_valid(bytes_of_string(change->name)))
         err = why_set(why, ERR_BAD_PARAMETER, "'name' is needed: the 'node.name' of the new node, " NAME_RULE);
     if (err == OK)
-        err = json_fields_number(body, "replaces", 1, CLUSTER_NODE_ID_MAX, &replaces, /* ret_has */ NULL, why);
+        err = json_fields_number(body, "replaces", 1, CLUSTER_NODE_ID_MAX, &replaced_node_id, /* ret_has */ NULL, why);
 
     if (err == OK)
         err = json_fields_text(body, "address", change->address, sizeof(change->address), why);
@@ -128,7 +128,7 @@ static enum err parse_new_node(struct request *req, struct node_member_change *c
     if (err == OK)
         err = json_fields_bool(body, "dry_run", &change->dry_run, why);
 
-    change->replaces = (node_id)replaces;
+    change->replaces = (node_id)replaced_node_id;
     return err;
 }
 
@@ -145,7 +145,7 @@ void nodes_add_run(struct request *req)
 }
 
 /* Parses and starts any change except adding a node. req->number is the id of the node to drain, undrain or remove. For
- * a change of the whole cluster, the caller puts this node's id there as a placeholder. */
+ * a change of the whole cluster, the caller puts this node's id there, so that the check of the id passes. */
 static void parse_and_send_change(struct request *req, enum node_member_what what)
 {
     struct node_member_change change = {.what = what, .id = (node_id)req->number};

@@ -5,7 +5,7 @@
  * Terms: The head of a request is its request line and headers. A channel is a named sequence of messages; its name
  * is a type and an id. A slot is a shard of the channels, with its own Raft log. A placeholder is a part like
  * {channel_id} in the path of a route. The read_ functions for placeholders parse the text that the request has
- * there into req. */
+ * there into req. A struct exchange is the server's private state of a request. */
 #include "http/server/router.h"
 
 #include <inttypes.h>
@@ -53,7 +53,7 @@ static bool path_matches(const char *pattern, const struct path *path,
                                                     struct why *why),
                          struct request *req, enum err *ret_err, struct why *why)
 {
-    const char *at = pattern + 1;
+    const char *at = pattern + 1; /* after the leading '/' */
     for (uint32_t i = 0; i < path->count; i++) {
         size_t len = strcspn(at, "/");
         struct bytes name = BYTES_NONE, value = BYTES_NONE;
@@ -125,7 +125,7 @@ static enum err read_channel_type(struct request *req, struct bytes value, struc
 static enum err read_channel_id(struct request *req, struct bytes value, struct why *why)
 {
     req->channel.id = value;
-    req->slot = 0;
+    req->slot = 0; /* stays 0 if the channel is invalid */
     enum err err = channel_check(req->channel, why);
     if (err != OK)
         return err;
@@ -298,22 +298,23 @@ enum err request_find_route(struct request *req, const char *method, struct why 
     /* If the path names a channel, the reply to OPTIONS tells which node leads its slot, so parse the placeholders.
      * Ignore invalid values: if a browser's CORS preflight failed, the web page would not see why. The actual request
      * will get the error. */
-    (void)read_placeholders(req, path_route, NULL);
+    (void)read_placeholders(req, path_route, /* why */ NULL);
     return OK;
 }
 
 /* Call this when query_parse has failed and has set why. Replaces the message by a better one if the client put a
- * member of the JSON body into the query. Always returns ERR_BAD_PARAMETER. */
+ * member of the JSON body into the query. `allowed` lists the valid parameters, separated by spaces. Always returns
+ * ERR_BAD_PARAMETER. */
 static enum err explain_query_error(struct request *req, const char *allowed, struct why *why)
 {
     struct buf names = BUF_INIT;
     struct query query = {.count = 0};
-    struct why other;
+    struct why ignored;
 
     /* Parse the query again, with the names of the body's members allowed. If that succeeds, one of them was the
      * fault. */
     buf_printf(&names, "%s %s", allowed, req->route->members == NULL ? "" : req->route->members);
-    bool has_member = query_parse(req->path.query, buf_string(&names), &req->arena, &query, &other) == OK;
+    bool has_member = query_parse(req->path.query, buf_string(&names), &req->arena, &query, &ignored) == OK;
     buf_done(&names);
 
     for (uint32_t i = 0; has_member && i < query.count; i++)
