@@ -4,7 +4,7 @@
  * seq, because later seqs may have been assigned before the restore. The seqs in between are stored as a deleted range,
  * so that reads skip them. This list distinguishes them from deleted messages, so that they are not reported as
  * deleted.
- * Format: for each range, le64 start and le64 end, ascending.
+ * Format: for each range, le64 start and le64 end (inclusive), ascending.
  *
  * Terms: A *seq* is the number of a message in its channel. `skipped` is the encoded list, as the channel's row
  * stores it.

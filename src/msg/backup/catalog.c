@@ -32,7 +32,7 @@ void msg_catalog_free(struct msg_catalog *catalog)
         return;
     for (struct listed_channel *channel = catalog->channels; channel != NULL; channel = channel->next)
         ranges_done(&channel->deleted);
-    map_free(catalog->by_name, NULL);
+    map_free(catalog->by_name, /* free_value */ NULL);
     arena_done(&catalog->arena);
     buf_done(&catalog->key);
     buf_done(&catalog->ranges);
@@ -59,12 +59,10 @@ struct listed_channel *catalog_add_channel(struct msg_catalog *catalog, struct c
     struct name_key space;
     struct listed_channel *channel = arena_alloc(&catalog->arena, sizeof(*channel));
 
-    /* `existing` starts with the count and the hash of all seqs up to last_seq. The deleted ranges and the edits come
-     * later in the source, and correct it. */
     *channel = (struct listed_channel){.next = catalog->channels,
                                        .name = {name.type, arena_copy(&catalog->arena, name.id)},
                                        .row = *row,
-                                       .existing = {row->last_seq, row->totals_at_last.digest}};
+                                       .existing = {.count = row->last_seq, .hash = row->totals_at_last.digest}};
     channel->row.retention = arena_copy(&catalog->arena, row->retention);
     channel->row.skipped = arena_copy(&catalog->arena, row->skipped);
 
@@ -116,8 +114,8 @@ static bool record_deleted_range(struct msg_catalog *catalog, const struct store
 {
     const struct row_deleted *range = &row->deleted;
 
-    /* The last seq of a forgotten (removed) channel is kept as a deleted range under a pseudonym, which has no
-     * channel row. */
+    /* The last seq of a forgotten (removed) channel is kept as a deleted range under a pseudonym, a hash of its
+     * name. A pseudonym has no channel row. */
     if (channel_is_pseudonym(row->channel))
         return true;
 
@@ -139,8 +137,8 @@ static bool record_deleted_range(struct msg_catalog *catalog, const struct store
 }
 
 /* Adds a row of the index of edited messages to its channel, and corrects the hash of the existing messages by the
- * difference that the edits made. row->number is the seq. Returns false if that message does not exist, or if the
- * seqs do not ascend. */
+ * difference that the edits made (`excess`). row->number is the seq. Returns false if that message does not exist, or
+ * if the seqs do not ascend. */
 static bool record_edit(struct msg_catalog *catalog, const struct store_row *row)
 {
     struct listed_channel *channel = catalog_find(catalog, row->channel);
@@ -239,7 +237,7 @@ enum err catalog_visit(struct msg_catalog *catalog, struct bytes rows, row_visit
             return why_set(why, ERR_CORRUPT, "a row of slot %u is out of order", slot);
 
         /* Messages come last. So at the first message, all channels, deleted ranges and edits are known, and can be
-         * checked against each other. Edit rows share the family of the messages, but belong to the catalog. */
+         * checked against each other. An edit row comes earlier, in STORE_INDEXES, but is decoded like a message. */
         bool is_message = row.decoded.family == STORE_MESSAGES && !row.is_edit;
         if (is_message && !catalog->is_complete) {
             err = check_channels(catalog, why);
@@ -266,9 +264,9 @@ enum err msg_catalog_add(struct msg_catalog *catalog, struct bytes rows, struct 
 
 enum err msg_catalog_end(const struct msg_catalog *catalog, struct backup_counts counts, struct why *why)
 {
-    const struct backup_counts *counted = &catalog->counts;
+    const struct backup_counts *received = &catalog->counts;
     uint32_t slot = catalog->scope.slot;
-    if (counted->messages != counts.messages || counted->channels != counts.channels || counted->hash != counts.hash)
+    if (received->messages != counts.messages || received->channels != counts.channels || received->hash != counts.hash)
         return why_set(why, ERR_CORRUPT, "the rows of slot %u are not those that the node has sent", slot);
 
     /* catalog_visit checks the channels when it meets the first message. If there was none, check them now. */
