@@ -352,7 +352,8 @@ enum { NODE_READ_THREADS_MAX = 64 };
 void node_watch_read_thread(struct node *node, uint32_t number);
 /* Answers call->read.queries[at] after a READ call has ended with OK: reads this node's store, or decodes call->answer
  * if another node did the read. The result may borrow from call->answer. Returns ret->err.
- * Errors: those of the query; ERR_UNREADY  the replica here is being replaced: repeat the call */
+ * Errors: those of the query;
+ *         ERR_UNREADY  the replica here is being replaced, or the other node's answer is malformed: repeat the call */
 MUST_USE enum err node_answer(struct node *node, const struct node_call *call, uint32_t at, struct arena *arena,
                               struct msg_answer *ret, struct why *why);
 

@@ -33,7 +33,7 @@ enum {
     READ_RETRY_MS = 1000,         /* a client whose read is refused should try again after this time */
     QUERY_HOPS_MAX = 3,           /* as in forward.c; the last node asked may take until the deadline */
     BODY_MAX_BYTES = 1024 * 1024, /* fits the largest request, a lookup of 2,001 client_msg_no values in one channel */
-    ANSWER_HEAD_BYTES = 64,       /* kept free in a frame, besides the answers */
+    FRAME_RESERVE_BYTES = 64,     /* kept free in a frame, besides the answers */
     SHORT_PAGE_MESSAGES = 100,    /* limits of a page that the loop reads itself */
     SHORT_PAGE_BYTES = 64 * 1024,
     BLOCK_LENGTH_MAX_BYTES = 10 /* the varint that buf_put_block writes before a block */
@@ -81,8 +81,8 @@ static bool send_to_some_member(struct group *group, struct node_call *call)
 }
 
 /* Refuses a read that this node cannot serve. The text tells the client why: the replica here is not readable, the node
- * has not joined the cluster, or it has no replica. `outcome` is appended to the text. It says why forwarding has
- * failed, or is "" if that was not tried. */
+ * has not joined the cluster, or it has no replica. Once the node has joined, the text ends with `outcome`, which says
+ * why forwarding has failed, or is "" if that was not tried. */
 static void refuse_unready(struct group *group, struct node_call *call, enum err err, const char *outcome)
 {
     char text[256];
@@ -114,7 +114,7 @@ void query_elsewhere(struct group *group, struct node_call *call)
      * *history*, an id that is part of every paging cursor. A new node does not know the history yet. */
     bool knows_history = node_history(group->node) != 0;
     if (!is_forwardable || !knows_history) {
-        refuse_unready(group, call, ERR_UNREADY, "");
+        refuse_unready(group, call, ERR_UNREADY, /* outcome */ "");
         return;
     }
 
@@ -133,7 +133,7 @@ void query_encode_request(struct buf *buf, const struct node_call *call)
 }
 
 /* Stops waiting for the node that the read was sent to, and records that node so that it is not asked next. */
-static void stop_waiting_for_node(struct node *node, struct node_call *call)
+static void stop_waiting_and_avoid_node(struct node *node, struct node_call *call)
 {
     forward_stop_waiting(node, call);
     list_remove(&call->priv.link);
@@ -144,18 +144,18 @@ static void stop_waiting_for_node(struct node *node, struct node_call *call)
 void query_ask_another(struct group *group, struct node_call *call, const char *text)
 {
     struct node *node = group->node;
-    node_id from = call->priv.forwarded_to;
-    stop_waiting_for_node(node, call);
+    node_id last_asked = call->priv.forwarded_to;
+    stop_waiting_and_avoid_node(node, call);
     if (send_to_some_member(group, call))
         return;
 
-    /* No other member can be asked, so wait for the next leader. That may be `from`, so allow asking it again. */
+    /* No other member can be asked, so wait for the next leader. That may be last_asked, so stop avoiding it. */
     call->priv.avoided = 0;
     if (leaderless_wait_to_retry(group, call))
         return;
 
     char outcome[160];
-    (void)snprintf(outcome, sizeof(outcome), "; node %u was asked instead: %s", (unsigned)from, text);
+    (void)snprintf(outcome, sizeof(outcome), "; node %u was asked instead: %s", (unsigned)last_asked, text);
     refuse_unready(group, call, ERR_UNREADY, outcome);
 }
 
@@ -176,7 +176,7 @@ void query_leader_changed(struct group *group, struct node_call *call)
     /* Give up on the node that was asked, and ask the new leader. If the leader cannot be reached, try the other
      * members. */
     node_id old_target = call->priv.forwarded_to;
-    stop_waiting_for_node(node, call);
+    stop_waiting_and_avoid_node(node, call);
     if (!send_read(group, call, leader)) {
         call->priv.forwarded_to = old_target; /* the node that query_ask_another avoids, and names in its error */
         query_ask_another(group, call, "it no longer leads, and the new leader cannot be reached");
@@ -252,7 +252,7 @@ void query_response(struct group *group, struct node_call *call, const struct ca
 
     /* The slot has no leader, so other members would fail too. Wait for the next one. */
     if (err == ERR_NO_LEADER) {
-        stop_waiting_for_node(node, call);
+        stop_waiting_and_avoid_node(node, call);
         call->priv.avoided = 0; /* allow asking the same node again: it may win the election */
         if (leaderless_wait_to_retry(group, call))
             return;
@@ -281,8 +281,8 @@ enum err node_answer(struct node *node, const struct node_call *call, uint32_t a
 
     /* Another node did the read. Its response has one block for each query: skip to the block `at`. */
     struct reader reader = reader_of(blob_bytes(call->answer));
-    uint64_t staleness_ms;
-    bool is_well_formed = read_response_header(&reader, call, &staleness_ms);
+    uint64_t unused_staleness_ms;
+    bool is_well_formed = read_response_header(&reader, call, &unused_staleness_ms);
     struct bytes block = BYTES_NONE;
     for (uint32_t i = 0; is_well_formed && i <= at; i++) {
         block = reader_block(&reader);
@@ -290,7 +290,7 @@ enum err node_answer(struct node *node, const struct node_call *call, uint32_t a
     }
 
     const struct msg_query *query = &call->read.queries[at];
-    is_well_formed = is_well_formed && msg_decode_answer(block, query->kind, arena, ret, NULL) == OK;
+    is_well_formed = is_well_formed && msg_decode_answer(block, query->kind, arena, ret, /* why */ NULL) == OK;
     if (!is_well_formed || !fits_query(ret, query)) {
         *ret = (struct msg_answer){.err = ERR_UNREADY};
         return why_set(why, ERR_UNREADY, "node %u sent a malformed answer", (unsigned)call->served_by);
@@ -451,21 +451,21 @@ static void remote_read_run(struct node_background_job *job)
         return;
     }
 
-    size_t max = call_max_body_bytes() - ANSWER_HEAD_BYTES;
+    size_t max = call_max_body_bytes() - FRAME_RESERVE_BYTES;
     put_response_header(remote);
     for (uint32_t i = 0; i < call->read.queries_count && remote->err == OK; i++)
         remote->err = answer_one(remote, &call->read.queries[i], max);
 }
 
 /* Called on the loop when the answers are ready: sends the response, and frees the read. */
-static void remote_read_done(struct node_background_job *job)
+static void remote_read_send_answers(struct node_background_job *job)
 {
     struct remote_read *remote = CONTAINER_OF(job, struct remote_read, job);
     STAT_ADD(remote->node, reads_for_others_total, remote->err == OK);
     remote_read_respond(remote, buf_bytes(&remote->encoded));
 }
 
-/* Called instead of remote_read_done if the node stops first: frees the read without a response. */
+/* Called instead of remote_read_send_answers if the node stops first: frees the read without a response. */
 static void remote_read_forget(struct node_background_job *job)
 {
     remote_read_free(CONTAINER_OF(job, struct remote_read, job));
@@ -486,12 +486,14 @@ static void on_read_call_done(struct node_call *call, void *arg)
     }
 
     if (answer_on_loop(remote)) {
-        remote_read_done(&remote->job);
+        remote_read_send_answers(&remote->job);
         return;
     }
 
-    remote->job = (struct node_background_job){
-        .lane = NODE_BACKGROUND_READ, .run = remote_read_run, .done = remote_read_done, .forget = remote_read_forget};
+    remote->job = (struct node_background_job){.lane = NODE_BACKGROUND_READ,
+                                               .run = remote_read_run,
+                                               .done = remote_read_send_answers,
+                                               .forget = remote_read_forget};
     background_submit(remote->node, &remote->job);
 }
 
@@ -505,7 +507,7 @@ static enum err decode_request(struct remote_read *remote, slot_id slot, struct 
     uint8_t consistency = reader_u8(&reader);
     call->read.min_index = reader_varint(&reader);
 
-    /* A local read is never forwarded. */
+    /* NODE_LOCAL is the last consistency level, and such a read is never forwarded. */
     if (reader.failed || consistency >= NODE_LOCAL || slot >= remote->node->groups_count)
         return why_set(why, ERR_BAD_FORMAT, "malformed read request");
     call->read.consistency = (enum node_consistency)consistency;

@@ -111,7 +111,8 @@ void query_encode_request(struct buf *buf, const struct node_call *call);
 void query_response(struct group *group, struct node_call *call, const struct call_response *response);
 /* Starts to carry out a read that the node `from` has forwarded, or refuses it. */
 void query_receive(struct node *node, node_id from, const struct call_request *request);
-/* Sends a read to yet another member, because the node that was asked will not answer. text gives the reason. */
+/* Sends a read to yet another member, because the node that was asked will not answer. If no member can be asked,
+ * the read waits for the next leader, or is refused with `text` as the reason. */
 void query_ask_another(struct group *group, struct node_call *call, const char *text);
 void query_tick(struct node *node);
 /* Called when the slot's leader changes while a forwarded read waits for its response. Sends the read to the new

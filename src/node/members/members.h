@@ -54,7 +54,8 @@ bool members_may_return(const struct group *group, node_id id);
 struct node_readiness members_readiness(struct node *node);
 
 /* ---- events ---------------------------------------------------------------------------------- */
-/* Called when the connections to and from peer are both open. */
+/* Called when the connections to and from peer are both open. Forgets earlier refusals, and schedules sending the
+ * member table. is_blank: the peer's data directory belongs to no cluster yet. */
 void members_peer_up(struct node *node, struct peer *peer, bool is_blank);
 /* Called when a handshake has failed. is_by_peer is true if the peer refused this node, and false if this node
  * refused the peer. err is the reason, for example ERR_REMOVED, ERR_NEW_DIRECTORY or ERR_OLD_DIRECTORY. */

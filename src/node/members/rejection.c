@@ -108,7 +108,7 @@ static void note_new_directory(struct node *node, struct peer *peer)
     /* Keep the peer's explanation, which the operator sees while this node rejects requests. */
     (void)snprintf(node->membership->rejected_for, NODE_NOTICE_MAX_BYTES, "%s", peer->refusal);
 
-    /* Nothing changes if this peer has refused before. A node that has data continues to serve. */
+    /* Nothing changes if this peer has refused before. Only a blank node can be one that has lost its disk. */
     if (notes->rejects_directory || !members_is_blank(node))
         return;
 
@@ -178,12 +178,12 @@ void members_notice(struct node *node, const char *text)
 
 enum err rejection_boot(struct node *node)
 {
-    struct store_value value;
-    store_value_init(&value);
+    struct store_value tombstone_memory;
+    store_value_init(&tombstone_memory);
 
     struct bytes tombstone;
-    enum err err =
-        store_get_slot_value(node->store, /* snapshot */ NULL, /* slot */ 0, STORE_SLOT_TOMBSTONE, &value, &tombstone);
+    enum err err = store_get_slot_value(node->store, /* snapshot */ NULL, /* slot */ 0, STORE_SLOT_TOMBSTONE,
+                                        &tombstone_memory, &tombstone);
 
     /* Most nodes have no tombstone (ERR_NOT_FOUND). If there is one, it says either "old directory" or "removed". */
     if (err == OK && bytes_is_equal(tombstone, bytes_of_string(TOMBSTONE_OLD_DIRECTORY)))
@@ -191,7 +191,7 @@ enum err rejection_boot(struct node *node)
     else if (err == OK && tombstone.len > 0)
         set_removed(node, "known from an earlier start");
 
-    store_value_done(&value);
+    store_value_done(&tombstone_memory);
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
@@ -240,7 +240,7 @@ static bool votes_in_slot_0(const struct node *node, node_id id)
            wire_ids_have(status.config.voters_old, status.config.voters_old_count, id);
 }
 
-/* Whether this node accepts Raft packets from the peer. It normally does.
+/* Whether this node accepts Raft packets from a peer that node_admits has let in. It normally does.
  *
  * The exception is a node that has just been added, and whose incarnation the table has not recorded yet. Any data
  * directory can still connect under its id. Two members could thus each talk to a different one, and that id could

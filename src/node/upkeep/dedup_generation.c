@@ -6,7 +6,10 @@
  * After the clocks were set back, the newest generation can be dated in the future, and nothing would expire until
  * that date. The leader then proposes a new generation, which resets the dates of the earlier ones to the current
  * time. The leader first waits for FUTURE_WAIT_MS, because the clock of a machine that was suspended is behind for
- * some seconds, and using that time would make records expire early. */
+ * some seconds, and using that time would make records expire early.
+ *
+ * Terms: A *client_msg_no* is the id that a client gives its message. A *halted* replica applies nothing more, because
+ * a committed entry needs a damaged row. */
 #include "node/calls/calls.h"
 #include "node/health/fail.h"
 #include "node/state/clock.h"
@@ -49,7 +52,7 @@ void dedup_generation_second(struct group *group, uint64_t time_ms)
 
     /* If the slot's state is not in memory, reads_pass has another thread read it, and returns false. A later call
      * then tries again. The gate keeps track of that read between the calls. */
-    if (!reads_pass(&upkeep->generation_gate, group, prefetch_state, /* unused */ 0))
+    if (!reads_pass(&upkeep->generation_gate, group, prefetch_state, /* arg */ 0))
         return;
     upkeep->generation_checked_ms = node->now_ms;
 

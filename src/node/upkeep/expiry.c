@@ -76,8 +76,8 @@ struct schedule {
     uint64_t unscheduled_due_ms;
     /* the value that unscheduled_due_ms had when the running scan began; MSG_NEVER: no scan is running */
     uint64_t running_scan_due_ms;
-    uint64_t scanned_ms;  /* time of the latest step of a scan; if no scan is running, the end of the last one */
-    struct channel after; /* the running scan continues after this channel; its id is owned */
+    uint64_t scanned_ms;       /* time of the latest step of a scan; if no scan is running, the end of the last one */
+    struct channel scan_after; /* the running scan continues after this channel; its id is owned */
 
     struct raft_pos proposed; /* log position of the last proposed command */
     /* Both monotonic. proposed_ms: when the last command was proposed. retry_ms: no step begins before this time. */
@@ -91,12 +91,13 @@ struct expiry {
     struct schedule *slots;   /* owned */
     uint64_t now_ms;          /* cluster time of this turn of the loop */
     slot_id slot;             /* the slot that ran the last step */
-    bool is_active;           /* a slot may have something to do now */
+    bool may_have_work;       /* a slot may have something to do now */
     uint32_t unawaited_count; /* commands proposed since expiry last waited for its commands to be applied */
 
     struct node_background_job job;
-    /* While is_busy, the background thread owns the fields below. is_obsolete: the step's schedule was discarded. */
-    bool is_busy, is_obsolete;
+    /* While is_step_running, the background thread owns the fields below.
+     * is_obsolete: the step's schedule was discarded. */
+    bool is_step_running, is_obsolete;
     struct msg_expired_query query;
     struct arena arena;
     struct msg_expired found;
@@ -116,7 +117,7 @@ static void schedule_discard(struct schedule *schedule)
 {
     heap_done(&schedule->due);
     map_free(schedule->items, free);
-    free((void *)schedule->after.id.data);
+    free((void *)schedule->scan_after.id.data);
     *schedule = (struct schedule){.blocked = schedule->blocked, .damage_ms = schedule->damage_ms};
 }
 
@@ -172,7 +173,7 @@ static void schedule_add(struct schedule *schedule, const struct msg_due *due, u
 
 /* Frees the item of a channel that a step has checked, unless the channel has a new due time, and so is in the heap
  * again. */
-static void schedule_release(struct schedule *schedule, struct channel channel)
+static void free_item_if_unscheduled(struct schedule *schedule, struct channel channel)
 {
     uint8_t space[1 + CHANNEL_ID_MAX_BYTES];
     struct bytes key = key_of(channel, space);
@@ -245,7 +246,7 @@ static void step_run(struct node_background_job *job)
 /* ---- the result of a step -------------------------------------------------------------------- */
 
 /* Whether this node can propose the slot's expiry: it leads the slot, and the slot's rows can be relied on. */
-static bool may_work(const struct group *group)
+static bool leads_healthy_slot(const struct group *group)
 {
     return group->role == RAFT_LEADER && !group->is_undecided && !replica_is_halted(group);
 }
@@ -260,7 +261,7 @@ static bool propose(struct group *group, const struct command *command)
     if (node->now_ms < schedule->retry_ms)
         return false;
 
-    if (!may_work(group) || route_propose_own(group, command, &pos) != OK) {
+    if (!leads_healthy_slot(group) || route_propose_own(group, command, &pos) != OK) {
         schedule->retry_ms = node->now_ms + REFUSED_MS;
         return false;
     }
@@ -285,35 +286,34 @@ static void note_damage(struct group *group)
 
 /* Proposes the commands that a step has found for one channel, and schedules the channel again. old_due_ms is the time
  * at which it was due. */
-static void propose_and_reschedule(struct group *group, const struct msg_expired_channel *item, uint64_t old_due_ms,
+static void propose_and_reschedule(struct group *group, const struct msg_expired_channel *checked, uint64_t old_due_ms,
                                    uint64_t now_ms)
 {
     struct schedule *schedule = schedule_of(group);
-    struct msg_due due = item->due;
+    struct msg_due due = checked->due;
 
     /* A damaged channel that yields no command is read again only after a pause. */
-    if (item->is_damaged) {
+    if (checked->is_damaged) {
         note_damage(group);
-        if (item->commands_count == 0)
+        if (checked->commands_count == 0)
             due.due_ms = now_ms + DAMAGED_MS;
     }
 
     /* If a command is refused, the channel keeps its old due time, and so is checked again at once. */
-    for (uint32_t i = 0; i < item->commands_count; i++)
-        if (!propose(group, &item->commands[i]))
+    for (uint32_t i = 0; i < checked->commands_count; i++)
+        if (!propose(group, &checked->commands[i]))
             due.due_ms = old_due_ms;
 
-    /* schedule_add puts the channel back into the heap if it is due within AHEAD_MS. Otherwise schedule_release frees
-     * its item. */
+    /* schedule_add puts the channel back into the heap only if it is due within AHEAD_MS. */
     schedule_add(schedule, &due, old_due_ms, now_ms);
-    schedule_release(schedule, due.channel);
+    free_item_if_unscheduled(schedule, due.channel);
 }
 
 /* After a step of a scan, records after which channel the scan continues, or that it has ended. */
 static void advance_scan(struct group *group, const struct msg_expired *found, uint64_t now_ms)
 {
     struct schedule *schedule = schedule_of(group);
-    struct bytes id = found->next.id;
+    struct bytes resume_after_id = found->next.id;
 
     /* The scan has skipped damaged rows, so request another scan for rescan_ms. The next scan always begins at
      * unscheduled_due_ms - SCAN_EARLY_MS, which is why SCAN_EARLY_MS is added here. */
@@ -323,10 +323,11 @@ static void advance_scan(struct group *group, const struct msg_expired *found, u
         schedule->unscheduled_due_ms = MIN(schedule->unscheduled_due_ms, rescan_ms + SCAN_EARLY_MS);
     }
 
-    free((void *)schedule->after.id.data);
-    schedule->after = (struct channel){0};
-    if (id.len > 0)
-        schedule->after = (struct channel){found->next.type, bytes_of(alloc_copy(id.data, id.len), id.len)};
+    free((void *)schedule->scan_after.id.data);
+    schedule->scan_after = (struct channel){0};
+    if (resume_after_id.len > 0)
+        schedule->scan_after = (struct channel){
+            found->next.type, bytes_of(alloc_copy(resume_after_id.data, resume_after_id.len), resume_after_id.len)};
     else
         schedule->running_scan_due_ms = MSG_NEVER; /* no channel is left: the scan has ended */
 
@@ -362,7 +363,8 @@ static void use_step_result(struct group *group)
 
     /* If the stale rows of the ttl index could not be dropped, check their channels again. */
     for (uint32_t i = 0; !are_drops_proposed && i < found->drops.count; i++)
-        schedule_add(schedule, &(struct msg_due){.channel = found->drops.rows[i].channel}, now_ms, now_ms);
+        schedule_add(schedule, &(struct msg_due){.channel = found->drops.rows[i].channel}, /* earliest_ms */ now_ms,
+                     now_ms);
 
     if (expiry->query.scans)
         advance_scan(group, found, now_ms);
@@ -374,7 +376,7 @@ static bool is_fatal(const struct group *group, enum err err)
 {
     if (err == OK || err == ERR_CORRUPT)
         return false;
-    return err == ERR_DISK_FAILED || may_work(group);
+    return err == ERR_DISK_FAILED || leads_healthy_slot(group);
 }
 
 /* Called on the loop after step_run. Acts on the step's result, if it still applies. */
@@ -384,11 +386,11 @@ static void step_done(struct node_background_job *job)
     struct node *node = job->node;
     struct group *group = &node->groups[expiry->query.slot];
     struct schedule *schedule = schedule_of(group);
-    expiry->is_busy = false;
+    expiry->is_step_running = false;
 
     if (is_fatal(group, expiry->err)) {
         node_fail(node, expiry->err, expiry->why.text);
-    } else if (expiry->is_obsolete || schedule->term != group->term || !may_work(group)) {
+    } else if (expiry->is_obsolete || schedule->term != group->term || !leads_healthy_slot(group)) {
         /* Drop the result: the schedule was discarded during the step, or this node no longer leads a healthy slot. */
         schedule_discard(schedule);
     } else if (expiry->err == OK) {
@@ -406,7 +408,7 @@ static void step_done(struct node_background_job *job)
 /* Called instead of step_done if the node stops first. */
 static void step_forget(struct node_background_job *job)
 {
-    CONTAINER_OF(job, struct expiry, job)->is_busy = false;
+    CONTAINER_OF(job, struct expiry, job)->is_step_running = false;
 }
 
 /* ---- the next step --------------------------------------------------------------------------- */
@@ -415,7 +417,7 @@ static void step_forget(struct node_background_job *job)
 static bool waits_for_apply(const struct group *group)
 {
     const struct schedule *schedule = schedule_of(group);
-    return may_work(group) && schedule->term == group->term && group->applied < schedule->proposed.index;
+    return leads_healthy_slot(group) && schedule->term == group->term && group->applied < schedule->proposed.index;
 }
 
 /* After a restore from a backup, reads of a slot wait until the messages that expired since the backup are deleted.
@@ -445,7 +447,7 @@ static bool is_backlog_deleted(const struct group *group)
 }
 
 /* Moves up to STEP_CHANNELS channels that are due from the heap into the query of the next step. An item's key is
- * the channel's type in one byte, followed by its id. */
+ * the channel's type in one byte, followed by its id. The key of its heap node is the due time. */
 static void move_due_to_query(struct expiry *expiry, struct schedule *schedule)
 {
     struct heap *heap = &schedule->due;
@@ -496,27 +498,28 @@ static bool begin_step(struct group *group)
     struct node *node = group->node;
     struct expiry *expiry = node->upkeep->expiry;
     struct schedule *schedule = schedule_of(group);
-    uint64_t now_ms = expiry->now_ms;
-    if (!may_work(group) || node->now_ms < schedule->retry_ms || waits_for_apply(group))
+    uint64_t cluster_ms = expiry->now_ms;
+    if (!leads_healthy_slot(group) || node->now_ms < schedule->retry_ms || waits_for_apply(group))
         return false;
 
     if (schedule->term != group->term)
-        schedule_restart(schedule, group->term, now_ms);
-    begin_scan_if_due(schedule, now_ms);
+        schedule_restart(schedule, group->term, cluster_ms);
+    begin_scan_if_due(schedule, cluster_ms);
 
     /* After a restore from a backup, reads wait until the messages that have expired meanwhile are deleted. */
     bool is_scanning = schedule->running_scan_due_ms != MSG_NEVER;
     if (!is_scanning && is_backlog_deleted(group))
         end_restore_wait(group);
 
-    if (!is_scanning && heap_first_ms(&schedule->due) > now_ms)
+    if (!is_scanning && heap_first_ms(&schedule->due) > cluster_ms)
         return false;
 
-    expiry->query = (struct msg_expired_query){.slot = group->slot, .now_ms = now_ms, .scans = is_scanning};
-    expiry->query.after = (struct channel){schedule->after.type, arena_copy(&expiry->arena, schedule->after.id)};
+    expiry->query = (struct msg_expired_query){.slot = group->slot, .now_ms = cluster_ms, .scans = is_scanning};
+    expiry->query.after =
+        (struct channel){schedule->scan_after.type, arena_copy(&expiry->arena, schedule->scan_after.id)};
     move_due_to_query(expiry, schedule);
 
-    expiry->is_busy = true;
+    expiry->is_step_running = true;
     expiry->is_obsolete = false;
     background_submit(node, &expiry->job);
     return true;
@@ -526,7 +529,7 @@ static bool begin_step(struct group *group)
 static void discard_slot(struct expiry *expiry, slot_id slot)
 {
     schedule_discard(&expiry->slots[slot]);
-    if (expiry->is_busy && expiry->query.slot == slot)
+    if (expiry->is_step_running && expiry->query.slot == slot)
         expiry->is_obsolete = true;
 }
 
@@ -556,7 +559,7 @@ void expiry_turn(struct node *node)
     update_time(node);
     msg_take_due(node->msg, on_due_earlier, expiry);
 
-    if (!expiry->is_active || expiry->is_busy)
+    if (!expiry->may_have_work || expiry->is_step_running)
         return;
     if (node->is_failed || node->was_drained || !time_is_trusted(node))
         return;
@@ -578,7 +581,7 @@ void expiry_turn(struct node *node)
             return;
         will_continue |= waits_for_recent_apply(group);
     }
-    expiry->is_active = will_continue; /* if false, expiry pauses until the next second */
+    expiry->may_have_work = will_continue; /* if false, expiry pauses until the next second */
 }
 
 /* Once a second: discards the schedules that this node can no longer carry out, notes what blocks expiry, and lets
@@ -593,13 +596,13 @@ void expiry_second(struct node *node)
 
         /* A schedule is valid only in the Raft term in which this node has built it as the leader. Term 0 means that
          * there is no schedule. */
-        if (schedule->term != 0 && (!may_work(group) || schedule->term != group->term))
+        if (schedule->term != 0 && (!leads_healthy_slot(group) || schedule->term != group->term))
             discard_slot(expiry, i);
 
         /* Record for the metrics why a leader cannot delete expired messages, or clear the reason (NULL). A step that
          * meets damaged rows also sets a reason, and retries after DAMAGED_MS. So clear it only when no step has met
          * damage for twice that time. */
-        if (is_leader && !may_work(group))
+        if (is_leader && !leads_healthy_slot(group))
             owed_set(&schedule->blocked, node->now_ms, group->is_undecided ? "undecided" : "damaged");
         else if (!is_leader || node->now_ms - schedule->damage_ms > 2 * DAMAGED_MS)
             owed_set(&schedule->blocked, node->now_ms, NULL);
@@ -610,7 +613,7 @@ void expiry_second(struct node *node)
             end_restore_wait(group);
     }
 
-    expiry->is_active = true;
+    expiry->may_have_work = true;
 }
 
 /* For a slot that this node leads: reports to *ret how late its expiry is, and what it waits for. */
@@ -620,7 +623,7 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     const struct node *node = group->node;
     int32_t slot = (int32_t)group->slot;
     const struct expiry *expiry = node->upkeep->expiry;
-    uint64_t now_ms = node_time_ms(node);
+    uint64_t cluster_ms = node_time_ms(node);
 
     overdue_offer_owed(ret, NODE_WORK_EXPIRY, slot, &schedule->blocked, node->now_ms);
     if (!time_is_trusted(node)) /* an alarm already reports this */
@@ -629,18 +632,19 @@ void expiry_offer(const struct group *group, struct node_metrics *ret)
     /* A new leader has no schedule until its first step, so no due times are known. The node runs one step at a time,
      * so a step that hangs would hold up this slot unnoticed. Report the age of the running step as the delay. */
     if (schedule->term != group->term) {
-        if (expiry->is_busy && may_work(group))
-            overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)now_ms - (int64_t)expiry->query.now_ms, NULL);
+        if (expiry->is_step_running && leads_healthy_slot(group))
+            overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)cluster_ms - (int64_t)expiry->query.now_ms,
+                          /* blocked_by */ NULL);
         return;
     }
 
     /* Report the channel that has been due the longest. Those of a running step are not in the heap, but in its query,
      * with the earliest first. */
     uint64_t due_ms = first_due_ms(schedule);
-    if (expiry->is_busy && expiry->query.slot == group->slot && expiry->query.count > 0)
+    if (expiry->is_step_running && expiry->query.slot == group->slot && expiry->query.count > 0)
         due_ms = MIN(due_ms, expiry->query.channels[0].due_ms);
-    if (due_ms < now_ms)
-        overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)(now_ms - due_ms),
+    if (due_ms < cluster_ms)
+        overdue_offer(ret, NODE_WORK_EXPIRY, slot, (int64_t)(cluster_ms - due_ms),
                       waits_for_apply(group) ? "not_applied" : NULL);
 }
 
@@ -648,7 +652,7 @@ struct expiry *expiry_new(uint32_t slots)
 {
     struct expiry *expiry = alloc_zero(sizeof(*expiry));
     expiry->slots = alloc_array(slots, sizeof(*expiry->slots));
-    expiry->is_active = true;
+    expiry->may_have_work = true;
     expiry->job = (struct node_background_job){
         .lane = NODE_BACKGROUND_CATCHUP, .run = step_run, .done = step_done, .forget = step_forget};
     arena_init(&expiry->arena);

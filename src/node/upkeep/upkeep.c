@@ -3,7 +3,9 @@
  *
  * Some tasks make commands, such as deletes of expired messages, and first have them checked here. If a command in
  * the Raft log needs a damaged row, the replica stops applying entries until another replica repairs it. A slot's
- * only voter has no such replica. */
+ * only voter has no such replica, so it must not propose such a command.
+ *
+ * Terms: A *slot* is a shard of the channels, with its own Raft log. A *group* is this node's state for one slot. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -11,20 +13,20 @@
 #include "node/upkeep/state.h"
 #include "wire/command.h"
 
-struct upkeep *upkeep_new(uint32_t slots)
+struct upkeep *upkeep_new(uint32_t slots_count)
 {
     struct upkeep *upkeep = alloc_zero(sizeof(*upkeep));
-    upkeep->slots = alloc_array(slots, sizeof(struct slot_upkeep));
-    upkeep->slots_count = slots;
-    for (uint32_t i = 0; i < slots; i++)
+    upkeep->slots = alloc_array(slots_count, sizeof(struct slot_upkeep));
+    upkeep->slots_count = slots_count;
+    for (uint32_t i = 0; i < slots_count; i++)
         list_init(&upkeep->slots[i].compact_calls);
 
     upkeep->flush = flush_new();
-    upkeep->expiry = expiry_new(slots);
-    upkeep->rule_copies = rule_copies_new(slots);
-    upkeep->job_poll = job_poll_new(slots);
+    upkeep->expiry = expiry_new(slots_count);
+    upkeep->rule_copies = rule_copies_new(slots_count);
+    upkeep->job_poll = job_poll_new(slots_count);
     upkeep->consumer_lag = consumer_lag_new();
-    upkeep->sender_sweep = sender_sweep_new(slots);
+    upkeep->sender_sweep = sender_sweep_new(slots_count);
     return upkeep;
 }
 
@@ -114,7 +116,7 @@ void upkeep_get_overdue(const struct node *node, struct node_metrics *ret)
     for (uint32_t i = 0; i < node->groups_count; i++) {
         const struct slot_upkeep *slot = &node->upkeep->slots[i];
         overdue_offer_owed(ret, NODE_WORK_RAFT_LOG, (int32_t)i, &slot->raft_log, node->now_ms);
-        if (node->groups[i].role == RAFT_LEADER) {
+        if (node->groups[i].role == RAFT_LEADER) { /* only the leader proposes this work */
             overdue_offer_owed(ret, NODE_WORK_DELETE_LOG, (int32_t)i, &slot->delete_log, node->now_ms);
             expiry_offer(&node->groups[i], ret);
         }
