@@ -20,7 +20,7 @@
 enum {
     HANDLES_BYTES = 40, /* the places of two blocks, with padding */
     FOOTER_BYTES = 1 + HANDLES_BYTES + 4 + 8,
-    OFFSET_BYTES = 4,      /* of each number in the array at the end of a block */
+    LE32_BYTES = 4,        /* of each number in the array at the end of a block */
     TRAILER_BYTES = 1 + 4, /* after each block: its compression and its checksum */
     KEY_SUFFIX_BYTES = 8   /* after each key: le64 sequence number << 8 | type */
 };
@@ -45,26 +45,26 @@ static enum err read_at(struct table_file *file, uint64_t offset, uint64_t len, 
 }
 
 /* Reads and verifies the block that `handle` points to, and sets *ret_entries to a reader of its entries. That
- * reader is valid until the next read of the file. */
+ * reader is valid until the next read of the file. For ERR_CORRUPT, rocks_visit_range_tombstones sets `why`. */
 static enum err read_block(struct table_file *file, struct bytes handle, struct reader *ret_entries, struct why *why)
 {
     struct reader place = reader_of(handle);
     uint64_t offset = reader_varint(&place);
     uint64_t len = reader_varint(&place);
-    if (place.failed || len < OFFSET_BYTES || len > file->bytes)
+    if (place.failed || len < LE32_BYTES || len > file->bytes)
         return ERR_CORRUPT;
 
     enum err err = read_at(file, offset, len + TRAILER_BYTES, why);
     if (err != OK)
         return err;
 
-    /* The `len` bytes of the block are: the entries, an array of le32 offsets, and the le32 count of those offsets. The
+    /* The `len` bytes of the block are: the entries, an array of le32 offsets of entries, and their le32 count. The
      * trailer follows: u8 compression, and le32 checksum, the low half of the block's hash.
      *
      * Read from the count on. The offsets are not used, but their size tells where the entries end. */
-    struct reader end = reader_of(bytes_of(file->read.data + len - OFFSET_BYTES, OFFSET_BYTES + TRAILER_BYTES));
+    struct reader end = reader_of(bytes_of(file->read.data + len - LE32_BYTES, LE32_BYTES + TRAILER_BYTES));
     uint64_t offsets_count = reader_le32(&end);
-    uint64_t array_bytes = OFFSET_BYTES * (offsets_count + 1); /* with the count itself */
+    uint64_t array_bytes = LE32_BYTES * (offsets_count + 1); /* with the count itself */
     bool is_compressed = reader_u8(&end) != 0;
     bool is_intact = reader_le32(&end) == (uint32_t)hash64_of(bytes_of(file->read.data, len), 0);
 
@@ -96,6 +96,7 @@ static bool next_entry(struct reader *entries, struct bytes *ret_key, struct byt
 /* Checks the footer, and reads the block that lists the table's other blocks by name. */
 static enum err read_metaindex(struct table_file *file, struct reader *ret_entries, struct why *why)
 {
+    /* read_at refuses a file that is shorter than a footer. */
     enum err err = read_at(file, file->bytes - FOOTER_BYTES, FOOTER_BYTES, why);
     if (err != OK)
         return err;
@@ -147,7 +148,7 @@ enum err rocks_visit_range_tombstones(const char *path, uint64_t bytes, rocks_to
 {
     struct table_file file = {.bytes = bytes, .read = BUF_INIT};
     struct reader entries;
-    enum err err = file_open(path, O_RDONLY, 0, &file.fd, why);
+    enum err err = file_open(path, O_RDONLY, /* mode */ 0, &file.fd, why);
     if (err != OK)
         return err;
 
