@@ -148,7 +148,7 @@ void codec_err(struct codec *codec, enum err *value)
      * err_from_slug returns ERR_INTERNAL both for an unknown slug and for that of ERR_INTERNAL itself. To tell them
      * apart, compare the slug of its result with the one that was read. */
     enum err err = err_from_slug(slug);
-    bool is_known = err != OK && strcmp(err_slug(err), slug) == 0;
+    bool is_known = err != OK && strcmp(err_slug(err), slug) == 0; /* only "" may stand for OK */
     *value = is_known ? err : ERR_OUTCOME_UNKNOWN;
 }
 
