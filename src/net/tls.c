@@ -26,8 +26,8 @@
 enum { URI_MAX_BYTES = 512, VERIFY_DEPTH_MAX = 4 };
 
 struct net_tls {
-    char *authority, *certificate, *key, *cluster_id; /* owned */
-    char *revoked;                                    /* owned; NULL: no revocation lists */
+    char *authority_path, *certificate_path, *key_path, *cluster_id; /* owned */
+    char *revoked_path;                                              /* owned; NULL: no revocation lists */
     char self[NAME_SIZE];
     struct mutex lock;
     SSL_CTX *context;  /* owned, under lock; sessions have references */
@@ -68,7 +68,7 @@ static bool has_node_uri(X509 *certificate, const char *cluster_id, const char *
 
     GENERAL_NAMES *alt_names =
         certificate == NULL ? NULL : X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
-    for (int i = 0; i < sk_GENERAL_NAME_num(alt_names) && !is_found; i++) {
+    for (int i = 0; i < sk_GENERAL_NAME_num(alt_names) && !is_found; i++) { /* the count of NULL is -1 */
         const GENERAL_NAME *alt_name = sk_GENERAL_NAME_value(alt_names, i);
         if (alt_name->type != GEN_URI)
             continue;
@@ -127,7 +127,7 @@ static enum err check_own_certificate(const struct net_tls *tls, SSL_CTX *contex
         return why_set(why, ERR_BAD_CONFIG,
                        "%s is not the certificate of this node: it must have the URI lethe://%s/%s as "
                        "a subject alternative name",
-                       tls->certificate, tls->cluster_id, tls->self);
+                       tls->certificate_path, tls->cluster_id, tls->self);
     }
 
     /* Expiry is the one fault that is only logged, because the node can still serve clients. But a reload must not
@@ -137,12 +137,12 @@ static enum err check_own_certificate(const struct net_tls *tls, SSL_CTX *contex
     bool replaces_valid_one = tls->expiry_s > clock_wall_ms() / 1000;
     if (fault == X509_V_ERR_CERT_HAS_EXPIRED && !replaces_valid_one) {
         log_error("net", "the certificate for peers has expired, other nodes refuse connections", "file=%s",
-                  LOG_QUOTED(tls->certificate));
+                  LOG_QUOTED(tls->certificate_path));
         return OK;
     }
     if (fault != X509_V_OK) {
         return why_set(why, ERR_BAD_CONFIG, "%s is not valid with the certificate authority in %s: %s",
-                       tls->certificate, tls->authority, X509_verify_cert_error_string(fault));
+                       tls->certificate_path, tls->authority_path, X509_verify_cert_error_string(fault));
     }
     return OK;
 }
@@ -232,12 +232,12 @@ static int on_verify(int is_good, X509_STORE_CTX *check)
 static enum err load_revocation_lists(const struct net_tls *tls, SSL_CTX *context, struct why *why)
 {
     X509_STORE *store = SSL_CTX_get_cert_store(context);
-    if (tls->revoked == NULL)
+    if (tls->revoked_path == NULL)
         return OK;
 
     X509_LOOKUP *lookup = X509_STORE_add_lookup(store, X509_LOOKUP_file());
-    if (lookup == NULL || X509_load_crl_file(lookup, tls->revoked, X509_FILETYPE_PEM) < 1)
-        return explain_bad_file(why, tls->revoked, "not a certificate revocation list");
+    if (lookup == NULL || X509_load_crl_file(lookup, tls->revoked_path, X509_FILETYPE_PEM) < 1)
+        return explain_bad_file(why, tls->revoked_path, "not a certificate revocation list");
     X509_STORE_set_verify_cb(store, on_verify);
     return OK;
 }
@@ -246,25 +246,25 @@ static enum err load_revocation_lists(const struct net_tls *tls, SSL_CTX *contex
 static enum err fill_context(const struct net_tls *tls, SSL_CTX *context, struct why *why)
 {
     set_session_options(context);
-    if (SSL_CTX_load_verify_locations(context, tls->authority, NULL) != 1)
-        return explain_bad_file(why, tls->authority, "not a CA certificate");
+    if (SSL_CTX_load_verify_locations(context, tls->authority_path, NULL) != 1)
+        return explain_bad_file(why, tls->authority_path, "not a CA certificate");
     enum err err = load_revocation_lists(tls, context, why);
     if (err != OK)
         return err;
 
-    if (SSL_CTX_use_certificate_chain_file(context, tls->certificate) != 1)
-        return explain_bad_file(why, tls->certificate, "not a certificate");
-    if (SSL_CTX_use_PrivateKey_file(context, tls->key, SSL_FILETYPE_PEM) != 1)
-        return explain_bad_file(why, tls->key, "not a key, or not the key of the certificate");
+    if (SSL_CTX_use_certificate_chain_file(context, tls->certificate_path) != 1)
+        return explain_bad_file(why, tls->certificate_path, "not a certificate");
+    if (SSL_CTX_use_PrivateKey_file(context, tls->key_path, SSL_FILETYPE_PEM) != 1)
+        return explain_bad_file(why, tls->key_path, "not a key, or not the key of the certificate");
     if (SSL_CTX_check_private_key(context) != 1)
-        return explain_bad_file(why, tls->key, "not the key of the certificate");
+        return explain_bad_file(why, tls->key_path, "not the key of the certificate");
 
     return check_own_certificate(tls, context, why);
 }
 
 /* OpenSSL calls this for the password of an encrypted key. It gives none, so that loading such a key fails instead
  * of asking on the terminal. */
-static int no_password(char *text, int size, int for_writing, void *arg)
+static int refuse_password_prompt(char *text, int size, int for_writing, void *arg)
 {
     (void)text, (void)size, (void)for_writing, (void)arg;
     return 0;
@@ -276,9 +276,9 @@ static enum err new_context(const struct net_tls *tls, SSL_CTX **ret_context, st
     ERR_clear_error();
     SSL_CTX *context = SSL_CTX_new(TLS_method());
     if (context == NULL)
-        return explain_bad_file(why, tls->certificate, "cannot initialize TLS");
+        return explain_bad_file(why, tls->certificate_path, "cannot initialize TLS");
 
-    SSL_CTX_set_default_passwd_cb(context, no_password);
+    SSL_CTX_set_default_passwd_cb(context, refuse_password_prompt);
     enum err err = fill_context(tls, context, why);
     if (err != OK) {
         SSL_CTX_free(context);
@@ -288,17 +288,17 @@ static enum err new_context(const struct net_tls *tls, SSL_CTX **ret_context, st
     return OK;
 }
 
-enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id, const char *self,
+enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id, const char *node_name,
                       struct net_tls **ret_tls, struct why *why)
 {
     struct net_tls *tls = alloc_zero(sizeof(*tls));
-    tls->authority = alloc_string(files->authority);
-    tls->certificate = alloc_string(files->certificate);
-    tls->key = alloc_string(files->key);
+    tls->authority_path = alloc_string(files->authority);
+    tls->certificate_path = alloc_string(files->certificate);
+    tls->key_path = alloc_string(files->key);
     bool has_lists = files->revoked != NULL && files->revoked[0] != '\0';
-    tls->revoked = has_lists ? alloc_string(files->revoked) : NULL;
+    tls->revoked_path = has_lists ? alloc_string(files->revoked) : NULL;
     tls->cluster_id = alloc_string(cluster_id);
-    (void)snprintf(tls->self, sizeof(tls->self), "%s", self);
+    (void)snprintf(tls->self, sizeof(tls->self), "%s", node_name);
     mutex_init(&tls->lock);
 
     enum err err = new_context(tls, &tls->context, why);
@@ -318,10 +318,10 @@ void net_tls_close(struct net_tls *tls)
         return;
     SSL_CTX_free(tls->context);
     mutex_done(&tls->lock);
-    free(tls->authority);
-    free(tls->certificate);
-    free(tls->key);
-    free(tls->revoked);
+    free(tls->authority_path);
+    free(tls->certificate_path);
+    free(tls->key_path);
+    free(tls->revoked_path);
     free(tls->cluster_id);
     free(tls);
 }
@@ -394,7 +394,7 @@ bool net_tls_is_revoked(struct net_tls *tls, struct ssl_st *session, struct why 
     /* Take the chain of certificates that the handshake verified. A new verification could fail for other reasons than
      * a revocation: by now the certificate may have expired, or its authority may be gone. */
     STACK_OF(X509) *chain = SSL_get0_verified_chain(session);
-    if (tls->revoked == NULL || sk_X509_num(chain) < 1)
+    if (tls->revoked_path == NULL || sk_X509_num(chain) < 1)
         return false; /* no revocation file is configured, or no certificate was verified yet */
 
     /* The context's X509_STORE holds the revocation lists. Take a reference to it, because a reload in another thread
@@ -412,7 +412,7 @@ bool net_tls_is_revoked(struct net_tls *tls, struct ssl_st *session, struct why 
     ERR_clear_error();
 
     if (is_revoked)
-        (void)why_set(why, ERR_WRONG_IDENTITY, "its certificate is revoked in %s", tls->revoked);
+        (void)why_set(why, ERR_WRONG_IDENTITY, "its certificate is revoked in %s", tls->revoked_path);
     return is_revoked;
 }
 

@@ -13,10 +13,10 @@
 struct ssl_st;
 struct net_tls;
 
-/* Reads the files, and checks that the certificate is valid and belongs to this node.
+/* Reads the files, and checks that the certificate is valid and belongs to this node. Its expiry is only logged.
  * Errors: ERR_BAD_CONFIG         a file is invalid
  *         ERR_NOT_FOUND, ERR_IO  a file cannot be read */
-MUST_USE enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id, const char *self,
+MUST_USE enum err net_tls_open(const struct net_tls_files *files, const char *cluster_id, const char *node_name,
                                struct net_tls **ret_tls, struct why *why);
 void net_tls_close(struct net_tls *tls); /* after all sessions were freed; tls may be NULL */
 /* Reads the files again, for new sessions. An error changes nothing. An expired certificate is refused if the
