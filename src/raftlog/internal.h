@@ -27,7 +27,7 @@ enum record_kind {
 enum { SEGMENT_HEAD_BYTES = 64, RECORD_HEAD_BYTES = 20, RAFTLOG_VERSION = 1 };
 
 /* Offsets in the header of a record. */
-enum { RECORD_KIND_AT = 8, RECORD_SLOT_AT = 10, RECORD_TAG_AT = 12, RECORD_CUTS_AT = 16 };
+enum { RECORD_KIND_AT = 8, RECORD_ENTRY_KIND_AT = 9, RECORD_SLOT_AT = 10, RECORD_TAG_AT = 12, RECORD_CUTS_AT = 16 };
 
 struct record {
     enum record_kind kind;

@@ -30,7 +30,8 @@ static uint32_t align(size_t size)
 
 /* ---- writing -------------------------------------------------------------------------------- */
 /* Appends a record's header, and returns its offset. The fields that are 0 here are filled in later: the length by
- * end_record, the checksum and the tag by record_finish, and the count of truncations (cuts) by raftlog.c. */
+ * end_record, the checksum and the tag by record_finish, and `cuts` by raftlog.c. That field counts how often entries
+ * were removed from the end of the slot's log. entry_kind is the kind of the Raft entry, or 0 in any other record. */
 static size_t put_head(struct buf *records, enum record_kind kind, uint8_t entry_kind, uint32_t slot)
 {
     size_t at = records->len;
@@ -247,7 +248,7 @@ bool record_parse(struct bytes bytes, uint64_t place, uint64_t secret, struct re
     struct bytes record = bytes_of(bytes.data, (size_t)RECORD_HEAD_BYTES + length);
     struct reader reader = reader_of(record);
     *ret = (struct record){.kind = kind,
-                           .entry_kind = bytes.data[RECORD_KIND_AT + 1],
+                           .entry_kind = bytes.data[RECORD_ENTRY_KIND_AT],
                            .slot = (uint16_t)(bytes.data[RECORD_SLOT_AT] | bytes.data[RECORD_SLOT_AT + 1] << 8),
                            .crc = reader_le32(&reader),
                            .size = align(record.len),
@@ -272,7 +273,7 @@ void record_put_segment(struct buf *buf, uint32_t generation, uint64_t secret, u
         buf_put_le32(buf, generation);
         buf_put_le64(buf, secret);
         buf_put_le32(buf, crc32c(bytes_of(buf->data + at, COPY_CRC_AT)));
-        buf_put_le32(buf, owner);
+        buf_put_le32(buf, owner); /* outside the checksum: a reader compares the two copies instead */
     }
 }
 
