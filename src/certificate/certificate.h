@@ -147,8 +147,7 @@ uint64_t certificate_deleted_ms(const struct certificate *certificate);
  * Errors: ERR_BAD_FORMAT     it is forged: no cluster has issued it like this
  *         ERR_NOT_SUPPORTED  it is no JSON object in UTF-8, or has a format that this version does not know
  *         ERR_TOO_LARGE      it is longer than CERTIFICATE_MAX_BYTES */
-MUST_USE enum err certificate_verify(struct bytes document, struct arena *arena, struct certificate *ret,
-                                     struct why *why);
+MUST_USE enum err certificate_verify(struct bytes text, struct arena *arena, struct certificate *ret, struct why *why);
 /* Checks that a certificate comes from the real cluster. Call it after certificate_verify. Every key in the
  * certificate must be in `saved`, and for each slot a majority of the replicas must have signed.
  *

@@ -114,7 +114,7 @@ static enum err check_majorities(const struct certificate *certificate, struct w
 static bool is_same_value(const struct jvalue *value, struct bytes json, struct arena *arena)
 {
     const struct jvalue *other;
-    if (canonical_parse(json, arena, &other, NULL) != OK)
+    if (canonical_parse(json, arena, &other, /* why */ NULL) != OK)
         return false;
 
     struct buf value_text = BUF_INIT, other_text = BUF_INIT;
@@ -133,7 +133,7 @@ static enum err check_total(const struct jvalue *document, const struct certific
 {
     const struct jvalue *total = jvalue_find(document, "total");
     bool is_single_delete = certificate->parts[0].statement.job == NULL;
-    if (is_single_delete)
+    if (is_single_delete) /* its certificate must not have the field */
         return total == NULL ? OK : why_set(why, ERR_BAD_FORMAT, "the certificate of a delete has no 'total'");
 
     struct buf expected = BUF_INIT;
