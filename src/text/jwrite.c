@@ -19,7 +19,7 @@ static void put_escape(struct buf *buf, uint8_t c)
 {
     /* The characters that have a short escape, and at the same positions the letters of those escapes. */
     static const char characters[] = "\"\\\b\f\n\r\t", letters[] = "\"\\bfnrt";
-    const char *found = c == 0 ? NULL : strchr(characters, c);
+    const char *found = c == 0 ? NULL : strchr(characters, c); /* strchr would match the terminating NUL */
     if (found != NULL) {
         uint8_t *to = buf_extend(buf, 2);
         to[0] = '\\';
@@ -78,7 +78,7 @@ void jwrite_string(struct buf *buf, struct bytes text)
     buf_reserve(buf, text.len + 2);
     buf->data[buf->len++] = '"';
 
-    /* Copy each run of plain bytes at once, and escape the byte that ends it. */
+    /* Copy each run of bytes that need no escape at once, and escape the byte that ends it. */
     for (;;) {
         size_t plain = plain_len(text);
         buf_append(buf, text.data, plain);

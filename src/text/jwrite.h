@@ -19,7 +19,7 @@ uint8_t *digits_put(uint8_t *to, uint64_t value);
 /* Copies a string literal without its NUL to `to`, which must have enough space. Returns the position after it. */
 #define LITERAL_PUT(to, literal) ((uint8_t *)memcpy((to), (literal), sizeof(literal) - 1) + sizeof(literal) - 1)
 
-void jwrite_string(struct buf *buf, struct bytes text); /* including quotes */
+void jwrite_string(struct buf *buf, struct bytes text); /* appends text, escaped and in quotes */
 void jwrite_u64(struct buf *buf, uint64_t value);
 /* Appends `"name":`, with a comma before it if needed. name must not need escapes. */
 void jwrite_key(struct buf *buf, const char *name);
