@@ -200,7 +200,7 @@ bool raft_has_update(const struct raft *raft);
  * in order. */
 void raft_take_update(struct raft *raft, struct raft_update *ret_update);
 /* Copies the state of the group, for reports and for the driver's decisions. */
-void raft_status(const struct raft *raft, struct raft_status *ret_status);
+void raft_status(const struct raft *raft, struct raft_status *ret);
 enum raft_role raft_role(const struct raft *raft);
 raft_term raft_current_term(const struct raft *raft);
 bool raft_is_fit(const struct raft *raft);               /* neither in amnesia nor quarantined */

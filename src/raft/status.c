@@ -120,12 +120,10 @@ static void fill_leader(const struct raft *raft, struct raft_status *ret)
         fill_peer(raft, &raft->peers[i], &ret->peers[i]);
 }
 
-void raft_status(const struct raft *raft, struct raft_status *ret_status)
+void raft_status(const struct raft *raft, struct raft_status *ret)
 {
-    struct raft_status *ret = ret_status;
-
-    /* current_tick is the last time at which the applied state included every committed entry; 0: unknown. */
-    uint64_t current_tick = state_current_tick(raft);
+    /* up_to_date_tick is the last time at which the applied state included every committed entry; 0: unknown. */
+    uint64_t up_to_date_tick = state_current_tick(raft);
     memset(ret, 0, offsetof(struct raft_status, peers)); /* fill_leader sets peers */
 
     ret->slot = raft->options.slot;
@@ -152,7 +150,7 @@ void raft_status(const struct raft *raft, struct raft_status *ret_status)
     ret->config_pos = member_config_pos(raft);
     ret->config_pending = member_config_pos(raft).index > raft->commit;
     ret->uncommitted_bytes = raft_log_bytes(&raft->log, raft->commit, raft->log.last);
-    ret->stale_ticks = current_tick == 0 ? UINT64_MAX : raft->tick - current_tick;
+    ret->stale_ticks = up_to_date_tick == 0 ? UINT64_MAX : raft->tick - up_to_date_tick;
     ret->install = raft->install;
 
     if (raft->role == RAFT_LEADER)
