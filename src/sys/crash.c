@@ -57,7 +57,7 @@ static _Thread_local struct {
 } cause;
 
 static atomic_int first_signal; /* the signal that is being reported; 0: none */
-static _Thread_local volatile sig_atomic_t is_reporting;
+static _Thread_local volatile sig_atomic_t is_this_thread_reporting;
 
 /* ---- the modules ------------------------------------------------------------------------------- */
 
@@ -142,7 +142,7 @@ static void put_text(struct crash_fields *fields, const char *key, const char *v
     put(fields, LOG_QUOTED(value));
 }
 
-/* Appends key, and then value in base 10 or 16. */
+/* Appends key, and then value in base 10 or 16. snprintf is not safe in a signal handler. */
 static void put_number(struct crash_fields *fields, const char *key, uint64_t value, unsigned base)
 {
     char digits[24] = "";
@@ -228,7 +228,8 @@ static _Unwind_Reason_Code visit_frame(struct _Unwind_Context *context, void *ar
 
 /* Lets the unwinder find the stack after a call through a bad function pointer. The thread has then faulted at an
  * address without code, from which the unwinder finds no caller. In that case, sets the registers as if the thread
- * were still in the call instruction, and returns true. */
+ * were still in the call instruction, and returns true. The sign of such a fault is that its address (si_addr) equals
+ * the instruction pointer. */
 static bool rewind_bad_call(const siginfo_t *info, mcontext_t *registers)
 {
     bool is_fault = info->si_signo == SIGSEGV && info->si_code > 0;
@@ -300,7 +301,7 @@ static void on_timeout(int number)
  * signal. */
 static void on_crash(int number, siginfo_t *info, void *context)
 {
-    if (is_reporting) /* the report itself has crashed */
+    if (is_this_thread_reporting) /* the report itself has crashed */
         end_process();
 
     /* Only the first thread reports. It ends the process, and with it the threads that wait here. */
@@ -308,7 +309,7 @@ static void on_crash(int number, siginfo_t *info, void *context)
     if (!atomic_compare_exchange_strong(&first_signal, &none, number))
         for (;;)
             pause();
-    is_reporting = true;
+    is_this_thread_reporting = true;
 
     /* The report goes to stderr. If that is a closed pipe, SIGPIPE must not kill the process in place of the original
      * signal. If a write blocks, the alarm ends the process. */
@@ -397,11 +398,11 @@ bool crash_install(const char *program, const char *version)
     process.program = program;
     process.version = version;
     (void)dl_iterate_phdr(add_module, NULL);
-    handle_cpp_exceptions();
+    handle_cpp_exceptions();                   /* from libraries such as RocksDB */
     process.main_stack = crash_enter_thread(); /* a separate stack, so that the handler can report an overflow */
 
     /* The unwinder initializes itself at its first use, which is not safe in a signal handler. So use it once now.
-     * visit_frame writes nothing unless a signal has interrupted the thread. */
+     * This walk of the stack writes nothing, because no signal has interrupted the thread. */
     (void)_Unwind_Backtrace(visit_frame, &(struct stack_walk){0});
 
     /* SA_NODEFER lets on_crash be entered again if the report itself crashes. It can then still end the process by the

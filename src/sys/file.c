@@ -270,16 +270,16 @@ static enum err start_writeback(struct file_output *output, struct why *why)
 {
     enum { STEP_BYTES = 256 * 1024 };
     bool is_device_or_pipe = output->path == NULL;
-    uint64_t unsent_bytes = output->written_bytes - output->sent_bytes;
-    if (is_device_or_pipe || unsent_bytes < STEP_BYTES)
+    uint64_t new_bytes = output->written_bytes - output->writeback_bytes;
+    if (is_device_or_pipe || new_bytes < STEP_BYTES)
         return OK;
 
     /* Round down to a multiple of STEP_BYTES, so that a half-filled page is not written twice. sync_file_range waits
      * for the writes that its previous call started, and starts the new ones. On a system without it (ENOSYS), the
      * final fsync writes everything. */
-    output->sent_bytes = output->written_bytes - output->written_bytes % STEP_BYTES;
-    int result =
-        sync_file_range(output->fd, 0, (off_t)output->sent_bytes, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE);
+    output->writeback_bytes = output->written_bytes - output->written_bytes % STEP_BYTES;
+    int result = sync_file_range(output->fd, 0, (off_t)output->writeback_bytes,
+                                 SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE);
     if (result != 0 && errno != ENOSYS)
         return fail(why, errno, "write", output->path);
     return OK;
@@ -304,9 +304,9 @@ enum err file_output_write(struct file_output *output, struct bytes bytes, struc
 /* Syncs the finished temporary file, and renames it to output->path. */
 static enum err give_final_name(struct file_output *output, struct why *why)
 {
-    /* The temporary file normally has no name (O_TMPFILE). This path is then the way to refer to it. */
-    char link[32];
-    (void)snprintf(link, sizeof(link), "/proc/self/fd/%d", output->fd);
+    /* The temporary file normally has no name (O_TMPFILE). It can then be reached only through /proc. */
+    char proc_path[32];
+    (void)snprintf(proc_path, sizeof(proc_path), "/proc/self/fd/%d", output->fd);
 
     /* Sync before the rename, so that a crash cannot leave an incomplete file under the final name. */
     if (fsync(output->fd) != 0)
@@ -314,7 +314,7 @@ static enum err give_final_name(struct file_output *output, struct why *why)
 
     /* linkat gives an unnamed file a name, but cannot replace an existing file. So link it under a temporary name
      * first, and then rename it. */
-    if (!output->has_temporary_name && linkat(AT_FDCWD, link, AT_FDCWD, output->temporary, AT_SYMLINK_FOLLOW) != 0)
+    if (!output->has_temporary_name && linkat(AT_FDCWD, proc_path, AT_FDCWD, output->temporary, AT_SYMLINK_FOLLOW) != 0)
         return fail(why, errno, "write", output->path);
     enum err err = file_rename(output->temporary, output->path, why);
     output->has_temporary_name = err != OK; /* after a failure, file_output_abort removes the temporary name */
@@ -531,7 +531,8 @@ enum err file_sync_data(int fd, struct why *why)
 enum err file_extend(int fd, uint64_t bytes, struct why *why)
 {
     struct stat before;
-    int error_number = fstat(fd, &before) != 0 ? errno : posix_fallocate(fd, 0, (off_t)bytes);
+    int error_number =
+        fstat(fd, &before) != 0 ? errno : posix_fallocate(fd, 0, (off_t)bytes); /* it refuses a length of 0 */
     if (error_number == 0)
         return OK;
 
@@ -549,7 +550,7 @@ enum err file_reserve(const char *path, uint64_t bytes, struct why *why)
     if (err != OK)
         return err;
 
-    int error_number = bytes == 0 ? 0 : posix_fallocate(fd, 0, (off_t)bytes);
+    int error_number = bytes == 0 ? 0 : posix_fallocate(fd, 0, (off_t)bytes); /* it refuses a length of 0 */
     if (error_number != 0)
         err = fail(why, error_number, "reserve space in", path);
     else

@@ -25,11 +25,11 @@ MUST_USE enum err file_read(const char *path, size_t max_bytes, struct buf *buf,
  * If the path is a symbolic link, the link's target is replaced. A device or a pipe, such as /dev/stdout, is written
  * directly. */
 struct file_output {
-    int fd;                             /* for the new content; -1: closed */
-    char *path;                         /* owned; NULL for a device or a pipe, which is written directly */
-    char *temporary;                    /* owned; the name of the new content until it is complete */
-    bool has_temporary_name;            /* the file `temporary` exists; otherwise fd is an unnamed file */
-    uint64_t written_bytes, sent_bytes; /* of the content: all, and those that are on their way to the disk */
+    int fd;                                  /* for the new content; -1: closed */
+    char *path;                              /* owned; NULL for a device or a pipe, which is written directly */
+    char *temporary;                         /* owned; the name of the new content until it is complete */
+    bool has_temporary_name;                 /* the file `temporary` exists; otherwise fd is an unnamed file */
+    uint64_t written_bytes, writeback_bytes; /* of the content: all, and those that are on their way to the disk */
 };
 /* Begins to create or replace the file at path. The content goes to a temporary file until it is complete. A new file
  * gets `mode`, less the umask. A replaced file keeps its owner and permissions; if this process may not set that owner,
@@ -56,7 +56,8 @@ MUST_USE enum err file_rename(const char *from, const char *to, struct why *why)
  * exist. */
 MUST_USE enum err file_remove_tree(const char *path, struct why *why);
 
-/* Like open(2), with O_CLOEXEC. For reading, opens only regular files. The caller closes *ret_fd. */
+/* Like open(2), with O_CLOEXEC and O_NONBLOCK. For reading, opens only a regular file, or with O_DIRECTORY a directory.
+ * The caller closes *ret_fd. */
 MUST_USE enum err file_open(const char *path, int flags, mode_t mode, int *ret_fd, struct why *why);
 /* Reads len bytes, or fewer at the end of the file; *ret_len is the number read. */
 MUST_USE enum err file_pread(int fd, void *ret_data, size_t len, uint64_t offset, size_t *ret_len, struct why *why);
@@ -75,15 +76,15 @@ struct file_disk {
 /* Returns the size and the free space of the file system that contains path. */
 MUST_USE enum err file_disk_of(const char *path, struct file_disk *ret_disk, struct why *why);
 
-/* Fails if the directory contains a FIFO, a socket or a device, because a library that opens one could block
- * forever. Errors: ERR_IO. */
+/* Fails if the directory contains a FIFO, a socket or a device, because RocksDB could block forever in opening one.
+ * Errors: ERR_IO. */
 MUST_USE enum err file_check_dir(const char *path, struct why *why);
 
 struct file_names {
     char **items; /* owned, sorted by strcmp, without "." and ".." */
     size_t count;
 };
-/* Lists the names in a directory. After a success, the caller frees them with file_names_done. */
+/* Lists the names in a directory, sorted. After a success, the caller frees them with file_names_done. */
 MUST_USE enum err file_list(const char *path, struct file_names *ret_names, struct why *why);
 void file_names_done(struct file_names *names);
 

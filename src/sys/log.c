@@ -174,9 +174,9 @@ bool log_gate_pass(struct log_gate *gate, uint64_t every_ms, uint64_t *ret_suppr
 {
     uint64_t now_ms = gate_clock_ms();
 
-    /* gate->next_ms is the earliest time for the next line; 0: there was no line yet. Compute the pause that will
-     * follow this line. Normally it is every_ms. While lines keep coming, each pause is twice the previous one, up to
-     * max_ms. */
+    /* gate->next_ms is the earliest time for the next line; 0: there was no line yet. Compute the interval that will
+     * follow this line: twice the previous one, up to max_ms. It starts again at every_ms once the gate has been open
+     * for max_ms without a line. */
     uint64_t next_ms = atomic_load(&gate->next_ms), max_ms = LOG_BACKOFF_MAX * every_ms;
     uint64_t interval_ms = every_ms;
     bool has_logged_recently = next_ms != 0 && now_ms < next_ms + max_ms;
@@ -219,7 +219,7 @@ static bool line_put_string(struct log_line *line, const char *text)
 
 /* Writes the escape \uXXXX for a code point, and returns its length. It avoids snprintf, because the signal handler
  * that reports a crash calls it too. */
-static size_t escape_code(uint32_t code, char ret_text[8])
+static size_t escape_code_point(uint32_t code, char ret_text[8])
 {
     ret_text[0] = '\\';
     ret_text[1] = 'u';
@@ -242,7 +242,7 @@ static size_t escape_byte(unsigned char byte, bool is_utf8, char ret_text[8])
     }
 
     if (byte < 0x20 || byte == 0x7f || (byte >= 0x80 && !is_utf8))
-        return escape_code(byte, ret_text);
+        return escape_code_point(byte, ret_text);
     ret_text[0] = (char)byte;
     return 1;
 }
@@ -263,7 +263,7 @@ static bool line_put_escaped(struct log_line *line, const char *text, size_t len
         if (source_len == 1)
             piece_len = escape_byte((unsigned char)text[i], is_utf8, piece);
         else if (unsafe != UTF8_SAFE)
-            piece_len = escape_code(unsafe, piece);
+            piece_len = escape_code_point(unsafe, piece);
         else
             memcpy(piece, text + i, source_len);
 
@@ -399,7 +399,7 @@ static void line_put_members(struct log_line *line, const char *fields)
 
         const char *value = at + key_len + 1;
         size_t value_len = value[0] == '"' ? quoted_len(value) : strcspn(value, " ");
-        if (value[0] == '"' && value_len == 0)
+        if (value[0] == '"' && value_len == 0) /* the quoted string is malformed */
             break;
 
         line_put_member(line, at, key_len, value, value_len);
@@ -424,7 +424,7 @@ struct event {
 };
 
 /* Appends the event as a JSON object. The lengths of the module and the sentence are limited, so that the first four
- * members always fit into the line. */
+ * members always fit into the line, even if each byte needs an escape of 6 bytes. */
 static void line_put_json(struct log_line *line, const struct event *event)
 {
     /* One byte is reserved for the closing brace. */

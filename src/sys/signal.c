@@ -28,7 +28,7 @@ enum err signal_open(struct signal_source *ret_source, struct why *why)
     int failed = pthread_sigmask(SIG_BLOCK, &set, NULL);
     assert(failed == 0);
 
-    /* A write to a closed pipe or socket then fails with EPIPE, and does not end the process. */
+    /* Ignore SIGPIPE, so that a write to a closed pipe or socket fails with EPIPE, and does not end the process. */
     struct sigaction ignore = {.sa_handler = SIG_IGN};
     failed = sigaction(SIGPIPE, &ignore, NULL);
     assert(failed == 0);

@@ -14,7 +14,7 @@ struct signal_source {
 };
 
 /* Blocks SIGTERM, SIGINT and SIGHUP, and opens the descriptor that receives them. Call it before any other thread
- * starts: threads inherit the blocked signals.
+ * starts: threads inherit the blocked signals. Also makes the process ignore SIGPIPE.
  * Errors: ERR_IO  signalfd(2) failed */
 MUST_USE enum err signal_open(struct signal_source *ret_source, struct why *why);
 /* Waits for the next event. Returns SIGNAL_NONE after timeout_ms (-1: no timeout). */
