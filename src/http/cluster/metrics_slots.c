@@ -83,7 +83,7 @@ static struct pending *find_or_add_pending(struct sums *sums, node_id node)
 static void add_pending_deletes(struct node *node, const struct node_slot *slot, const struct node_replica *replica,
                                 struct sums *sums)
 {
-    struct pending *pending = find_or_add_pending(sums, replica->node);
+    struct pending *pending = find_or_add_pending(sums, replica->node); /* NULL: too many nodes */
     if (pending == NULL || replica->applied_index >= slot->applied_index)
         return;
 
@@ -142,7 +142,7 @@ static void add_led_slot(struct request *req, const struct node_slot *slot, stru
         if (replica->node == node_self(node))
             continue;
         sums->states[replica->state]++;
-        sums->checked[replica->checked]++; /* by the result of the last comparison of the replicas */
+        sums->checked[replica->checked]++; /* the result of its last comparison with the others */
         sums->lagging += is_lagging(node, replica);
         add_pending_deletes(node, slot, replica, sums);
     }
@@ -169,7 +169,8 @@ static void write_gauge(struct buf *out, const char *prefix, const char *name, c
     metrics_write(out, prefix, name, "gauge", help, value);
 }
 
-/* Writes the totals of the other nodes' replicas in the slots that this node leads. */
+/* Writes the totals of the other nodes' replicas in the slots that this node leads. A comparison tests whether the
+ * replicas of a slot have the same data. */
 static void write_replica_totals(struct buf *out, const char *prefix, const struct sums *sums)
 {
     metrics_head(out, prefix, "replicas", "gauge",
@@ -188,7 +189,8 @@ static void write_replica_totals(struct buf *out, const char *prefix, const stru
                 sums->lagging);
 }
 
-/* Writes, for each node, whether it is up and which deletes it has not applied yet. */
+/* Writes, for each node, whether it is up and how many deletes it has not applied yet. This node always counts as up.
+ * If a node's deletes could not be counted (is_unknown), their series are left out. */
 static void write_node_gauges(struct request *req, const char *prefix, struct sums *sums)
 {
     struct buf *out = &req->out;
@@ -244,36 +246,36 @@ static void write_slot_totals(struct buf *out, const char *prefix, const struct 
 }
 
 /* Writes one gauge of the table slot_gauges, with a series for each slot of which this node has a replica and knows
- * the value. `all` has the state of every slot. */
+ * the value. `slots` has the state of every slot. */
 static void write_slot_gauge(struct buf *out, const char *prefix, const struct slot_gauge *gauge,
-                             const struct node_slot *all, uint32_t slots_count)
+                             const struct node_slot *slots, uint32_t slots_count)
 {
     metrics_head(out, prefix, gauge->name, "gauge", gauge->help);
 
     for (uint32_t i = 0; i < slots_count; i++) {
         /* Skip a slot that has no replica here, or whose value could not be read from the store. */
-        if (!all[i].holds || (gauge->needs_counts && !all[i].has_counts))
+        if (!slots[i].holds || (gauge->needs_counts && !slots[i].has_counts))
             continue;
 
         /* The gauge shows the field of struct node_slot that lies at gauge->offset. */
         uint64_t value;
-        memcpy(&value, (const char *)&all[i] + gauge->offset, sizeof(value));
+        memcpy(&value, (const char *)&slots[i] + gauge->offset, sizeof(value));
         buf_printf(out, "%s%s{slot=\"%u\"} %" PRIu64 "\n", prefix, gauge->name, i, value);
     }
 }
 
 /* Writes the lag of the other replicas in each slot that this node (`self`) leads. A replica that has not answered yet
- * ("unheard") is left out, because its lag is unknown. `all` has the state of every slot. */
-static void write_replica_lags(struct buf *out, const char *prefix, node_id self, const struct node_slot *all,
+ * ("unheard") is left out, because its lag is unknown. `slots` has the state of every slot. */
+static void write_replica_lags(struct buf *out, const char *prefix, node_id self, const struct node_slot *slots,
                                uint32_t slots_count)
 {
     metrics_head(out, prefix, "replica_lag_entries", "gauge",
                  "Log entries that a replica lacks, in slots led by this node.");
     for (uint32_t i = 0; i < slots_count; i++) {
-        if (all[i].leader != self)
+        if (slots[i].leader != self)
             continue;
-        for (uint32_t j = 0; j < all[i].replicas_count; j++) {
-            const struct node_replica *replica = &all[i].replicas[j];
+        for (uint32_t j = 0; j < slots[i].replicas_count; j++) {
+            const struct node_replica *replica = &slots[i].replicas[j];
             if (replica->node != self && !replica->unheard)
                 buf_printf(out, "%sreplica_lag_entries{slot=\"%u\",replica=\"%" PRIu64 "\"} %" PRIu64 "\n", prefix, i,
                            replica->node, replica->lag);
@@ -286,7 +288,7 @@ bool metrics_write_slots(struct request *req, const char *prefix)
     struct node *node = http_node(req->http);
     struct buf *out = &req->out;
     uint32_t slots_count = node_slot_count(node);
-    struct node_slot *all = arena_alloc(&req->arena, slots_count * sizeof(*all));
+    struct node_slot *slots = arena_alloc(&req->arena, slots_count * sizeof(*slots));
     struct sums *sums = arena_zero(&req->arena, sizeof(*sums));
     sums->may_wait = req->is_long; /* is_long: this runs on a thread that may wait for the disk */
 
@@ -295,24 +297,24 @@ bool metrics_write_slots(struct request *req, const char *prefix)
      * out instead. */
     bool may_retry = !req->is_long && !metrics_is_disk_slow(req);
 
-    /* Copy the state of each slot into `all`, and add it to the sums. */
+    /* Copy the state of each slot into `slots`, and add it to the sums. */
     for (uint32_t i = 0; i < slots_count; i++) {
-        memset(&all[i], 0, sizeof(all[i]));
-        all[i].slot = i;
-        bool is_found = sums->may_wait ? node_get_slot(node, i, &all[i]) : node_try_get_slot(node, i, &all[i]);
-        if (!is_found)
-            all[i].replicas_count = 0;
-        add_slot(req, &all[i], sums);
+        memset(&slots[i], 0, sizeof(slots[i]));
+        slots[i].slot = i;
+        bool exists = sums->may_wait ? node_get_slot(node, i, &slots[i]) : node_try_get_slot(node, i, &slots[i]);
+        if (!exists) /* only for a slot number that is out of range */
+            slots[i].replicas_count = 0;
+        add_slot(req, &slots[i], sums);
 
         /* Retry if the slot's delete records or its counts could not be read. */
-        if (may_retry && (sums->is_incomplete || !all[i].has_counts))
+        if (may_retry && (sums->is_incomplete || !slots[i].has_counts))
             return false;
     }
 
     for (size_t i = 0; i < ARRAY_LEN(slot_gauges); i++)
-        write_slot_gauge(out, prefix, &slot_gauges[i], all, slots_count);
+        write_slot_gauge(out, prefix, &slot_gauges[i], slots, slots_count);
 
-    write_replica_lags(out, prefix, node_self(node), all, slots_count);
+    write_replica_lags(out, prefix, node_self(node), slots, slots_count);
     write_slot_totals(out, prefix, sums, slots_count);
     write_replica_totals(out, prefix, sums);
     write_node_gauges(req, prefix, sums);

@@ -50,7 +50,7 @@ static bool add_header(struct MHD_Response *response, const char *name, const ch
     return false;
 }
 
-/* Adds all headers of the reply. Returns false if one could not be added. */
+/* Adds all headers of the reply, except those whose value is NULL. Returns false if one could not be added. */
 static bool add_headers(struct exchange *ex, struct MHD_Response *response)
 {
     char number[DIGITS_SIZE];
@@ -58,7 +58,7 @@ static bool add_headers(struct exchange *ex, struct MHD_Response *response)
     ok &= add_header(response, "X-Request-Id", ex->req.id);
     ok &= add_header(response, "X-Content-Type-Options", "nosniff"); /* a browser must not run a payload as a page */
 
-    /* These tell the client who has answered, who leads the slot, and how recent the data is. */
+    /* These tell the client who has answered, who leads the channel's shard (slot), and how recent the data is. */
     ok &= add_header(response, "Lethe-Node", digits_of(node_self(http_node(ex->req.http)), number));
     if (ex->req.leader != 0) {
         ok &= add_header(response, "Lethe-Leader", digits_of(ex->req.leader, number));
@@ -102,7 +102,7 @@ void response_indent(struct exchange *ex)
         return;
 
     jvalue_append_pretty(&indented, body_of(ex));
-    ex->static_body = BYTES_NONE;
+    ex->static_body = BYTES_NONE; /* it would be sent in place of req.out */
     buf_done(&ex->req.out);
     ex->req.out = indented;
     ex->is_pretty = false; /* so that a second call does nothing */
@@ -151,15 +151,15 @@ enum stream_next response_write_part(struct exchange *ex)
     struct why why;
     buf_clear(&ex->req.out);
     ex->streamed = 0;
-    ex->waits = false;
+    ex->waits = false; /* the callback sets it if it asks to wait */
 
     /* The operator may have revoked the client's access token since the last part. Then the stream ends. A download of
      * raw bytes ends with a broken connection, so that the client does not take it for complete. */
     if (access_check_again(&ex->req, &why) != OK)
         return ex->req.media == MEDIA_RAW ? STREAM_BREAKS : STREAM_ENDS;
 
-    /* All requests share a memory budget, and inflight_take of 0 bytes tests whether any of it is left. If so, write
-     * the part; if not, try again after a pause. At shutdown, never pause, because the stream must run to end. */
+    /* All requests share a memory budget. Write the part if any of it is left, which a request for 0 bytes tests.
+     * Otherwise try again after a pause. At shutdown, always run the callback, so that it can end the stream. */
     enum stream_next ret = STREAM_WAITS;
     if (http_is_stopping(ex->req.http) || inflight_take(ex, 0, &why) == OK)
         ret = ex->stream_more(&ex->req);
@@ -228,7 +228,7 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
         ex->has_part = false;
         switch (next) {
         case STREAM_WROTE:
-        case STREAM_AGAIN:
+        case STREAM_AGAIN: /* the part is empty, so the loop gets another */
             break;
         case STREAM_WAITS:
             /* The stream needs data from the disk: the next iteration passes it to a worker. */
@@ -238,7 +238,7 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
             suspend_stream(ex);
             return 0;
         case STREAM_ENDS: /* the client still has to read the last chunk */
-            connection_extend_deadline(ex, 0, ex->req.http->options.reply_timeout_ms);
+            connection_extend_deadline(ex, /* bytes */ 0, ex->req.http->options.reply_timeout_ms);
             return MHD_CONTENT_READER_END_OF_STREAM;
         case STREAM_BREAKS:
             return MHD_CONTENT_READER_END_WITH_ERROR;
@@ -248,7 +248,8 @@ static ssize_t read_stream(void *cls, uint64_t offset, char *to, size_t max)
     return copy_to_library(ex, to, max);
 }
 
-/* Creates the library's response: with a callback for a stream or a large reply, and from one buffer otherwise. */
+/* Creates the library's response: with a callback for a stream or a large reply, and from one buffer otherwise.
+ * The callbacks count the sent bytes themselves. */
 static struct MHD_Response *new_response(struct exchange *ex)
 {
     if (ex->stream_more != NULL)
@@ -288,7 +289,7 @@ static void make_event_source_retry(struct exchange *ex)
     if (!is_temporary || ex->req.accepts != MEDIA_EVENTS)
         return;
 
-    /* An EventSource accepts exactly this type. Other clients get the error. */
+    /* An EventSource lists only this type in Accept. Other clients that accept events get the error. */
     const char *accept = ex->req.headers.accept;
     if (accept == NULL || strcasecmp(accept, reply_media_type(MEDIA_EVENTS)) != 0)
         return;

@@ -87,7 +87,7 @@ struct bytes wukong_channel_id(uint8_t type, struct bytes uid, struct bytes id, 
 
     /* Put the two uids in a fixed order, so that both users get the same channel. */
     struct bytes first = goes_first(uid, peer) ? uid : peer;
-    struct bytes second = first.data == uid.data ? peer : uid;
+    struct bytes second = first.data == uid.data ? peer : uid; /* the other one */
 
     uint8_t *text = arena_alloc(arena, first.len + 1 + second.len);
     memcpy(text, first.data, first.len);
@@ -108,7 +108,7 @@ static enum err set_channel(struct request *req, uint64_t type, struct bytes uid
     return access_check_channel(req, req->channel, why);
 }
 
-enum err wukong_channel(struct request *req, const struct jvalue *object, const char *uid_name, struct why *why)
+enum err wukong_channel(struct request *req, const struct jvalue *object, const char *uid_member, struct why *why)
 {
     uint64_t type = 0;
     struct bytes uid = BYTES_NONE, id = BYTES_NONE;
@@ -116,11 +116,11 @@ enum err wukong_channel(struct request *req, const struct jvalue *object, const 
     if (given == NULL || given->kind == JVALUE_NULL)
         return why_set(why, ERR_BAD_PARAMETER, "'channel_type' is needed");
 
-    enum err err = json_fields_number(object, "channel_type", 0, UINT8_MAX, &type, NULL, why);
+    enum err err = json_fields_number(object, "channel_type", 0, UINT8_MAX, &type, /* ret_has */ NULL, why);
     if (err == OK)
         err = json_fields_string(object, "channel_id", CHANNEL_ID_MAX_BYTES, &id, why);
     if (err == OK)
-        err = json_fields_string(object, uid_name, MESSAGE_FROM_UID_MAX_BYTES, &uid, why);
+        err = json_fields_string(object, uid_member, MESSAGE_FROM_UID_MAX_BYTES, &uid, why);
     return err == OK ? set_channel(req, type, uid, id, why) : err;
 }
 
@@ -142,7 +142,7 @@ enum err wukong_channel_of_query(struct request *req, struct why *why)
 /* ---- messages ----------------------------------------------------------------------------------- */
 /* Returns the channel id to show. In a conversation of two persons it is the receiver of the
  * message. */
-static struct bytes shown_channel_id(const struct request *req, const struct msg_message *message)
+static struct bytes receiver_or_channel_id(const struct request *req, const struct msg_message *message)
 {
     if (req->channel.type != WUKONG_PERSON)
         return req->channel.id;
@@ -165,7 +165,7 @@ void wukong_write_message(struct request *req, const struct msg_message *message
     jwrite_member_string(out, "client_msg_no", message->body.client_msg_no);
     jwrite_member_u64(out, "message_seq", message->seq);
     jwrite_member_string(out, "from_uid", message->body.from_uid);
-    jwrite_member_string(out, "channel_id", shown_channel_id(req, message));
+    jwrite_member_string(out, "channel_id", receiver_or_channel_id(req, message));
     jwrite_member_u64(out, "channel_type", req->channel.type);
     if (message->body.topic.len > 0)
         jwrite_member_string(out, "topic", message->body.topic);

@@ -21,12 +21,13 @@ MUST_USE enum err wukong_parse(struct request *req, const struct jvalue **ret, s
  * result is in arena, or is id. */
 struct bytes wukong_channel_id(uint8_t type, struct bytes uid, struct bytes id, struct arena *arena);
 /* Sets req->channel and req->slot from the members channel_id and channel_type of a JSON body, and checks the client's
- * access. uid_name is the member that names the acting user, such as "from_uid": the id of a conversation of two users
+ * access. The member uid_member names the acting user, such as "from_uid": the id of a conversation of two users
  * depends on it.
  * Errors: ERR_BAD_PARAMETER, ERR_BAD_CHANNEL, ERR_FORBIDDEN */
-MUST_USE enum err wukong_channel(struct request *req, const struct jvalue *object, const char *uid_name,
+MUST_USE enum err wukong_channel(struct request *req, const struct jvalue *object, const char *uid_member,
                                  struct why *why);
-/* Like wukong_channel, from the query parameters channel_id, channel_type and login_uid. */
+/* Sets req->channel and req->slot from the query parameters channel_id, channel_type and login_uid, and checks the
+ * client's access. Errors: as for wukong_channel */
 MUST_USE enum err wukong_channel_of_query(struct request *req, struct why *why);
 
 /* Appends a message of req->channel to the reply, as a JSON object in WuKongIM's format. */
