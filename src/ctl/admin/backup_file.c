@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Manifests, and the command `backup verify`, which checks the rows with the code of a restore (msg/backup.h).
+/* Manifests, and the command `backup verify`, which checks the rows as a restore would (msg/backup.h).
  *
  * Terms: a slot is a shard of the channels. In a backup it is a BEGIN frame, frames with its rows (keys and values),
  * and an END frame. The head is the content of a BEGIN frame. A differential backup has only the changes after a
@@ -112,6 +112,7 @@ static enum err check_frame(struct backup_reader *reader, const struct backup_fr
  * checks_rows, it checks only the order and the checksums of the frames. */
 static int read_backup(const char *path, bool checks_rows, json_t **ret)
 {
+    /* With dup, fd can be closed in both cases. */
     int fd = strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return ctl_fail(CTL_LOCAL, "cannot read '%s': %s", path, strerror(errno));
@@ -162,12 +163,13 @@ int manifest_read(const char *path, json_t **ret)
 {
     /* A manifest is small and begins with a brace. Any other file is read as a backup. */
     struct buf text = BUF_INIT;
-    bool is_json = file_read(path, MANIFEST_MAX_BYTES, &text, NULL) == OK && text.len > 0 && text.data[0] == '{';
+    bool is_json =
+        file_read(path, MANIFEST_MAX_BYTES, &text, /* why */ NULL) == OK && text.len > 0 && text.data[0] == '{';
 
     int code = CTL_OK;
     if (!is_json)
         code = read_backup(path, /* checks_rows */ false, ret);
-    else if (jtree_parse(buf_bytes(&text), ret, NULL) != OK || !is_valid_manifest(*ret))
+    else if (jtree_parse(buf_bytes(&text), ret, /* why */ NULL) != OK || !is_valid_manifest(*ret))
         code = ctl_fail(CTL_REFUSED, "'%s' is not the manifest of a backup", path);
     buf_done(&text);
     return code;

@@ -8,7 +8,8 @@
  * placement after a change. A move takes a slot to other nodes, or in `leader balance` its leadership. A job is the
  * server's work on a change, which goes on after the request is answered.
  *
- * ctl->words has the arguments of the command. An int result is an exit code (enum ctl_exit). */
+ * ctl->words has the arguments of the command. An int result is an exit code (enum ctl_exit). A table heading
+ * that begins with ">" aligns its column to the right. JTREE_OBJECT leaves out a member whose value is NULL. */
 #include "base/name.h"
 #include "client/url.h"
 #include "ctl/common/jobs.h"
@@ -179,9 +180,9 @@ int ctl_run_placement_show(struct ctl *ctl)
 /* ---- changes ------------------------------------------------------------------------------------- */
 
 /* Sends the change, or its dry run. *ret_job_path gets the path of the job that carries it out, such as
- * "/v1/jobs/members-12", or is empty if there is nothing to wait for. */
+ * "/v1/jobs/members-12", or is empty if there is nothing to wait for. *ret_plan gets the server's reply. */
 static int send_change(struct ctl *ctl, struct change *change, bool is_dry_run, struct buf *ret_job_path,
-                       json_t **ret_root)
+                       json_t **ret_plan)
 {
     struct buf path = BUF_INIT;
     buf_clear(ret_job_path);
@@ -194,7 +195,7 @@ static int send_change(struct ctl *ctl, struct change *change, bool is_dry_run, 
         client_url_append_query(&path, "dry_run", "true");
 
     /* ctl_send drops a reference to the body, which the real request still needs after the dry run. */
-    int code = ctl_send(ctl, change->method, buf_string(&path), json_incref(change->body), ret_job_path, ret_root);
+    int code = ctl_send(ctl, change->method, buf_string(&path), json_incref(change->body), ret_job_path, ret_plan);
     buf_done(&path);
     return code;
 }
@@ -238,9 +239,9 @@ static int follow_change(struct ctl *ctl, struct buf *job_path, const json_t *pl
 static int preview_and_confirm(struct ctl *ctl, struct change *change)
 {
     json_t *plan = NULL;
-    struct buf job_path = BUF_INIT;
-    int code = send_change(ctl, change, /* is_dry_run */ true, &job_path, &plan);
-    buf_done(&job_path);
+    struct buf unused_job_path = BUF_INIT;
+    int code = send_change(ctl, change, /* is_dry_run */ true, &unused_job_path, &plan);
+    buf_done(&unused_job_path);
 
     /* With --dry-run, the plan is the command's output, and goes to stdout. Otherwise it only explains the question,
      * and goes to stderr. */
@@ -263,19 +264,19 @@ static int preview_and_confirm(struct ctl *ctl, struct change *change)
  * change->path and change->body. */
 static int run_change(struct ctl *ctl, struct change *change)
 {
-    json_t *root = NULL;
+    json_t *plan = NULL;
     struct buf job_path = BUF_INIT;
     int code = CTL_OK;
     if (ctl->flags.is_dry_run || !ctl->flags.is_yes)
         code = preview_and_confirm(ctl, change);
 
     if (code == CTL_OK && !ctl->flags.is_dry_run) {
-        code = send_change(ctl, change, /* is_dry_run */ false, &job_path, &root);
+        code = send_change(ctl, change, /* is_dry_run */ false, &job_path, &plan);
         if (code == CTL_OK)
-            code = ctl->flags.is_no_wait ? show_placement(ctl, root) : follow_change(ctl, &job_path, root);
+            code = ctl->flags.is_no_wait ? show_placement(ctl, plan) : follow_change(ctl, &job_path, plan);
     }
 
-    json_decref(root);
+    json_decref(plan);
     buf_done(&job_path);
     buf_done(&change->path);
     json_decref(change->body);
@@ -329,7 +330,8 @@ int ctl_run_node_replace(struct ctl *ctl)
 }
 
 /* Runs `node drain`, `node undrain` or `node remove` for the node that ctl->words[0] names. `verb` is "drain" or
- * "undrain", or NULL to remove the node. `warning` and `question` are shown when the user is asked to confirm. */
+ * "undrain", or NULL to remove the node. `warning` and `question` are shown when the user is asked to confirm.
+ * To drain a node is to move its slots to other nodes. */
 static int change_node(struct ctl *ctl, const char *verb, const char *warning, const char *question)
 {
     uint64_t id = 0;
@@ -385,9 +387,11 @@ int ctl_run_replica_set_count(struct ctl *ctl)
     buf_append_string(&change.path, "/v1/admin/placement");
     int code = run_change(ctl, &change);
 
-    /* Two files of the operator still have the old number. One is the configuration. The other is the saved output
-     * of `key list`, from which `certificate verify` learns how many nodes must have signed a certificate of
-     * erasure. */
+    /* Remind the operator of two files that still have the old number: the configuration, and the file of keys.
+     *
+     * The file of keys is the saved output of `key list`. It is used to verify certificates, in which the nodes sign
+     * that they have erased messages. Its number of replicas decides how many signatures are required. So after a
+     * decrease, the old file would require too many. */
     if (code == CTL_OK && !ctl->flags.is_dry_run)
         ctl_print_stderr(
             "Set cluster.replica_count to %" PRIu64 " on all nodes, because a restore uses it.\n"
@@ -424,7 +428,7 @@ int ctl_run_upgrade_finalize(struct ctl *ctl)
                            "can no longer join.",
                            "Finalize the upgrade?");
         if (code == CTL_OK)
-            code = finalize_upgrade(ctl, /* is_dry_run */ false, &root);
+            code = finalize_upgrade(ctl, /* is_dry_run */ false, &root); /* frees the first reply */
     }
 
     if (code == CTL_OK && ctl->is_json) {
@@ -451,7 +455,7 @@ static int print_balance_table(const json_t *root)
 
     struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
     JTREE_EACH (move, moves) {
-        bool is_done = jtree_get_bool(move, "done", true);
+        bool is_done = jtree_get_bool(move, "done", true); /* absent in a dry run */
         const char *result = is_done ? "done" : jtree_get_text(move, "detail", "failed");
         ctl_add_u64(table, move, "slot");
         ctl_add_u64(table, move, "from");
@@ -475,7 +479,7 @@ static int show_balance(struct ctl *ctl, const json_t *root)
 {
     size_t failed = 0;
     JTREE_EACH (move, json_object_get(root, "moves"))
-        failed += !jtree_get_bool(move, "done", true);
+        failed += !jtree_get_bool(move, "done", true); /* absent in a dry run */
 
     int code = ctl->is_json ? ctl_write_tree(ctl, root, /* list */ NULL) : print_balance_table(root);
     if (code == CTL_OK && failed > 0)

@@ -6,7 +6,7 @@
  * result of each node that holds a replica (a copy) of it. A check is the job that compares the replicas of each
  * slot; a slot has "diverged" if they differ.
  *
- * An int result is an exit code (enum ctl_exit). */
+ * An int result is an exit code (enum ctl_exit). A ">" before a table heading aligns its column to the right. */
 #include "ctl/common/jobs.h"
 
 #include "client/url.h"
@@ -57,7 +57,7 @@ static void append_blockers(const json_t *job, struct buf *out)
 static void append_job(const json_t *job, bool has_bar, struct buf *out)
 {
     uint64_t eta_ms = jtree_get_u64(job, "eta_ms", 0);
-    int percent = ctl_job_percent(job);
+    int percent = ctl_job_percent(job); /* 0: no progress to show */
     ctl_append_spaced(jtree_get_text(job, "kind", "job"), out);
     buf_printf(out, " %s: %s", jtree_get_text(job, "id", "?"), jtree_get_text(job, "state", "?"));
 
@@ -88,7 +88,7 @@ static void append_job(const json_t *job, bool has_bar, struct buf *out)
 }
 
 /* Returns the exit code for a job that has ended, and prints an error unless its state is "done". */
-static int code_of_end(const json_t *job)
+static int exit_code_of_ended_job(const json_t *job)
 {
     const char *state = jtree_get_text(job, "state", "?");
     const char *detail = jtree_get_text(job, "detail", "");
@@ -100,23 +100,23 @@ static int code_of_end(const json_t *job)
 
 int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job)
 {
-    struct client_line line;
+    struct client_line progress_line;
     json_t *job = NULL;
     uint64_t deadline_ms = clock_mono_ms() + ctl->flags.wait_ms;
     uint64_t pause_ms = POLL_FIRST_MS;
-    client_line_start(&line, ctl->flags.is_quiet);
+    client_line_start(&progress_line, ctl->flags.is_quiet);
 
     int code = ctl_get(ctl, path, &job);
     while (code == CTL_OK && !has_ended(job)) {
         struct buf text = BUF_INIT;
-        append_job(job, line.is_terminal, &text);
+        append_job(job, /* has_bar */ progress_line.is_terminal, &text);
 
         /* A change of the state is shown at once; other changes of the text wait for the next redraw. */
-        client_line_set(&line, jtree_get_text(job, "state", "?"), buf_string(&text));
+        client_line_set(&progress_line, jtree_get_text(job, "state", "?"), buf_string(&text));
         buf_done(&text);
 
         if (ctl->flags.has_wait && clock_mono_ms() + pause_ms > deadline_ms) {
-            client_line_end(&line);
+            client_line_end(&progress_line);
             code = ctl_fail(CTL_NOT_YET, "job %s is still running; to wait for it: lethectl job wait %s",
                             jtree_get_text(job, "id", "?"), jtree_get_text(job, "id", "?"));
             json_decref(job);
@@ -130,12 +130,12 @@ int ctl_job_follow(struct ctl *ctl, const char *path, json_t **ret_job)
         job = NULL;
         code = ctl_get(ctl, path, &job);
     }
-    client_line_end(&line);
+    client_line_end(&progress_line);
 
     if (code != CTL_OK)
         return code;
     *ret_job = job;
-    return code_of_end(job);
+    return exit_code_of_ended_job(job);
 }
 
 /* Prints the id of a job that has just started, or with -o json the whole reply. */
@@ -300,7 +300,7 @@ static void append_check(const json_t *items, bool is_wide, struct buf *out)
                client_plural(json_array_size(items), "slot").text, verdicts.ok, verdicts.diverged, verdicts.unchecked);
 }
 
-/* Prints the results of a check. Returns CTL_OK only if all its slots were compared, and are equal. */
+/* Prints the results of a check. Returns CTL_OK only if it has slots, and all were compared and are equal. */
 static int show_check(struct ctl *ctl, const json_t *job)
 {
     const json_t *items = json_object_get(job, "items");
@@ -347,7 +347,7 @@ int ctl_run_check(struct ctl *ctl)
 /* ---- job ... ----------------------------------------------------------------------------------- */
 
 /* Appends the API path of the job that the first argument of the command names, followed by suffix. */
-static void job_id_path(const struct ctl *ctl, const char *suffix, struct buf *path)
+static void append_path_of_job_argument(const struct ctl *ctl, const char *suffix, struct buf *path)
 {
     buf_append_string(path, "/v1/jobs/");
     client_url_append_encoded(path, bytes_of_string(ctl->words[0]));
@@ -384,7 +384,7 @@ static int show_job(struct ctl *ctl, const json_t *job)
 static void add_job_row(struct client_table *table, const json_t *job)
 {
     struct buf kind = BUF_INIT, time_left = BUF_INIT, started = BUF_INIT;
-    int percent = ctl_job_percent(job);
+    int percent = ctl_job_percent(job); /* 0: no progress to show */
 
     ctl_append_spaced(jtree_get_text(job, "kind", "-"), &kind);
     if (jtree_get_u64(job, "eta_ms", 0) > 0 && !has_ended(job))
@@ -498,7 +498,7 @@ int ctl_run_job_show(struct ctl *ctl)
 {
     json_t *job = NULL;
     struct buf path = BUF_INIT;
-    job_id_path(ctl, "", &path);
+    append_path_of_job_argument(ctl, /* suffix */ "", &path);
     int code = ctl_get(ctl, buf_string(&path), &job);
     if (code == CTL_OK)
         code = show_job(ctl, job);
@@ -511,7 +511,7 @@ int ctl_run_job_cancel(struct ctl *ctl)
 {
     json_t *job = NULL;
     struct buf path = BUF_INIT;
-    job_id_path(ctl, ":cancel", &path);
+    append_path_of_job_argument(ctl, ":cancel", &path);
 
     int code = ctl_confirm(ctl, "A cancelled job cannot be resumed.", "Cancel the job?");
     if (code == CTL_OK)
@@ -528,7 +528,7 @@ int ctl_run_job_wait(struct ctl *ctl)
 {
     json_t *job = NULL;
     struct buf path = BUF_INIT;
-    job_id_path(ctl, "", &path);
+    append_path_of_job_argument(ctl, /* suffix */ "", &path);
     int code = ctl_job_follow(ctl, buf_string(&path), &job);
 
     /* A job that has failed is shown too, and its failure decides the exit code. */
