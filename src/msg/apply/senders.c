@@ -7,8 +7,9 @@
  *
  * - A job finds the channels of a user through these rows, and its certificate also covers what was deleted there
  *   before. So a row stays until all nodes have purged those deletes.
- * - An undo takes an old row as proof that a later job was for someone else (backup/undo_requests.c). So a row stays
- *   until those deletes have left the delete log.
+ * - An undo must not bring back messages of a user whom a job has erased since. A row that has survived the job shows
+ *   that its user was not erased (backup/undo_requests.c). So a row stays while those deletes can be undone: until
+ *   they have left the delete log.
  *
  * Nothing says whose messages a delete has removed. So the first command that names a row only marks it as idle, with
  * its own log index: all deletes of the user's messages are older than that. A later command removes the row, once all
@@ -62,16 +63,17 @@ bool sender_is_in_id(struct channel channel, struct bytes from_uid)
 
 enum err senders_find_removable(struct channel_rows rows, const struct slot_state *state, uint64_t *ret)
 {
-    /* A half-finished FORGET (forget.c) has taken the channel's name out of its delete records up to record_index. The
-     * search below goes by name, and would miss them. So remove no row until the floor has passed them. */
+    /* The command FORGET removes an empty channel in steps. If it has begun here, the channel's delete records up to
+     * record_index have lost its name, and the search in (1) would miss them. So remove no row while the delete log
+     * can still have them. It has no records up to floor.requested, some up to floor.index, and all above that. */
     *ret = 0;
     if (rows.row->forgotten.record_index > state->floor.requested)
         return OK;
 
     /* (1) Find the channel's oldest record in the delete log. Only rows that became idle before it qualify. If the
-     * channel has no record left, all rows do. */
+     * channel has no record left, all rows do. The search begins after the records that are known to be removed. */
     struct store_iter *iter = store_iter_delete_log(rows.store, rows.snapshot, rows.slot, &rows.channel,
-                                                    floor_skip_removed(state->floor, 0) + 1, UINT64_MAX);
+                                                    floor_skip_removed(state->floor, /* index */ 0) + 1, UINT64_MAX);
     uint64_t removable_index = store_iter_next(iter) ? store_iter_delete_record(iter)->log_index - 1 : UINT64_MAX;
     enum err err = store_iter_done(iter);
 
@@ -203,6 +205,8 @@ static void remove_row(struct msg *msg, struct slot *slot, struct channel channe
 enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
     const struct command_drop_senders *command = &entry->command->drop_senders;
+
+    /* Read the rows of the listed users into `plan`. It stays empty if, for example, the channel is gone. */
     struct drop_plan plan;
     enum err err = msg_apply_flush(msg, why); /* the rows to read may be in the open batch */
     if (err == OK)
@@ -210,7 +214,7 @@ enum err drop_senders_apply(struct msg *msg, struct slot *slot, const struct ent
     if (err != OK)
         return err;
 
-    /* lacks_row: the command lists a user for whom no row was found. If the plan is empty, that is true of all. */
+    /* Mark or remove each row. lacks_row notes whether the command lists a user for whom no row was found. */
     bool has_removed = false, lacks_row = plan.count == 0;
     for (uint32_t i = 0; i < plan.count; i++) {
         const struct sender_row *sender = &plan.senders[i];
