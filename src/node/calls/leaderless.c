@@ -3,7 +3,7 @@
  *
  * Leadership moves often: when a node stops, when leaders are balanced, or when an operator requests it. Instead of
  * being refused, a call waits for the next leader, for at most NODE_LEADERLESS_MS and never beyond its deadline.
- * Only a call that was certainly not proposed waits, so it can still be refused safely. A forwarded call waits on
+ * A call waits only if it is certainly not in the Raft log, so it can still be refused. A forwarded call waits on
  * the node that it came from. A call waits in the same way if the leader is not ready for it (route_postpone).
  *
  * If the slot has had no leader for longer, calls are refused at once, because this node may be cut off.
@@ -30,11 +30,12 @@ static bool is_between_leaders(const struct group *group)
     if (status.leader != 0 && status.leader != node->options.id)
         return false; /* another node still leads */
 
-    /* The core knows no leader. If the copy still names one, that leader was lost only a moment ago. */
+    /* No node is known to lead. If the copy still names one, that leader was lost only a moment ago. */
     if (group->leader != 0)
         return true;
 
-    /* The slot has had no leader since leader_since_ms. That is 0 if this node has never seen a leader. */
+    /* Wait only if the loss is recent. The time is that of the last change of group->leader, here to none. It is 0 if
+     * this node has never seen a leader. */
     return group->leader_since_ms != 0 && node->now_ms - group->leader_since_ms <= NODE_LEADERLESS_MS;
 }
 

@@ -113,7 +113,7 @@ static inline void real_watch_step(struct real_watch *watch)
 }
 
 MUST_USE enum err real_watch_start(struct real_watch *watch, struct why *why);
-void real_watch_stop(struct real_watch *watch); /* may be called if not started */
+void real_watch_stop(struct real_watch *watch); /* ends the watchdog thread, if it was started */
 
 /* ---- real.c ---------------------------------------------------------------------------------- */
 struct real {
