@@ -132,8 +132,7 @@ static void print_with_unit(enum config_type type, uint64_t value, struct buf *o
     for (const struct config_unit *unit = best; unit->name != NULL; unit++) {
         bool is_exact = value != 0 && value % unit->factor == 0; /* 0 would otherwise be printed as "0TiB" */
 
-        /* A number of bytes can be written as "100B" or "100", so the list has both "B" and "" with the factor 1. We
-         * want "100". "" comes second, so let a unit with the factor 1 always replace the one before it. */
+        /* Sizes have two base units: "B", and then "". The last one wins, so 100 bytes are printed as "100". */
         bool is_base_unit = unit->factor == 1;
         if (is_base_unit || (is_exact && unit->factor > best->factor))
             best = unit;
