@@ -6,7 +6,7 @@
  * With --file, adds the line to the file and prints the token. Otherwise prints the line on standard
  * output and the token on standard error. --stdin reads an existing token.
  *
- * A name that the file already has gets a further secret. --revoke-old ends such a rotation.
+ * To replace a secret, add a token with the same name. Both secrets are valid until --revoke-old removes the old one.
  *
  * A token is the secret with which a client authenticates. Its line in the file has its name, its roles and only a
  * hash of the secret. */
@@ -68,7 +68,7 @@ static void warn_of_old_secrets(const char *path, struct bytes text, const char 
 }
 
 /* Appends the line of the token `name` to the tokens file, which is created if it is missing. Changes nothing if the
- * result would be invalid. */
+ * result would be invalid. Warns if the name also has older secrets. */
 static enum err add_line_to_file(const char *path, const char *name, struct bytes line, struct why *why)
 {
     struct buf text = BUF_INIT;
@@ -95,7 +95,7 @@ static enum err add_line_to_file(const char *path, const char *name, struct byte
 static enum err create_token(const struct token_options *options, struct why *why)
 {
     struct buf line = BUF_INIT;
-    char token[TOKEN_MAX_BYTES + 2] = ""; /* one byte more, so that a token that is too long is noticed, and a NUL */
+    char token[TOKEN_MAX_BYTES + 2] = ""; /* + 1 to notice a token that is too long, + 1 for the NUL */
     enum err err = OK;
     if (options->from_stdin) {
         err = read_token(token, sizeof(token), why);
@@ -142,9 +142,9 @@ static enum err revoke_old(const char *path, const char *name, struct why *why)
 int lethed_token(int argc, char **argv)
 {
     struct token_options options = {0};
-    int code = LETHED_OK;
-    if (!parse_arguments(argc, argv, &options, &code))
-        return code;
+    int exit_code = LETHED_OK;
+    if (!parse_arguments(argc, argv, &options, &exit_code))
+        return exit_code;
 
     if (options.revokes_old && (options.name == NULL || options.file == NULL))
         return subcommand_refuse(argv[0], "--revoke-old needs --name and --file; see --help");
