@@ -106,7 +106,7 @@ enum err floor_read_jobs(struct msg *msg, uint32_t slot, struct floor old, struc
 }
 
 /* Raises the slot's floor to `floor`, and removes the delete records, proofs and ended jobs that it passes. Adds the
- * number of removed records to *removed_count. */
+ * number of removed records to *removed_count. floor.kept_count arrives with the old count, and is updated here. */
 static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor floor, const struct entry *entry,
                             uint64_t *removed_count, struct why *why)
 {
@@ -126,7 +126,8 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
     struct map *changed_jobs = map_new();
     for (int part = 0; err == OK && part < FLOOR_PARTS; part++) {
         struct range range = floor_part(slot->state.floor, floor, part);
-        struct store_iter *iter = store_iter_delete_log(msg->store, NULL, slot->id, NULL, range.start, range.end);
+        struct store_iter *iter = store_iter_delete_log(msg->store, /* snapshot */ NULL, slot->id, /* channel */ NULL,
+                                                        range.start, range.end);
         while (store_iter_next(iter)) {
             const struct row_delete_record *record = store_iter_delete_record(iter);
             if (!floor_removes(floor, record)) {
@@ -149,12 +150,12 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
         err = store_iter_done(iter);
     }
 
-    /* Remove the old proofs, and then update the jobs: remove the expired ones, extend those that must stay, and store
-     * the saved counts. The jobs come last, when nothing can fail any more, because their changes to the digest cannot
-     * be taken back. */
+    /* Remove the old proofs, and then update the jobs: remove the expired ones, renew those that a legal hold kept from
+     * finishing, and store the saved counts. The jobs come last, when nothing can fail any more, because their changes
+     * to the digest cannot be taken back. */
     struct hash128 proofs_hash = {0};
     if (err == OK)
-        err = proofs_remove_old(msg->store, msg->batch, slot->id, floor.requested, &proofs_hash, NULL);
+        err = proofs_remove_old(msg->store, msg->batch, slot->id, floor.requested, &proofs_hash, /* why */ NULL);
     if (err == OK) {
         removed_hash = hash128_add(removed_hash, proofs_hash);
         removed_hash = hash128_add(removed_hash, jobs_remove(msg->batch, slot->id, &expired.removed));
@@ -170,7 +171,7 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
 
     slot_digest_sub(slot, removed_hash);
     put_floor(msg, slot, floor);
-    assert_in_tests(*removed_count + floor.kept_count <= slot->state.delete_records);
+    assert_in_tests(*removed_count + floor.kept_count <= slot->state.delete_records); /* it counts both */
     slot->state.delete_records -= *removed_count;
     slot->state_changed = true;
     return OK;
@@ -178,7 +179,8 @@ static enum err raise_floor(struct msg *msg, struct slot *slot, struct floor flo
 
 enum err floor_apply(struct msg *msg, struct slot *slot, const struct entry *entry, struct why *why)
 {
-    struct floor old = slot->state.floor, floor = floor_raised(old, &entry->command->raise_floor, entry->index);
+    struct floor old = slot->state.floor;
+    struct floor floor = floor_raised(old, &entry->command->raise_floor, entry->index);
     uint64_t removed_count = 0;
     enum err err = OK;
     if (floor.index > old.index || floor.requested > old.requested)

@@ -1,24 +1,28 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the requests that an undo does not take back, and that have asked for the delete of a message too.
+/* Finds the requests that keep a message deleted in an undo. Several requests may have asked to delete the same
+ * message. It stays deleted unless the undo takes back all of them.
  *
  * A request for one channel has a record of all that it has asked for, as ranges or as a demand, even if the
  * messages were gone already (apply/delete.c). A job has records only of what it has found, so its selection
- * decides. But an ended job has lost its names. Such a job counts as selecting a message unless one of two things
- * shows that it does not:
+ * decides. But an ended job no longer names its users and channels. Such a job counts as selecting a message unless one
+ * of two things shows that it does not:
  *
  * Channels: the job has the numbers of the channels that its channel id or prefix selected (enum job_channels).
  *
  * Users: at its end, the job has removed the rows of its users from the index of users, or has listed them. So a row
  * that is older than the job, is still there, and is not in that list belongs to someone else.
  *
- * A missing row shows nothing: the undone job, or the forgetting of the channel, may have removed it. DROP_SENDERS
- * leaves a row until the deletes of its user's messages have left the delete log, and so cannot be undone.
+ * A missing row shows nothing: the undone job, or the forgetting of the channel, may have removed it. The cleanup of
+ * unused rows (DROP_SENDERS) removes none that an undo needs: it waits until the deletes of the user's messages have
+ * left the delete log.
  *
  * Terms: An undo is a restore that takes back deletes. It reads sources (backups or data directories), of which the
  * newest, the decider, says what exists. A record is an item of the delete log. A claim is a range of seqs that one
  * record covers. A demand is what a delete by number or by time asks for: the messages up to a seq, perhaps only
  * those before a time. A job deletes the messages of some users or channels; when it ends, their names are withheld
- * (removed) from its row. To forget a channel is to remove it and its name from all rows. */
+ * (removed) from its row. To forget a channel is to remove it and its name from all rows. A survey (undo_survey)
+ * searches the delete log for the undone records, and is repeated when a source has added rows. A legal hold protects
+ * messages from deletion. */
 #include <stdlib.h>
 
 #include "msg/backup/undoing.h"
@@ -36,7 +40,7 @@ static void append_claim(struct claims *claims, struct claim claim, struct range
 static void claims_add(struct claims *claims, struct claim claim)
 {
     const struct ranges *taken = &claims->seqs;
-    uint64_t from = claim.seqs.start, end = MIN(claim.seqs.end, MSG_SEQ_MAX);
+    uint64_t from = claim.seqs.start, end = MIN(claim.seqs.end, MSG_SEQ_MAX); /* so end + 1 cannot overflow */
     if (from > end)
         return;
 
@@ -162,8 +166,8 @@ const struct claim *undo_find_record(const struct later_records *later, uint64_t
 }
 
 /* Builds the map by which undo_read_later_records finds the channel of a record: channel number -> struct
- * undone_channel. It has only the channels that have undone deletes and exist in the current source. The caller frees
- * the map. */
+ * undone_channel. It has only the channels that have undone deletes and exist in the current source. Also fills in
+ * their names where these are unknown. The caller frees the map. */
 static struct map *map_source_channels(struct msg_merge *merge)
 {
     struct map *ret = map_new();
@@ -244,7 +248,7 @@ static enum answer selects_channel(const struct row_delete_job *job, const struc
     if ((selection->withheld & (SELECTION_CHANNEL_ID | SELECTION_CHANNEL_PREFIX)) == 0)
         return YES;
 
-    /* The job has selected a single channel by its id, and that channel belongs to another slot. */
+    /* A job for a single channel of another slot selects no channel in this one. */
     if (job->channels == JOB_CHANNELS_NONE)
         return NO;
 
@@ -268,7 +272,7 @@ static enum answer selects_sender(const struct row_delete_job *job, const struct
     /* A message without a sender matches no condition on users. */
     if (sender->name.len == 0)
         return NO;
-    if (selection->from_uid.len > 0) /* the job is running, or it blocks its user */
+    if (selection->from_uid.len > 0) /* the job is running, or keeps the name to refuse the user's sends */
         return selection_has_user(selection->from_uid, sender->name) ? YES : NO;
 
     /* The job has ended and has lost the names of its users. But this user may still be ruled out by sender->row, the
@@ -315,7 +319,7 @@ static enum err add_jobs(struct msg_merge *merge, struct job_range range, struct
     struct job_rows found, *jobs = &undo->jobs;
     const struct job_source source = {merge->options.store, /* snapshot */ NULL, merge->options.slot,
                                       &undo->jobs_arena};
-    enum err err = jobs_find(source, range, &found, NULL);
+    enum err err = jobs_find(source, range, &found, /* why */ NULL);
     for (uint32_t i = 0; err == OK && i < found.count; i++) {
         if (map_find(undo->named_jobs, found.rows[i].job) != NULL)
             continue;
@@ -371,6 +375,7 @@ enum err undo_find_job(struct msg_merge *merge, const struct undone_channel *cha
     if (!sender->may_be_selected)
         return OK;
 
+    /* Take the first job that may select the message. MAYBE keeps the message deleted just as YES does. */
     for (uint32_t i = 0; i < jobs->count; i++) {
         const struct row_delete_job *job = &jobs->rows[i];
         if (!job_covers_message(job, message, removed_index))

@@ -134,7 +134,8 @@ const struct claim *undo_find_record(const struct later_records *later, uint64_t
                                      uint64_t removed_index);
 /* Finds a job that keeps a message deleted: one that is not undone, and that selects the message or may select it.
  * *ret_is_certain is false in the latter case. *ret is NULL if there is no such job, and is valid until the next
- * undo_survey. removed_index: the log index of the undone record that has removed the message. */
+ * undo_survey. sender: the message's author, in which this function caches whether any job may select that user.
+ * removed_index: the log index of the undone record that has removed the message. */
 MUST_USE enum err undo_find_job(struct msg_merge *merge, const struct undone_channel *channel, struct sender *sender,
                                 const struct row_message *message, uint64_t removed_index,
                                 const struct row_delete_job **ret, bool *ret_is_certain, struct why *why);
