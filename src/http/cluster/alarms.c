@@ -67,7 +67,7 @@ void metrics_write_overdue(struct buf *out, const char *prefix, const struct nod
 }
 
 /* Runs when the reports of all nodes have been collected. Replies with their alarms and overdue work, and with the
- * nodes that gave no report. */
+ * nodes that gave no report. The list has only one page, so "more" is false. */
 static void reply_with_alarms(struct request *req, const struct reports *reports)
 {
     json_t *raised = json_array(), *overdue = json_array();
@@ -79,7 +79,7 @@ static void reply_with_alarms(struct request *req, const struct reports *reports
         for (uint32_t i = 0; i < reported->report.alarms_count; i++)
             json_array_append_new(raised, alarm_json(reported->node, &reported->report.alarms[i]));
         for (int work = 0; work < NODE_WORKS; work++)
-            if (reported->report.overdue[work].ms != 0)
+            if (reported->report.overdue[work].ms != 0) /* 0: not overdue */
                 json_array_append_new(overdue,
                                       overdue_json(reported->node, work_names[work], &reported->report.overdue[work]));
     }
@@ -95,7 +95,7 @@ void alarms_run(struct request *req)
     reports_collect(req, reply_with_alarms, /* arg */ NULL);
 }
 
-/* Parses the alarm id "<node>-<kind>" of the path. */
+/* Parses the alarm id "<node>-<kind>". The router has put this part of the path into req->name. */
 static enum err parse_alarm_id(struct request *req, node_id *ret_node, enum node_alarm_kind *ret_kind, struct why *why)
 {
     struct bytes text = req->name;
@@ -135,8 +135,8 @@ void alarm_clear_run(struct request *req)
     struct why why = {.err = OK};
     struct node *node = http_node(req->http);
     node_id owner = 0;
-    enum node_alarm_kind kind = NODE_ALARM_NOSPACE;
-    const struct jvalue *body = NULL; /* must be an object or absent; no members are defined */
+    enum node_alarm_kind kind = NODE_ALARM_NOSPACE; /* parse_alarm_id overwrites it */
+    const struct jvalue *body = NULL;               /* must be an object or absent; no members are defined */
 
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
@@ -146,8 +146,8 @@ void alarm_clear_run(struct request *req)
         return;
     }
 
-    /* Only the node that raised an alarm can clear it. If that is another node, forward the request to it. No job is
-     * started: the call for questions about jobs also carries this request. */
+    /* Only the node that raised an alarm can clear it. If that is another node, forward the request to it. Alarms have
+     * no call of their own for that, and borrow the one that asks a node about its background jobs. */
     if (owner != node_self(node)) {
         jobs_prepare_ask(req, &req->call, owner, NODE_JOB_ASK_CLEAR_ALARM, bytes_of_string(node_alarm_slug(kind)));
         request_wait_calls(req, &req->call, 1, on_owner_cleared);

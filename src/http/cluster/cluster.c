@@ -167,17 +167,17 @@ static json_t *replica_json(const struct node_replica *replica)
 }
 
 /* Returns the applied log index that a reply shows: normally the slot's current one. GET /v1/slots/{slot}/local
- * (is_local) instead shows the index at which its digest was computed, if it has a digest, because digests can be
+ * (is_local_route) instead shows the index at which its digest was computed, if it has a digest, because digests can be
  * compared only at the same index. */
-static uint64_t shown_applied_index(const struct node_slot *slot, bool is_local)
+static uint64_t shown_applied_index(const struct node_slot *slot, bool is_local_route)
 {
-    return is_local && slot->has_counts ? slot->digest_index : slot->applied_index;
+    return is_local_route && slot->has_counts ? slot->digest_index : slot->applied_index;
 }
 
 /* Returns a view of a slot as JSON. `view_name` tells the client whose view it is: "leader", or "local" for this
- * node's. is_local is set only for the route /v1/slots/{slot}/local, and affects only shown_applied_index. The counts
- * are null if the view lacks them. */
-static json_t *slot_json(const struct node_slot *slot, bool is_local, const char *view_name)
+ * node's. is_local_route is set for /v1/slots/{slot}/local, where "applied_index" is the index of the digest, so that
+ * clients can compare the digests of replicas. The counts are null if the view lacks them. */
+static json_t *slot_json(const struct node_slot *slot, bool is_local_route, const char *view_name)
 {
     char digest[HASH128_HEX_SIZE];
     hash128_hex(slot->digest, digest);
@@ -188,7 +188,7 @@ static json_t *slot_json(const struct node_slot *slot, bool is_local, const char
 
     return JTREE_OBJECT({"slot", jtree_u64(slot->slot)}, {"leader", jtree_u64(slot->leader)},
                         {"term", jtree_u64(slot->term)}, {"commit_index", jtree_u64(slot->commit_index)},
-                        {"applied_index", jtree_u64(shown_applied_index(slot, is_local))},
+                        {"applied_index", jtree_u64(shown_applied_index(slot, is_local_route))},
                         {"first_index", jtree_u64(slot->first_index)}, {"last_index", jtree_u64(slot->last_index)},
                         {"log_count", jtree_u64(slot->log_count)}, {"log_bytes", jtree_u64(slot->log_bytes)},
                         {"delete_log_floor", jtree_known(slot->has_counts, slot->delete_log_floor)},
@@ -203,7 +203,7 @@ static json_t *slot_json(const struct node_slot *slot, bool is_local, const char
 
 /* Copies this node's view of a slot. Unless req->is_long is set, it does not wait for the disk, and may leave the
  * counts out. Returns false if there is no such slot. */
-static bool get_slot(struct request *req, uint32_t number, struct node_slot *ret)
+static bool get_view_if_slot_exists(struct request *req, uint32_t number, struct node_slot *ret)
 {
     memset(ret, 0, sizeof(*ret));
     if (req->is_long)
@@ -234,7 +234,7 @@ struct slot_walk {
     struct node_call *calls;         /* in arena; those of the current group of slots */
     uint32_t next_slot, slots_count; /* the slots from next_slot on are not visited yet */
     uint32_t group_end;              /* the current group has the slots from `next_slot` to group_end - 1 */
-    struct node_slot *slot;          /* buffer for one slot */
+    struct node_slot *view;          /* buffer for the view of one slot */
     void (*on_slot)(struct request *req, const struct node_slot *slot, bool is_leader_view);
     request_handler *on_end;
     /* For slots_check_stop: */
@@ -283,16 +283,16 @@ static void visit_group(struct request *req, struct slot_walk *walk, const struc
 {
     uint32_t next_call = 0;
     for (; walk->next_slot < walk->group_end; walk->next_slot++) {
-        if (!get_slot(req, walk->next_slot, walk->slot))
+        if (!get_view_if_slot_exists(req, walk->next_slot, walk->view))
             continue;
 
         /* The leader's view replaces the local one, if it has arrived. */
         bool is_leader_view = false;
         if (next_call < count && calls[next_call].slot == walk->next_slot) {
-            is_leader_view = take_view(&calls[next_call], walk->slot);
+            is_leader_view = take_view(&calls[next_call], walk->view);
             next_call++;
         }
-        walk->on_slot(req, walk->slot, is_leader_view || is_led_here(req, walk->slot));
+        walk->on_slot(req, walk->view, is_leader_view || is_led_here(req, walk->view));
     }
 }
 
@@ -328,14 +328,14 @@ static void continue_walk(struct request *req)
         struct node_call *calls = walk->calls;
         walk->group_end = walk->next_slot;
         for (; walk->group_end < walk->slots_count && calls_count < SLOTS_AT_ONCE; walk->group_end++) {
-            if (!get_slot(req, walk->group_end, walk->slot))
+            if (!get_view_if_slot_exists(req, walk->group_end, walk->view))
                 continue;
 
             /* If the reply needs counts that are not in memory, run this function again on a thread that may read the
              * disk. It can gather the group anew, because the calls are only prepared here, and not yet sent. */
-            if (walk->shows_counts && retry_if_counts_need_disk(req, walk->slot, continue_walk))
+            if (walk->shows_counts && retry_if_counts_need_disk(req, walk->view, continue_walk))
                 return;
-            if (has_leader(walk->slot))
+            if (has_leader(walk->view))
                 prepare_view_call(req, &calls[calls_count++], walk->group_end);
         }
 
@@ -355,7 +355,7 @@ static void continue_walk(struct request *req)
 static struct slot_walk *new_walk(struct request *req)
 {
     struct slot_walk *walk = req->state = arena_zero(&req->arena, sizeof(*walk));
-    walk->slot = arena_alloc(&req->arena, sizeof(*walk->slot));
+    walk->view = arena_alloc(&req->arena, sizeof(*walk->view));
     walk->slots_count = node_slot_count(http_node(req->http));
     walk->calls = arena_alloc(&req->arena, MIN(walk->slots_count, SLOTS_AT_ONCE) * sizeof(*walk->calls));
     return walk;
@@ -365,7 +365,7 @@ static struct slot_walk *new_walk(struct request *req)
  * take about ten times as much memory. */
 static void list_slot(struct request *req, const struct node_slot *slot, bool is_leader_view)
 {
-    jtree_append_take(&req->out, slot_json(slot, /* is_local */ false, is_leader_view ? "leader" : "local"));
+    jtree_append_take(&req->out, slot_json(slot, /* is_local_route */ false, is_leader_view ? "leader" : "local"));
 }
 
 /* GET /v1/slots */
@@ -389,7 +389,7 @@ static void check_slot_needs_node(struct request *req, const struct node_slot *s
     bool is_needed = false, has_unheard = false;
     for (uint32_t i = 0; i < slot->replicas_count; i++) {
         const struct node_replica *replica = &slot->replicas[i];
-        is_needed |= replica->node == node_self(http_node(req->http)) && replica->is_needed;
+        is_needed |= (replica->node == node_self(http_node(req->http))) && replica->is_needed;
         has_unheard |= replica->unheard && replica->state != NODE_DOWN;
     }
 
@@ -443,11 +443,12 @@ void slots_check_stop(struct request *req, request_handler *on_safe)
     continue_walk(req);
 }
 
-/* Replies with one slot, and sets the header Lethe-Applied-Index. is_local and view_name are as for slot_json. */
-static void reply_with_slot(struct request *req, const struct node_slot *slot, bool is_local, const char *view_name)
+/* Replies with one slot, and sets the header Lethe-Applied-Index. is_local_route and view_name are as for slot_json. */
+static void reply_with_slot(struct request *req, const struct node_slot *slot, bool is_local_route,
+                            const char *view_name)
 {
-    reply_set_applied(req, shown_applied_index(slot, is_local));
-    reply_json_take(req, 200, slot_json(slot, is_local, view_name));
+    reply_set_applied(req, shown_applied_index(slot, is_local_route));
+    reply_json_take(req, 200, slot_json(slot, is_local_route, view_name));
 }
 
 /* Runs when the call for the leader's view of one slot has ended. If it has failed, replies with this node's view,
@@ -456,15 +457,15 @@ static void on_view_answered(struct request *req)
 {
     struct node_slot *slot = req->state;
     bool is_leader_view = take_view(&req->call, slot);
-    reply_with_slot(req, slot, /* is_local */ false, is_leader_view ? "leader" : "local");
+    reply_with_slot(req, slot, /* is_local_route */ false, is_leader_view ? "leader" : "local");
 }
 
 /* Replies to GET /v1/slots/{slot} with the leader's view of the slot, or with this node's view if there is no leader to
- * ask. is_local is set for GET /v1/slots/{slot}/local, which always shows this node's view. */
-static void show_slot(struct request *req, bool is_local)
+ * ask. is_local_route is set for GET /v1/slots/{slot}/local, which always shows this node's view. */
+static void show_slot(struct request *req, bool is_local_route)
 {
     struct node_slot *slot = req->state = arena_alloc(&req->arena, sizeof(*slot));
-    if (!get_slot(req, req->slot, slot)) {
+    if (!get_view_if_slot_exists(req, req->slot, slot)) {
         struct why why;
         why_set(&why, ERR_NOT_FOUND, "this node has no replica of slot %u", req->slot);
         reply_problem(req, ERR_NOT_FOUND, &why);
@@ -472,32 +473,33 @@ static void show_slot(struct request *req, bool is_local)
     }
 
     /* If the slot's counts were not in memory, run the route's handler again on a thread that may read the disk. */
-    if (retry_if_counts_need_disk(req, slot, is_local ? slot_local_run : slot_run))
+    if (retry_if_counts_need_disk(req, slot, is_local_route ? slot_local_run : slot_run))
         return;
 
-    if (is_local) {
-        reply_with_slot(req, slot, /* is_local */ true, "local");
+    if (is_local_route) {
+        reply_with_slot(req, slot, /* is_local_route */ true, "local");
     } else if (is_led_here(req, slot)) {
-        reply_with_slot(req, slot, /* is_local */ false, "leader");
+        reply_with_slot(req, slot, /* is_local_route */ false, "leader");
     } else if (has_leader(slot)) {
         /* Another node is the leader. Ask it for its view. */
         prepare_view_call(req, &req->call, req->slot);
         request_wait_calls(req, &req->call, 1, on_view_answered);
     } else {
-        reply_with_slot(req, slot, /* is_local */ false, "local");
+        /* There is no leader to ask. Fall back on this node's view. */
+        reply_with_slot(req, slot, /* is_local_route */ false, "local");
     }
 }
 
 /* GET /v1/slots/{slot} */
 void slot_run(struct request *req)
 {
-    show_slot(req, /* is_local */ false);
+    show_slot(req, /* is_local_route */ false);
 }
 
 /* GET /v1/slots/{slot}/local */
 void slot_local_run(struct request *req)
 {
-    show_slot(req, /* is_local */ true);
+    show_slot(req, /* is_local_route */ true);
 }
 
 /* ---- transfer of leadership ------------------------------------------------------------------ */
@@ -510,7 +512,7 @@ static void on_leader_transferred(struct request *req)
         return;
 
     /* Wait a moment until this node knows the new leader too, so that the client's next request finds it. */
-    bool is_behind = get_slot(req, req->slot, slot) && slot->leader != req->call.leader;
+    bool is_behind = get_view_if_slot_exists(req, req->slot, slot) && slot->leader != req->call.leader;
     if (is_behind && request_wait_seen(req, on_leader_transferred))
         return;
 

@@ -18,7 +18,7 @@ void metrics_write_requests(struct request *req, const char *prefix);
 struct node_metrics;
 /* Writes how late each kind of background work is. */
 void metrics_write_overdue(struct buf *out, const char *prefix, const struct node_metrics *metrics);
-/* Writes to req->out, for each kind of alarm, whether this node has raised it. */
+/* Writes to req->out, for each kind of alarm, whether this node has raised it. `prefix` begins the metric's name. */
 void metrics_write_alarms(struct request *req, const char *prefix);
 
 /* Returns whether the alarm slow_disk is raised. Metrics and views of slots then omit values that are not in memory,

@@ -104,7 +104,7 @@ static enum err read_entry(struct request *req, const struct jvalue *item, struc
     if (err == OK)
         err = json_fields_number(item, "channel_type", 0, UINT8_MAX, &type, &has_type, why);
     if (err == OK)
-        err = json_fields_number(item, "read_seq", 0, HTTP_MAX_INTEGER, &reader->read_seq, NULL, why);
+        err = json_fields_number(item, "read_seq", 0, HTTP_MAX_INTEGER, &reader->read_seq, /* ret_has */ NULL, why);
     if (err != OK)
         return err;
 
@@ -116,6 +116,8 @@ static enum err read_entry(struct request *req, const struct jvalue *item, struc
 
     entry->channel = reader->channel = (struct channel){(uint8_t)type, arena_copy(request_scratch(req), id->string)};
     err = access_check_channel(req, reader->channel, why);
+
+    /* A position that is not a string is treated like an empty string. */
     if (err == OK && position != NULL)
         err = position_parse(position->kind == JVALUE_STRING ? position->string : BYTES_NONE, reader->channel,
                              &reader->position, why);
@@ -125,7 +127,7 @@ static enum err read_entry(struct request *req, const struct jvalue *item, struc
 }
 
 /* Sets sync->wait_end_ms from the parameter `wait`, counted from the start of the request. */
-static enum err read_wait(struct request *req, struct sync *sync, struct why *why)
+static enum err parse_wait_parameter(struct request *req, struct sync *sync, struct why *why)
 {
     struct bytes text;
     uint64_t wait_ms = 0;
@@ -153,7 +155,7 @@ static void add_group(struct request *req, struct sync *sync, uint32_t slot, uin
  * order. */
 static void make_groups(struct request *req, struct sync *sync, const struct msg_reader *readers)
 {
-    uint32_t slot_count = node_slot_count(http_node(req->http)), groups_count = 0;
+    uint32_t slot_count = node_slot_count(http_node(req->http)), groups_needed = 0;
     uint16_t counts[SLOTS_MAX] = {0}, group_of_slot[SLOTS_MAX];
     bool has_group[SLOTS_MAX] = {false};
 
@@ -163,11 +165,11 @@ static void make_groups(struct request *req, struct sync *sync, const struct msg
             continue;
         uint32_t slot = channel_slot(sync->entries[i].channel, slot_count);
         if (counts[slot] == 0)
-            groups_count++;
+            groups_needed++;
         counts[slot]++;
     }
-    sync->groups = arena_zero(request_scratch(req), groups_count * sizeof(*sync->groups));
-    sync->calls = arena_alloc(request_scratch(req), groups_count * sizeof(*sync->calls));
+    sync->groups = arena_zero(request_scratch(req), groups_needed * sizeof(*sync->groups));
+    sync->calls = arena_alloc(request_scratch(req), groups_needed * sizeof(*sync->calls));
 
     /* Fill the groups. The first channel of a slot creates its group. */
     for (uint32_t i = 0; i < sync->entries_count; i++) {
@@ -194,6 +196,8 @@ static void make_groups(struct request *req, struct sync *sync, const struct msg
 static enum err read_body(struct request *req, struct sync *sync, struct arena *parsed, struct why *why)
 {
     const struct jvalue *body;
+
+    /* The three levels below the root are the array "channels", its items, and their members. */
     enum err err = jvalue_parse(req->body, /* node_depth */ 3, parsed, &body, why);
     if (err != OK)
         return err;
@@ -218,7 +222,7 @@ static enum err read_body(struct request *req, struct sync *sync, struct arena *
             return why_wrap(why, "channels[%u]", at);
     }
 
-    err = json_fields_number(body, "newest", 1, MSG_PAGE_MAX_MESSAGES, &sync->newest, NULL, why);
+    err = json_fields_number(body, "newest", 1, MSG_PAGE_MAX_MESSAGES, &sync->newest, /* ret_has */ NULL, why);
     if (err == OK)
         make_groups(req, sync, readers);
     return err;
@@ -226,7 +230,7 @@ static enum err read_body(struct request *req, struct sync *sync, struct arena *
 
 /* ---- during a wait --------------------------------------------------------------------------- */
 /* Writes or reads a channel, its position and its read_seq, depending on the direction of the codec. */
-static void reader_fields(struct codec *codec, struct msg_reader *reader)
+static void encode_or_decode_reader(struct codec *codec, struct msg_reader *reader)
 {
     struct msg_position *at = &reader->position;
     codec_channel(codec, &reader->channel, /* may_be_none */ false);
@@ -248,7 +252,7 @@ static void pack_for_wait(struct request *req, struct sync *sync)
         struct buf buf = BUF_INIT;
         struct codec codec = codec_writer(&buf);
         for (uint32_t i = 0; i < sync->entries_count; i++)
-            reader_fields(&codec, (struct msg_reader *)sync->entries[i].reader);
+            encode_or_decode_reader(&codec, (struct msg_reader *)sync->entries[i].reader);
         sync->packed = arena_copy(&req->arena, buf_bytes(&buf));
         buf_done(&buf);
     }
@@ -265,7 +269,7 @@ static void unpack_after_wait(struct request *req, struct sync *sync)
     struct msg_reader *readers = arena_zero(request_scratch(req), sync->entries_count * sizeof(*readers));
     sync->entries = arena_zero(request_scratch(req), sync->entries_count * sizeof(*sync->entries));
     for (uint32_t i = 0; i < sync->entries_count; i++) {
-        reader_fields(&codec, &readers[i]);
+        encode_or_decode_reader(&codec, &readers[i]);
         sync->entries[i].channel = readers[i].channel;
     }
     assert(codec_is_done(&codec));
@@ -315,7 +319,7 @@ static bool belongs_in_reply(const struct synced_channel *entry)
 static void send_reply(struct request *req, const struct sync *sync)
 {
     struct buf *out = &req->out;
-    const char *opening = "{";
+    const char *item_start = "{";
     buf_put_u8(out, '{');
     jwrite_member_bool(out, "more", sync->more);
     buf_append_string(out, ",\"channels\":[");
@@ -324,8 +328,8 @@ static void send_reply(struct request *req, const struct sync *sync)
         const struct synced_channel *entry = &sync->entries[i];
         if (!belongs_in_reply(entry))
             continue;
-        buf_append_string(out, opening);
-        opening = ",{";
+        buf_append_string(out, item_start);
+        item_start = ",{";
         jwrite_member_u64(out, "channel_type", entry->channel.type);
         jwrite_member_string(out, "channel_id", entry->channel.id);
         if (entry->why != NULL)
@@ -340,7 +344,8 @@ static void send_reply(struct request *req, const struct sync *sync)
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
-/* Gives all channels of a group this error, in place of any earlier one. The slot is not read again. */
+/* Gives all channels of a group the error `err` with the text of `why`, in place of any earlier one. The slot is not
+ * read again. */
 static void fail_group(struct request *req, struct synced_slot *group, enum err err, struct why why)
 {
     why.err = err;
@@ -390,9 +395,9 @@ static bool may_have_changed(struct node *node, const struct synced_slot *group)
 /* Does one group's share of a pass: finds the changes in its channels, and stores them, or an error, in its entries.
  * The changes are allocated in arena.
  *
- * In the first pass, group->call is a READ that has just ended, and the changes come from its answer. After a wait,
- * group->call is NULL, and this node's store is read directly. If the store cannot answer, this function sets
- * group->needs_call. The caller then starts a READ, and makes another pass. */
+ * If the group had a READ, as every group has before the first pass, group->call is that call, and the changes come
+ * from its answer. Otherwise group->call is NULL, and this node's store is read directly. If the store cannot answer,
+ * this function sets group->needs_call. The caller then starts a READ, and makes another pass. */
 static void read_group(struct request *req, struct sync *sync, struct synced_slot *group, struct arena *arena)
 {
     struct node *node = http_node(req->http);
@@ -407,7 +412,8 @@ static void read_group(struct request *req, struct sync *sync, struct synced_slo
         return;
     }
 
-    /* A change in any group ends a wait. Skip this group if it is unchanged, or has failed in an earlier pass. */
+    /* The change that has ended the wait may be in another group. Skip this one if it is unchanged, or has failed in an
+     * earlier pass. */
     if (call == NULL && (group->has_failed || !may_have_changed(node, group)))
         return;
 
@@ -461,8 +467,8 @@ static void run_pass(struct request *req);
 /* Starts the READs for the next pass, which runs when they have ended. Returns false if no group needs one.
  *
  * For the request's first pass (is_first), every group gets a linearizable READ, to see every write that was
- * acknowledged before the request. Later, only the groups with needs_call get one, and the cheaper NODE_LEADER will
- * do. */
+ * acknowledged before the request. Later, only the groups with needs_call get one, and a cheaper read at the leader
+ * (NODE_LEADER) will do. */
 static bool start_reads(struct request *req, struct sync *sync, bool is_first)
 {
     uint32_t count = 0;
@@ -504,13 +510,14 @@ static void wait_for_changes(struct request *req, struct sync *sync)
     struct why why = {.err = OK};
     uint32_t count = 0;
 
-    /* The first wait counts the request towards the server's limit on waiting readers. */
+    /* The first wait counts the request towards the server's limit on requests that stay open (req->is_reader). */
     if (!req->is_reader && request_become_reader(req, &why) != OK) {
         reply_problem(req, why.err, &why);
         return;
     }
 
-    /* Ask to be woken when a channel changes after the log index up to which its group was read. */
+    /* Ask to be woken when a channel changes after the log index up to which its group was read. A failed group is not
+     * read again, and gets no interests. */
     if (sync->interests == NULL)
         sync->interests = arena_alloc(&req->arena, sync->entries_count * sizeof(*sync->interests));
     for (uint32_t i = 0; i < sync->groups_count; i++) {
@@ -572,7 +579,7 @@ void sync_run(struct request *req)
     /* The request may wait for a long time. To save memory, free the body and its JSON tree right after parsing. */
     struct arena parsed;
     arena_init(&parsed);
-    enum err err = read_wait(req, sync, &why);
+    enum err err = parse_wait_parameter(req, sync, &why);
     if (err == OK)
         err = read_body(req, sync, &parsed, &why);
     arena_done(&parsed);

@@ -64,11 +64,13 @@ static void part_done(struct request *req)
         return;
     }
 
-    /* The slot limits the work of one command, so it may have deleted only some of the ranges: those up to end_seq. The
-     * rest is left for the next part. */
     struct msg_delete_result *deleted = &result->deleted;
-    /* The slot has now checked the ranges against the channel's last seq, so later parts need not. */
+
+    /* Unchecked ranges fit into one command, so the slot has now checked them all against the channel's last seq. */
     parts->is_unchecked = false;
+
+    /* The slot limits the work of one command, so it may have deleted only up to end_seq. The rest is left for the next
+     * part. */
     drop_ranges_through(parts, deleted->end_seq);
     parts->deleted_count += deleted->deleted_count;
     parts->already_deleted += deleted->already_deleted;
@@ -143,6 +145,7 @@ void delete_parts_send(struct request *req, struct delete_parts *parts, request_
     if (size > 0)
         memcpy(parts->left, parts->ranges, size);
 
+    /* The origin tells the delete log which request and which operator have ordered the delete. */
     parts->origin.request_id = bytes_of_string(req->id);
     access_set_operator(req, &parts->origin);
 

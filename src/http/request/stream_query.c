@@ -4,7 +4,7 @@
  * Terms: A stream is a reply of unknown length; its function `more` writes one part at a time. A READ call waits
  * until this node's store is up to date, or lets another node answer the request's queries. A replica is this node's
  * copy of a slot (a shard of the channels). It is current if it was up to date a moment ago. `reader` is the state
- * of the stream's queries. */
+ * of the stream's queries. An exchange is a request together with the server's state for it. */
 #include "http/request/stream_query.h"
 
 #include "http/request/internal/exchange.h"
@@ -69,7 +69,8 @@ static enum err finish_call(struct request *req, struct stream_query *reader, st
 
     bool is_remote = call->answer != NULL;
 
-    /* The exchange keeps the other node's answer until this part of the stream is written. */
+    /* The exchange keeps the other node's answer until this part of the stream is written. decode_answers still reads
+     * it from the call. */
     ex->part_answer = call->answer;
     enum err err = is_remote ? decode_answers(req, reader, why) : read_local_store(req, reader, why);
     call->answer = NULL; /* ex->part_answer owns it now */

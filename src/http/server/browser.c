@@ -17,7 +17,7 @@
 
 enum { HOST_NAME_SIZE = 256 };
 
-/* Copies the host name of "name:port", without the port and without a trailing dot. Returns false for an IP address,
+/* Copies the host name of "name:port", without the port, a path or a trailing dot. Returns false for an IP address,
  * and for a name that is too long. */
 static bool copy_host_name(const char *authority, char ret_name[HOST_NAME_SIZE])
 {

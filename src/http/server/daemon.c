@@ -34,7 +34,7 @@ static void on_library_log(void *cls, const char *format, va_list args)
 
 /* Starts an instance of libmicrohttpd without threads or a listening socket: the loop gives it connections and runs
  * it. Returns NULL if that fails. */
-static struct MHD_Daemon *new_daemon(struct loop *loop)
+static struct MHD_Daemon *start_mhd_handle(struct loop *loop)
 {
     bool has_tls = loop->http->tls != NULL;
     /* clang-format off */
@@ -83,7 +83,7 @@ static void free_daemon(struct daemon *daemon)
 enum err daemon_start(struct loop *loop, struct why *why)
 {
     struct daemon *daemon = alloc(sizeof(*daemon));
-    *daemon = (struct daemon){.loop = loop, .handle = new_daemon(loop)};
+    *daemon = (struct daemon){.loop = loop, .handle = start_mhd_handle(loop)};
     list_init(&daemon->busy_link);
     if (daemon->handle == NULL || !watch_daemon(daemon)) {
         enum err err = why_set(why, ERR_IO, "cannot start the HTTP library: %s", strerror(errno));
@@ -134,7 +134,7 @@ void daemons_schedule_ready(struct loop *loop)
 
 void daemons_run(struct loop *loop)
 {
-    /* A loop's only daemon runs in every turn. */
+    /* A loop's only daemon runs in every turn. The list is never empty here. */
     bool has_one_daemon = loop->daemons.next == loop->daemons.previous;
     if (has_one_daemon)
         daemon_schedule(CONTAINER_OF(loop->daemons.next, struct daemon, link));

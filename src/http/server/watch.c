@@ -130,7 +130,8 @@ static void mark_slot_readers(struct watch *watch, struct node_notification noti
         mark_topic_readers(watch, CONTAINER_OF(item, struct topic, link), notification.through);
 }
 
-/* Adds waiter to the topic of an interest. The first waiter creates the topic. */
+/* Adds waiter to the topic of an interest. The first waiter creates the topic, and its request is charged for the
+ * memory. */
 static void add_waiter(struct watch *watch, struct waiter *waiter, const struct request_interest *interest)
 {
     uint64_t key = key_of(interest->slot, interest->channel);
@@ -170,7 +171,7 @@ bool watch_notify(struct watch *watch, const struct node_notification *notificat
     for (uint32_t i = 0; i < count; i++)
         mark_slot_readers(watch, notifications[i]);
 
-    /* If readers were already due, the loop knows that and needs no second wake-up. */
+    /* Marking a reader sets has_due. If readers were already due, the loop knows that and needs no second wake-up. */
     bool must_wake = !had_due && atomic_load(&watch->has_due);
     mutex_unlock(&watch->lock);
     return must_wake;
@@ -201,8 +202,8 @@ void watch_add(struct watch *watch, struct exchange *ex)
     mutex_unlock(&watch->lock);
     inflight_set(ex, exchange_memory(ex));
 
-    /* From here on, every change wakes the reader. But it may have missed one between its last read and now: new data,
-     * or a reload of the access tokens. If so, end the wait at once. */
+    /* From here on, every change wakes the reader. But it may have missed one since its last read (at the log index
+     * interest->index): new data, or a reload of the access tokens. If so, end the wait at once. */
     bool is_due = access_is_outdated(&ex->req);
     struct node *node = http_node(watch->http);
     for (uint32_t i = 0; i < ex->interests_count && !is_due; i++) {
