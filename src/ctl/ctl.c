@@ -15,7 +15,7 @@
 #include <string.h>
 
 /* Sets the output format from --output. */
-static int set_output(struct ctl *ctl, const struct ctl_command *command)
+static int set_output_format(struct ctl *ctl, const struct ctl_command *command)
 {
     const char *output = ctl->flags.output != NULL ? ctl->flags.output : "table";
     ctl->is_csv = command->has_csv && strcmp(output, "csv") == 0;
@@ -44,7 +44,7 @@ static bool has_empty_argument(const struct ctl *ctl, const struct ctl_command *
 static int run_command(struct ctl *ctl, const struct ctl_command *command)
 {
     struct why why = {0};
-    int code = set_output(ctl, command);
+    int code = set_output_format(ctl, command);
     if (code != CTL_OK)
         return code;
     if (ctl->words_count < command->words_min || ctl->words_count > command->words_max)
@@ -62,26 +62,27 @@ static int run_command(struct ctl *ctl, const struct ctl_command *command)
         return ctl_fail(CTL_USAGE, "%s", why.text);
     ctl->client = client_access_connect(&ctl->access);
 
-    /* --to may give a node by its name, but the commands need its id. */
+    /* flags->node (--to) may give a node by its name, but the commands need its id. */
     if (flags->node != NULL)
         code = ctl_find_node(ctl, flags->node, &ctl->node);
     return code == CTL_OK ? command->run(ctl) : code;
 }
 
-/* Parses `words` as the flags and arguments of the command, and then runs it or shows its help. */
+/* Parses the `count` words in `unparsed` as the flags and arguments of the command, and then runs it or shows its
+ * help. */
 static int parse_and_run(struct ctl *ctl, const struct ctl_flag_table *table, const struct ctl_command *command,
-                         int count, char **words)
+                         int count, char **unparsed)
 {
     /* JSON can only carry UTF-8. Replacing invalid bytes would turn one name into another, and could erase the wrong
      * user. */
     for (int i = 0; i < count; i++)
-        if (!utf8_is_valid(bytes_of_string(words[i])))
+        if (!utf8_is_valid(bytes_of_string(unparsed[i])))
             return ctl_fail(CTL_USAGE, "an argument is not in UTF-8");
 
     struct why why = {0};
     const struct ctl_flag_table accepted = ctl_flags_of(table, command, CTL_COMMON_FLAGS);
     struct flag_words arguments = {.items = ctl->words, .max = CTL_WORDS_MAX};
-    if (flags_parse(accepted.rows, accepted.count, count, words, &arguments, &why) != OK)
+    if (flags_parse(accepted.rows, accepted.count, count, unparsed, &arguments, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
     ctl->words_count = arguments.count;
 
@@ -118,23 +119,23 @@ int ctl_main(int argc, char **argv)
     /* The flags that all commands accept may stand before the name of the command. */
     int leading_words = ctl_flags_count_leading(&table, argc - 1, argv + 1);
     int remaining_words = argc - 1 - leading_words;
-    char **name = argv + 1 + leading_words;
-    if (remaining_words == 0 || name[0][0] == '-')
+    char **remaining = argv + 1 + leading_words;
+    if (remaining_words == 0 || remaining[0][0] == '-')
         return ctl_fail(CTL_USAGE, "no command given; see: lethectl help");
-    if (strcmp(name[0], "help") == 0)
-        return ctl_help_for(&table, remaining_words - 1, name + 1);
+    if (strcmp(remaining[0], "help") == 0)
+        return ctl_help_for(&table, remaining_words - 1, remaining + 1);
 
     int name_words = 0; /* the number of words in the name */
-    const struct ctl_command *command = ctl_find_command(remaining_words, name, &name_words);
-    if (command == NULL && remaining_words == 2 && is_help_flag(name[1])) /* as in `lethectl node --help` */
-        return ctl_help_for(&table, 1, name);
+    const struct ctl_command *command = ctl_find_command(remaining_words, remaining, &name_words);
+    if (command == NULL && remaining_words == 2 && is_help_flag(remaining[1])) /* as in `lethectl node --help` */
+        return ctl_help_for(&table, 1, remaining);
     if (command == NULL)
-        return ctl_unknown_command(remaining_words, name);
+        return ctl_unknown_command(remaining_words, remaining);
 
     /* The command gets all words except its name, including the flags that stood before the name. */
     char **words = alloc_array((size_t)argc, sizeof(*words));
     memcpy(words, argv + 1, (size_t)leading_words * sizeof(*words));
-    memcpy(words + leading_words, name + name_words, (size_t)(remaining_words - name_words) * sizeof(*words));
+    memcpy(words + leading_words, remaining + name_words, (size_t)(remaining_words - name_words) * sizeof(*words));
     int code = parse_and_run(&ctl, &table, command, leading_words + remaining_words - name_words, words);
 
     free(words);

@@ -50,17 +50,17 @@ void ctl_add_text(struct client_table *table, const json_t *object, const char *
     client_table_addf(table, "%s", text[0] != '\0' ? text : "-");
 }
 
-int ctl_write_list(const json_t *list, const struct ctl_column *columns, size_t count)
+int ctl_write_list(const json_t *list, const struct ctl_column *columns, size_t columns_count)
 {
     enum { COLUMNS_MAX = 16 };
     const char *headings[COLUMNS_MAX];
-    assert(count <= COLUMNS_MAX);
-    for (size_t i = 0; i < count; i++)
+    assert(columns_count <= COLUMNS_MAX);
+    for (size_t i = 0; i < columns_count; i++)
         headings[i] = columns[i].heading;
 
-    struct client_table *table = client_table_new(headings, count);
+    struct client_table *table = client_table_new(headings, columns_count);
     JTREE_EACH (item, list) {
-        for (size_t i = 0; i < count; i++)
+        for (size_t i = 0; i < columns_count; i++)
             if (columns[i].heading[0] == '>') /* right-aligned, and so a number */
                 ctl_add_u64(table, item, columns[i].key);
             else

@@ -22,7 +22,7 @@ struct ctl_column {
 };
 /* Writes a table to stdout, with one row per object of the JSON array `list`. A column whose heading begins with ">"
  * must hold numbers, and is aligned right. Returns an exit code. */
-int ctl_write_list(const json_t *list, const struct ctl_column *columns, size_t count);
+int ctl_write_list(const json_t *list, const struct ctl_column *columns, size_t columns_count);
 /* The next two format any JSON value: strings and numbers unchanged, arrays with commas, and "-" for null. */
 void ctl_add_value(struct client_table *table, const json_t *value);
 void ctl_append_value(const json_t *value, struct buf *out);

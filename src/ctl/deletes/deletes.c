@@ -5,7 +5,8 @@
  *
  * Terms: a seq is the number of a message in its channel. In a dry run, the server deletes nothing, and replies what
  * it would delete. An undo is a restore from a backup that takes back a delete. A forgotten channel is one that was
- * removed together with its name. To purge is to remove the bytes of deleted messages from a node's files.
+ * removed together with its name. To purge is to remove the bytes of deleted messages from a node's files; --erase
+ * starts that at once.
  *
  * ctl->words has the channel, and then the seqs and ranges of the command line. An int result is an exit code (enum
  * ctl_exit). */
@@ -35,7 +36,8 @@ static unsigned count_selection_forms(const struct ctl *ctl)
     return (unsigned)has_seq_arguments(ctl) + flags->has_keep + (flags->before != NULL) + flags->is_all;
 }
 
-/* Appends the member "ranges", with the seqs and ranges of the command line. */
+/* Appends the member "ranges", with the seqs and ranges of the command line. After an error, the caller must discard
+ * `body`. */
 static enum err append_ranges(struct ctl *ctl, struct buf *body, struct why *why)
 {
     uint64_t start = 0, end = 0;
@@ -71,7 +73,8 @@ static enum err append_selection(struct ctl *ctl, struct buf *body, struct why *
     return OK;
 }
 
-/* Posts a delete request for the channel. The caller frees *ret_json, the JSON of the reply. */
+/* Posts a delete request for the channel. `body` is a dry run or has fixed ranges, so sending it twice is harmless. The
+ * caller frees *ret_json, the JSON of the reply. */
 static int post_delete(struct ctl *ctl, const struct ctl_channel *channel, const struct buf *body,
                        struct jvalue **ret_json)
 {
@@ -103,7 +106,7 @@ static int send_dry_run(struct ctl *ctl, const struct ctl_channel *channel, stru
     struct why why = {0};
     buf_append_string(&body, "{");
     enum err err = append_selection(ctl, &body, &why);
-    if (ctl->flags.is_clamped)
+    if (ctl->flags.is_clamped) /* a range may end after the last message */
         jwrite_member_bool(&body, "clamp", true);
     if (ctl->flags.is_erasing)
         jwrite_member_bool(&body, "erase", true);
@@ -131,8 +134,9 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, con
          * --all are then only 6 to 9, but the user also wants 1 to 5 to stay deleted. */
         append_keep_or_before(ctl, &body);
     } else if (client_json_count(ranges) == 0) {
-        /* The user has named seqs, but the channel has none at all. It may have been forgotten, and an undo would then
-         * bring the named messages back. Record "keep 0 messages" to prevent that. */
+        /* The user has named seqs, but the dry run has found none. needs_request lets that pass only if the channel has
+         * no seqs at all. It may have been forgotten, and an undo would then bring the named messages back. Record
+         * "keep 0 messages" to prevent that. This deletes nothing now, because `ranges` is empty. */
         jwrite_member_u64(&body, "keep", 0);
     }
 
@@ -144,7 +148,7 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, con
         jwrite_member_bool(&body, "erase", true);
     buf_append_string(&body, "}");
 
-    /* The ranges are fixed, so repeating the request cannot delete newer messages. */
+    /* If the outcome is still unknown after post_delete has tried the servers, pause and start over. */
     int code = post_delete(ctl, channel, &body, ret_json);
     for (int tries = 1; code == CTL_UNKNOWN && tries < TRIES_MAX; tries++) {
         usleep(RETRY_MS * 1000);
@@ -238,14 +242,14 @@ int ctl_run_delete(struct ctl *ctl)
 
     int code = send_dry_run(ctl, &channel, &planned);
     if (code == CTL_OK && (ctl->flags.is_dry_run || !needs_request(ctl, planned))) {
-        /* The user wants only the dry run, or there is nothing to do. The reply to the dry run is the result. */
+        /* The user wants only the dry run, or there is nothing to delete and nothing to record for an undo. The reply
+         * to the dry run is the result. */
         code = show_delete(ctl, ctl->flags.is_dry_run ? "would delete" : "deleted", planned);
     } else if (code == CTL_OK) {
         const struct jvalue *ranges = client_json_find(planned, "ranges");
 
-        /* There may be no ranges because an earlier delete has removed the messages. The request is sent anyway, so
-         * that they stay deleted if the earlier delete is undone. It removes nothing now, so it needs no
-         * confirmation. */
+        /* A request without ranges removes nothing, and so needs no confirmation. The server only records it, so that
+         * an undo of an earlier delete does not bring the selected messages back. */
         if (client_json_count(ranges) > 0)
             code = confirm_delete(ctl, planned);
         if (code == CTL_OK)
