@@ -11,7 +11,7 @@
  *   - slot: a shard of the data, with its own Raft group (struct group). Its *place* is the set of nodes that the
  *     table assigns it to. It is *settled* when its Raft configuration matches the table.
  *   - row: one member's item in the table. A member is *active*, *draining* (it gives up its slots, but stays),
- *     *leaving* or *removed*. It is *live* until it is removed.
+ *     *leaving* or *removed*. It is *live* until it is removed, and *staying* while active or draining.
  *   - revision: the version of the table; 0 is the initial one. `next` is the table that is being built.
  *   - operation: a requested change, which runs until all slots are settled (operation.c). The API calls it a job.
  *   - incarnation: the random id of a node's data directory; 0: the node has never connected.
@@ -108,7 +108,7 @@ static enum err check_new_member(const struct members *table, const struct node_
     if (!name_is_valid(bytes_of_string(change->name)))
         return why_set(why, ERR_BAD_PARAMETER, "'name' must have " NAME_RULE);
 
-    /* Two members share a name only while one replaces the other. */
+    /* The name must be free, unless the new node replaces the member that has it (its namesake). */
     const struct members_row *named = members_find_named(table, change->name, /* incarnation: any */ 0);
     if (named != NULL && named != find_namesake(table, change)) {
         return why_set(why, ERR_CONFLICT,
@@ -230,8 +230,9 @@ static enum err edit_row(struct members *table, node_id id, enum err (*edit)(str
     return edit(row, why);
 }
 
-/* Lets the member `id` take over from `old`, which has the same name. In `next`, `id` gets the state and the slots of
- * `old`, and its zone if `id` has none.
+/* Lets the member `id` take over from `old`, which has the same name. `old` is a row of the current table, so it has
+ * the state from before the change. In `next`, `id` gets the state and the slots of `old`, and its zone if `id` has
+ * none.
  *
  * Other changes spread the slots over all nodes anew (place_slots). That could move replicas to other nodes, which may
  * have lost their disks too. So here only the replicas of `old` move. */
@@ -256,7 +257,8 @@ bool change_update_row(const struct node *node, struct members_row *row)
     if (peer == NULL)
         return false;
 
-    /* The values come from the peer's handshake, or for this node from its own options and store. */
+    /* Another node's values come from its handshake. This node has a struct peer too, which supplies its HTTP address.
+     * Its other values come from its options and store. */
     bool is_self = row->id == node->options.id;
     bool has_connected = is_self || peer->incarnation != 0;
     if (!has_connected)
@@ -280,7 +282,7 @@ bool change_update_row(const struct node *node, struct members_row *row)
 }
 
 /* Updates the row of each live member with what that node has reported about itself. Returns whether a row changed. */
-static bool update_rows(const struct node *node, struct members *table)
+static bool copy_reports_to_rows(const struct node *node, struct members *table)
 {
     bool has_changed = false;
     for (uint32_t i = 0; i < table->rows_count; i++)
@@ -395,8 +397,8 @@ static enum err check_old_member_can_return(const struct node *node, const struc
     for (uint32_t i = 0; i < table->rows_count; i++) {
         const struct members_row *row = &table->rows[i];
         const struct members_row *successor = table_find_successor(table, row);
-        bool is_taken_back = successor != NULL && !is_leaving(next, row->id);
-        if (!is_taken_back)
+        bool is_replacement_undone = successor != NULL && !is_leaving(next, row->id);
+        if (!is_replacement_undone)
             continue;
 
         bool may_return = node_peer_is_up(node, row->id) && is_leaving(next, successor->id);
@@ -502,7 +504,8 @@ struct clock_count {
 };
 
 /* Counts the members of `table` that are up and down, so that check_clocks can tell whether a majority of clocks is
- * available. Members that are leaving or removed are left out, and so are those that have never connected. */
+ * available. Members that are leaving or removed are left out. A member that has never connected does not count as
+ * down. */
 static struct clock_count count_clocks(const struct node *node, const struct members *table)
 {
     struct clock_count ret = {0};
@@ -565,7 +568,7 @@ static enum err check_no_running_operation(const struct node *node, const struct
         return OK;
 
     /* If no operation is running or being undone, no slot is moving. The count below cannot replace this test: a new
-     * leader of slot 0 takes every slot for moving until the other nodes have reported to it. */
+     * leader of slot 0 counts every slot as moving until the other nodes have reported to it. */
     if (operation->state == MEMBERS_OPERATION_NONE || operation->state == MEMBERS_OPERATION_DONE)
         return OK;
 
@@ -607,11 +610,11 @@ static enum err apply_to_members(const struct node *node, struct node_member_cha
         return cancel_operation(node, change->revision, next, why);
     case NODE_MEMBER_FINALIZE:
         return finalize_upgrade(next, why);
-    case NODE_MEMBER_PLAN:
+    case NODE_MEMBER_PLAN: /* changes no row; the caller places the slots again */
         if (change->replica_count != 0)
             next->replica_count = change->replica_count;
         break;
-    case NODE_MEMBER_WHATS:
+    case NODE_MEMBER_WHATS: /* the number of kinds */
         break;
     }
     return OK;
@@ -681,7 +684,7 @@ enum err change_make_table(const struct node *node, struct node_member_change *c
     /* First copy into the rows what the members have reported about themselves, because the checks below depend on
      * their incarnations and feature levels. If the cluster has no feature level yet (0), it gets the highest one
      * that all members support. */
-    (void)update_rows(node, next);
+    (void)copy_reports_to_rows(node, next);
     if (next->feature_level == 0)
         next->feature_level = highest_common_level(next);
 
@@ -744,7 +747,7 @@ static void assert_row_follows(const struct node *node, const struct members_row
     }
 }
 
-/* Asserts that `next` is a valid successor of the current table. */
+/* Asserts that `next` may follow the current table. */
 static void assert_follows(const struct node *node, const struct members *next)
 {
     const struct members *table = &node->membership->table;
@@ -856,7 +859,7 @@ void member_change(struct group *group, struct node_call *call)
     }
 
     /* Before a node is added, a probe checks which node listens at its address (probe.c). The answer to the probe
-     * brings the call here again. */
+     * brings the call here again, and probe_start then returns false. */
     bool awaits_probe = change.what == NODE_MEMBER_ADD && probe_start(node, call, &change);
     if (!awaits_probe)
         propose_and_answer(group, call, &change, &next);
@@ -902,7 +905,8 @@ void change_make_return(const struct node *node, const struct members_row *row, 
 
     copy_as_next_revision(node, next);
 
-    /* The successor is down and `row` is up. So the swap cannot cost any slot its majority, and needs no check. */
+    /* The caller has checked that the successor is down and `row` is up. So the swap cannot cost any slot its majority,
+     * and needs no check. */
     inherit_slots(node, successor, next, row->id);
     members_find(next, successor->id)->state = MEMBERS_LEAVING;
 
@@ -937,7 +941,7 @@ enum err change_add_configured(struct node *node, const bool *is_chosen, struct 
     /* Spread the slots over all nodes, and propose the table. All additions form one operation. An operation names
      * only one node, so it names the last one added, which is still in `change`. */
     if (err == OK) {
-        (void)placement_plan(&next, node->groups_count);
+        (void)placement_plan(&next, node->groups_count); /* fails only if no node can hold slots */
         operation_start(table, &next, &change, node_time_ms(node));
         err = change_propose(node, &next);
     }
@@ -979,7 +983,7 @@ static bool make_first_revision(const struct node *node, struct members *next)
 {
     if (members_is_single(node))
         return false;
-    (void)update_rows(node, next);
+    (void)copy_reports_to_rows(node, next);
     if (next->feature_level == 0)
         next->feature_level = highest_common_level(next);
     return have_all_connected(next);
@@ -987,9 +991,9 @@ static bool make_first_revision(const struct node *node, struct members *next)
 
 /* Records in `next` what has happened since the current table was made: what the members have reported about
  * themselves, the end of operations, and the cluster's first feature level. Returns whether `next` changed. */
-static bool record_developments(const struct node *node, struct members *next)
+static bool record_reports_and_progress(const struct node *node, struct members *next)
 {
-    bool has_changed = update_rows(node, next);
+    bool has_changed = copy_reports_to_rows(node, next);
     /* The cluster's feature level is 0 until it is first set. That needs the builds of all members to be known. */
     bool needs_level = next->feature_level == 0 && have_all_connected(next);
     has_changed |= end_operations_if_settled(node, next);
@@ -1009,7 +1013,7 @@ void change_each_second(struct node *node)
     /* Both functions below write into `next` what the members have reported about themselves, and return whether it
      * is worth proposing. The initial table is a special case: it is replaced only when all members have connected. */
     bool is_initial = node->membership->table.revision == 0;
-    bool is_due = is_initial ? make_first_revision(node, &next) : record_developments(node, &next);
+    bool is_due = is_initial ? make_first_revision(node, &next) : record_reports_and_progress(node, &next);
     if (is_due)
         (void)change_propose(node, &next); /* if refused, this is retried in a second */
     members_done(&next);

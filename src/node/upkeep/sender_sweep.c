@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Removes the names of senders who have no message left in a channel (msg/apply/senders.c has the rules).
  *
- * The leader of a slot sweeps it once in each erasure.deadline. A node sweeps one slot at a time, in short steps that
- * take turns with those of expiry and of delete jobs. A sweep that is interrupted begins again.
+ * The leader of a slot sweeps it once in each period of the option erasure.deadline. A node sweeps one slot at a time,
+ * in short steps that take turns with those of expiry and of delete jobs. A sweep that is interrupted begins again.
  *
- * The commands put names into the Raft log. None may follow the entry that has erased its name, because the certificate
- * of that erasure does not wait for later entries. So a command is proposed only if its rows were read after the last
- * DELETE_JOB or FORGET in the leader's log. Otherwise the step is repeated, and finds which rows are left.
+ * A sweep's DROP_SENDERS commands put names into the Raft log. None may follow an entry that has erased one of its
+ * names: the cluster certifies that the name is gone without waiting for later entries. So a command is proposed only
+ * if its rows were read after the last DELETE_JOB or FORGET in the leader's log. Otherwise the step is repeated, and
+ * finds which rows are left.
  *
  * Terms:
  *   slot       a shard of the channels, with its own Raft log and leader. struct group is this node's state for one
@@ -34,22 +35,22 @@ enum { UNAWAITED_MAX = 4 };
 struct swept_slot {
     /* Cluster time is divided into periods of erasure.deadline. They are shifted by a random time, so that the slots
      * are not due together, and a node that restarts at the same time each day does not always miss the same one. */
-    uint64_t shift;
+    uint64_t period_shift;
     uint64_t period;    /* in which the last complete sweep began, or in which this node started */
     raft_index applied; /* when that sweep began; 0: there was none, or it has met damage */
 };
 
 struct sender_sweep {
     struct swept_slot *slots; /* owned */
-    bool has_periods;         /* `shift` and `period` are set */
+    bool has_periods;         /* `period_shift` and `period` are set */
     slot_id slot;             /* of the current sweep, or of the last one */
 
-    struct msg_sweep *search; /* owned; NULL: no sweep is running */
-    raft_term term;           /* in which it began */
-    struct swept_slot result; /* replaces the slot's entry when the sweep is complete */
-    raft_index awaited_index; /* the next step waits until this entry is applied */
-    uint32_t unawaited_count; /* the commands that were proposed since that entry */
-    uint64_t retry_ms;        /* after a refused proposal, the next step waits for this time */
+    struct msg_sweep *search;     /* owned; NULL: no sweep is running */
+    raft_term term;               /* in which it began */
+    struct swept_slot result;     /* replaces the slot's entry when the sweep is complete */
+    raft_index awaited_index;     /* the next step waits until this entry is applied */
+    uint32_t proposed_since_wait; /* the commands that were proposed since that entry */
+    uint64_t retry_ms;            /* after a refused proposal, the next step waits for this time */
 
     /* While is_busy, the background thread owns `search` and the fields below. */
     bool is_busy;
@@ -84,7 +85,7 @@ static void end_sweep(struct sender_sweep *sweep)
 static uint64_t current_period(const struct node *node, const struct swept_slot *slot)
 {
     uint64_t length_ms = MAX(node->options.erase_deadline_ms, 1);
-    return (node_time_ms(node) + slot->shift % length_ms) / length_ms;
+    return (node_time_ms(node) + slot->period_shift % length_ms) / length_ms;
 }
 
 /* Sets up a sweep of the slot. sender_sweep_turn then starts its steps. */
@@ -101,9 +102,9 @@ static void begin_sweep(struct sender_sweep *sweep, struct group *group)
     /* Note in which period of erasure.deadline and at which applied index the sweep begins. These decide when the slot
      * is due again. They are copied to sweep->slots only at the end, so that an interrupted sweep does not count. */
     sweep->result = (struct swept_slot){
-        .shift = slot->shift, .period = current_period(group->node, slot), .applied = group->applied};
+        .period_shift = slot->period_shift, .period = current_period(group->node, slot), .applied = group->applied};
     sweep->awaited_index = 0;
-    sweep->unawaited_count = 0;
+    sweep->proposed_since_wait = 0;
 
     /* last_name_removal is the log index of the last entry that erases names. The sweep proposes nothing until that
      * entry is applied (see the top of this file). This node tracks only the entries that it has proposed itself, and
@@ -133,7 +134,7 @@ static void init_periods(const struct node *node, struct sender_sweep *sweep)
 {
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct swept_slot *slot = &sweep->slots[i];
-        slot->shift = hash64_of(bytes_of(&i, sizeof(i)), node_time_ms(node)); /* serves as a random number */
+        slot->period_shift = hash64_of(bytes_of(&i, sizeof(i)), node_time_ms(node)); /* serves as a random number */
         slot->period = current_period(node, slot);
     }
     sweep->has_periods = true;
@@ -194,10 +195,10 @@ static void propose(struct sender_sweep *sweep, struct group *group)
     /* Let the sweep move on. After UNAWAITED_MAX commands, it waits until they are applied, so that clients'
      * commands queue behind only a few. */
     msg_sweep_confirm(sweep->search);
-    sweep->unawaited_count++;
-    if (sweep->unawaited_count == UNAWAITED_MAX) {
+    sweep->proposed_since_wait++;
+    if (sweep->proposed_since_wait == UNAWAITED_MAX) {
         sweep->awaited_index = pos.index;
-        sweep->unawaited_count = 0;
+        sweep->proposed_since_wait = 0;
     }
 }
 
