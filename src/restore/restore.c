@@ -57,7 +57,7 @@ static enum err check_source_cluster(struct restore *restore, const struct resto
     if (err != OK)
         return err;
 
-    restore->clusters[source - restore->options.sources] = head->cluster;
+    restore->clusters[source - restore->options.sources] = head->cluster; /* for warn_of_clusters */
     if (restore->first_name == NULL) {
         restore->first_name = source->name;
         memcpy(plan->cluster_id, head->cluster_id, sizeof(plan->cluster_id));
@@ -252,6 +252,7 @@ static enum err choose_replica(struct restore *restore, struct why *why)
 
         struct replica *replica = &found[count];
         if (replica_survey(source, restore->slot, replica, &fault) != OK) {
+            /* replica->last, its last log position, is set even after an error. */
             skip_replica(restore, source, replica->last, &fault);
             continue;
         }
@@ -340,6 +341,7 @@ enum err restore_begin(const struct restore_options *options, struct restore **r
         restore->damaged = alloc_array(restore->plan.slot_count, sizeof(*restore->damaged));
     }
 
+    /* Choose a replica for each slot. restore->slot starts at 0. */
     for (; err == OK && restore->slot < restore->plan.slot_count; restore->slot++)
         err = choose_replica(restore, why);
     if (err != OK) {
@@ -444,7 +446,7 @@ static enum err write_new_cluster(const struct restore *restore, struct store *s
                                   const struct restore_target *target, struct why *why)
 {
     const struct raft_config alone = {.voters_count = 1, .voters = {target->node_id}};
-    const struct members no_members = {0}; /* only a cluster that began without data lists its founders */
+    const struct members no_members = {0}; /* only a cluster that began without data lists its first members */
     struct buf config = BUF_INIT, new_identity = BUF_INIT, old_identity = BUF_INIT;
     struct store_batch *batch = store_batch_new(store);
 
@@ -503,8 +505,9 @@ static bool deletes_any_of(const struct command *command, struct range seqs)
     return false;
 }
 
-/* Sets `expires` in the report for each channel in which retention would at once delete messages that the undo has
- * brought back. It only computes the DELETE commands that retention would make now, and applies none. */
+/* Sets `expires` in the report for each channel in which retention (the limits on the age, number and size of messages)
+ * would at once delete messages that the undo has brought back. It only computes the DELETE commands that retention
+ * would make now, and applies none. */
 static enum err find_expiring(const struct fill *fill, struct why *why)
 {
     struct restore_report *report = fill->report;
@@ -518,7 +521,7 @@ static enum err find_expiring(const struct fill *fill, struct why *why)
         struct restore_returned *returned = &report->returned_to[i];
         const struct msg_due due = {.channel = returned->channel};
         const struct msg_expired_query query = {.slot = channel_slot(due.channel, slot_count),
-                                                .now_ms = fill->target->cluster.began_ms,
+                                                .now_ms = fill->target->cluster.began_ms, /* the time of the restore */
                                                 .channels = &due,
                                                 .count = 1};
 
@@ -539,7 +542,7 @@ static enum err find_expiring(const struct fill *fill, struct why *why)
 /* Returns the time up to which the report calls the restore complete, if every slot is empty or outdated. Normally such
  * slots do not count for that time. Here it is the earliest time of the outdated slots, or the beginning of the old
  * cluster if all slots are empty. */
-static uint64_t time_of_outdated(const struct restore *restore, const struct restore_report *report)
+static uint64_t known_ms_of_outdated_slots(const struct restore *restore, const struct restore_report *report)
 {
     if (report->outdated_count == 0)
         return restore->plan.cluster.began_ms;
@@ -554,7 +557,7 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
                       struct restore_report *ret, struct why *why)
 {
     assert(restore->phase == RESTORE_SURVEYING); /* this is the first call: files are read only once */
-    assert(target->seq_margin > 0);
+    assert(target->seq_margin > 0);              /* channels must skip the seqs used after the backup */
 
     const struct restore_options *options = &restore->options;
     struct fill fill = {.restore = restore, .stores = stores, .target = target, .report = ret};
@@ -574,7 +577,7 @@ enum err restore_fill(struct restore *restore, const struct restore_stores *stor
             err = msg_spread_check_hold(stores->result, options->hold, why);
     }
     if (ret->known_ms == UINT64_MAX) /* every slot is empty or outdated */
-        ret->known_ms = time_of_outdated(restore, ret);
+        ret->known_ms = known_ms_of_outdated_slots(restore, ret);
 
     /* Each slot has its own copy of what concerns the whole cluster: delete jobs, blocked users and retention rules. A
      * slot from an older source may lack the latest of these. msg_spread brings all slots up to date. */

@@ -160,7 +160,7 @@ struct restore_stores {
  * restore_into calls this once it has created the store in the new data directory.
  * Errors: those of on_report, backup_read and msg_merge_*, but not for damage in a slot of a file
  *         ERR_CORRUPT    the rows of a source are inconsistent
- *         ERR_CONFLICT   the sources have a hold with the name options.hold, or no room for another
+ *         ERR_CONFLICT   the sources have a legal hold with the name options.hold, or no room for another
  *         ERR_NOT_FOUND  options.undo names a slot that does not exist, or brings no message back */
 MUST_USE enum err restore_fill(struct restore *restore, const struct restore_stores *stores,
                                const struct restore_target *target, struct restore_report *ret, struct why *why);
