@@ -37,8 +37,8 @@ static enum err check_data_dir(const struct config *now, const struct config *ne
     if (access(next->data_dir, R_OK | W_OK | X_OK) != 0)
         return why_set(why, ERR_BAD_CONFIG, "'node.data_dir' is %s, which this user may not change", next->data_dir);
 
-    /* A node that runs alone need not be compared: it may change its name, and at a start takes the cluster's name and
-     * slot count from its data directory. */
+    /* A node that runs alone need not be compared: it may change its name, and at a start takes cluster_id and
+     * slot_count from its data directory. */
     if (now->members_count == 0)
         return OK;
     if (next->members_count == 0)
@@ -76,7 +76,7 @@ static unsigned long port_of(const char *address)
  * is the array of the addresses on which this process listens now. */
 static enum err try_listen(struct listen_option wanted, const struct listen_option *in_use, struct why *why)
 {
-    char address[LISTEN_ADDRESS_SIZE], bound[LISTEN_ADDRESS_SIZE];
+    char address[LISTEN_ADDRESS_SIZE], unused_bound[LISTEN_ADDRESS_SIZE];
 
     /* If this process itself occupies the wanted port, the test would fail, although a restart frees the port. In that
      * case test only the host: port 0 lets the kernel choose a free port. */
@@ -88,7 +88,7 @@ static enum err try_listen(struct listen_option wanted, const struct listen_opti
     snprintf(address, sizeof(address), "%.*s:%lu", host_len, wanted.address, port);
 
     int fd = -1;
-    enum err err = listen_open(wanted.key, address, &fd, bound, why);
+    enum err err = listen_open(wanted.key, address, &fd, unused_bound, why);
     if (err == OK)
         close(fd);
     else if (err == ERR_IO) /* listen_open names the option in all its error texts except this one */
@@ -133,8 +133,8 @@ static enum err check_addresses(const struct config *now, const struct config *n
 static enum err check_restart(const struct running *running, struct why *why)
 {
     struct config next;
-    enum config_action action = CONFIG_RUN;
-    enum err err = config_load(running->argc, running->argv, environ, &next, &action, why);
+    enum config_action unused_action = CONFIG_RUN;
+    enum err err = config_load(running->argc, running->argv, environ, &next, &unused_action, why);
     if (err == OK)
         err = setup_check_files(&next, SETUP_REFUSE_EXPIRED, why);
     if (err == OK)

@@ -29,7 +29,7 @@ bool subcommand_parse(const struct subcommand *command, int argc, char **argv, i
     size_t count = command->flags_count + 1;
     struct flag *flags = alloc_array(count, sizeof(*flags));
     memcpy(flags, command->flags, command->flags_count * sizeof(*flags));
-    flags[count - 1] = (struct flag)FLAG("help", 'h', SWITCH, &is_help, NULL, "show this help");
+    flags[count - 1] = (struct flag)FLAG("help", 'h', SWITCH, &is_help, /* placeholder */ NULL, "show this help");
 
     enum err err = flags_parse(flags, count, argc - 1, argv + 1, command->words, &why);
     if (err != OK) {
