@@ -112,11 +112,11 @@ static bool is_unsafe(uint32_t code)
     return is_control || is_separator || is_direction_mark || sets_direction;
 }
 
-size_t utf8_next(struct bytes text, uint32_t *ret_unsafe)
+size_t utf8_next(struct bytes text, uint32_t *ret_unsafe_code)
 {
     size_t len = code_point_len(text.data, text.len);
     if (len == 0) {
-        *ret_unsafe = 0xfffd; /* the replacement character */
+        *ret_unsafe_code = 0xfffd; /* the replacement character */
         return 1;
     }
 
@@ -126,7 +126,7 @@ size_t utf8_next(struct bytes text, uint32_t *ret_unsafe)
     for (size_t i = 1; i < len; i++)
         code = code << 6 | (text.data[i] & 0x3fu);
 
-    *ret_unsafe = is_unsafe(code) ? code : UTF8_SAFE;
+    *ret_unsafe_code = is_unsafe(code) ? code : UTF8_SAFE;
     return len;
 }
 

@@ -19,11 +19,11 @@ bool utf8_has_control(struct bytes bytes);
 #define UTF8_SAFE UINT32_MAX /* not a code point; see utf8_next */
 
 /* Examines the first character of a text that is to be shown on a terminal, and returns its length in bytes. The text
- * must not be empty. Sets *ret_unsafe to:
+ * must not be empty. Sets *ret_unsafe_code to:
  * - UTF8_SAFE, if the character can be printed as it is.
  * - Its code point, if it is unsafe: a control character, or one that changes the direction of text.
  * - U+FFFD, if the text does not begin with valid UTF-8. The length is then 1. */
-size_t utf8_next(struct bytes text, uint32_t *ret_unsafe);
+size_t utf8_next(struct bytes text, uint32_t *ret_unsafe_code);
 /* Appends text for display on a terminal. Unsafe characters (see utf8_next) other than line ends and tabs become
  * escapes such as \u202e. These are JSON escapes, so a JSON text keeps its meaning. */
 void utf8_append_escaped(struct buf *out, struct bytes text);
