@@ -131,7 +131,7 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all);
 
 /* ---- read.c ---------------------------------------------------------------------------------- */
 /* Handles NODE_CALL_READ. Lets the call wait until this node's replica is as up to date as the client demands. If the
- * replica cannot be read, passes the call to query_elsewhere, which asks another node. */
+ * replica cannot be read, forwards the call to another node, or refuses it if it is a local read. */
 void read_start(struct group *group, struct node_call *call);
 void read_request_indexes(struct node *node); /* requests a read index for the new reads of each group */
 /* Passes a read index from the Raft core, or its failure to get one, to the reads that have asked for it. */

@@ -33,7 +33,7 @@ void read_publish_current(struct node *node)
 
         /* stale_ticks: how long ago the replica was last known to have applied all committed entries. */
         if (status.stale_ticks >= limit_ms / tick_ms)
-            continue;
+            continue; /* too long ago: current_until_ms is not extended */
 
         /* For example, with a limit of 5 s, a replica that was up to date 2 s ago stays current for 3 s more. */
         uint64_t remaining_ms = limit_ms - status.stale_ticks * tick_ms;
@@ -67,7 +67,7 @@ static bool is_satisfied(const struct group *group, const struct node_call *call
 }
 
 /* Makes the read wait until call->priv.index is applied. Ends it at once if that index is applied already. */
-static void wait_until_applied(struct group *group, struct node_call *call)
+static void wait_until_call_index_applied(struct group *group, struct node_call *call)
 {
     assert(call->kind == NODE_CALL_READ);
 
@@ -82,7 +82,7 @@ static void wait_until_applied(struct group *group, struct node_call *call)
 }
 
 /* For a read that does not ask for a read index: reports to the caller how far the rows may be out of date. */
-static void set_staleness(const struct group *group, struct node_call *call)
+static void report_staleness(const struct group *group, struct node_call *call)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
@@ -108,14 +108,14 @@ static void read_local(struct group *group, struct node_call *call)
     struct raft_status status;
     raft_status(group->raft, &status);
 
-    /* Refuse the read if the replica has lost entries, is being replaced, or has wrong rows. For a local read,
-     * query_elsewhere asks no other node, and only ends the call with the fitting error. */
+    /* The replica cannot be read if it has lost entries, is being replaced, or has wrong rows. A local read is never
+     * forwarded, so it is refused. */
     if (status.amnesia || status.installing || status.quarantined) {
         query_elsewhere(group, call);
         return;
     }
 
-    set_staleness(group, call);
+    report_staleness(group, call);
     if (call->read.max_staleness_ms != 0 && call->read.staleness_ms > call->read.max_staleness_ms) {
         waiter_finish(node, call, ERR_TOO_STALE, "this node's replica may be older than 'max_staleness'");
         return;
@@ -128,7 +128,7 @@ static void read_local(struct group *group, struct node_call *call)
     }
 
     call->priv.index = call->read.min_index;
-    wait_until_applied(group, call);
+    wait_until_call_index_applied(group, call);
 }
 
 /* Returns whether this node leads, and was confirmed as the leader a short time ago. It must also have applied an entry
@@ -142,7 +142,7 @@ static bool is_current_leader(const struct group *group)
 
 /* Returns whether to forward the read although the replica is readable: a follower with a damaged SST file leaves reads
  * to the leader. It keeps those that have no queries to send, or that another node has already forwarded here. */
-static bool prefers_leader(const struct group *group, const struct node_call *call)
+static bool should_avoid_damaged_file(const struct group *group, const struct node_call *call)
 {
     return group->node->has_damaged_table && group->role != RAFT_LEADER && call->read.queries_count > 0 &&
            !call->priv.is_remote;
@@ -164,13 +164,13 @@ void read_start(struct group *group, struct node_call *call)
         waiter_finish(node, call, ERR_UNREADY, SLOT_HALTED);
     } else if (call->read.consistency == NODE_LOCAL) {
         read_local(group, call);
-    } else if (!replica_may(group, REPLICA_READ) || prefers_leader(group, call)) {
+    } else if (!replica_may(group, REPLICA_READ) || should_avoid_damaged_file(group, call)) {
         query_elsewhere(group, call);
     } else if (call->read.consistency == NODE_LEADER && is_current_leader(group)) {
-        /* The client accepts what the leader has applied, so no read index is needed. */
-        set_staleness(group, call);
+        /* The client accepts what a recently confirmed leader has applied, so no read index is needed. */
+        report_staleness(group, call);
         call->priv.index = call->read.min_index;
-        wait_until_applied(group, call);
+        wait_until_call_index_applied(group, call);
     } else {
         /* Linearizable read. A read with consistency `leader` on a follower or a new leader also comes here: the
          * result is stronger than requested, and the read need not be forwarded. */
@@ -248,7 +248,7 @@ void read_index_arrived(struct group *group, const struct raft_read_done *done)
         }
 
         call->priv.index = MAX(done->index, call->read.min_index);
-        wait_until_applied(group, call);
+        wait_until_call_index_applied(group, call);
     }
 }
 

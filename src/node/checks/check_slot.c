@@ -46,7 +46,7 @@ struct replica_check {
     struct store_snapshot *snapshot; /* owned; NULL: none */
     raft_index index;                /* log index of the snapshot */
     raft_term term;
-    uint64_t since_ms; /* when the snapshot was taken */
+    uint64_t snapshot_ms; /* when the snapshot was taken */
 
     bool is_running; /* while set, the background thread owns the fields from job to pace */
     struct node_background_job job;
@@ -142,6 +142,7 @@ static void read_rows_dropped(struct node_background_job *job)
 static void answer_call(struct node *node, struct node_call *call, raft_index index, enum node_checked checked,
                         struct hash128 digest, const char *reason)
 {
+    /* The item is shared with other administrative calls, so `applied` and skipped_reason carry index and reason. */
     call->admin = alloc_zero(sizeof(*call->admin));
     call->admin->items_count = 1;
     struct node_admin_item *item = &call->admin->items[0];
@@ -198,7 +199,7 @@ static void read_rows_done(struct node_background_job *job)
     const char *fault = find_fault(check);
     bool has_result = check->err == OK || check->err == ERR_CORRUPT;
     if (has_result) {
-        group->last_check_ms = check->since_ms;
+        group->last_check_ms = check->snapshot_ms;
         check->result_index = check->index;
         check->is_intact = fault == NULL;
         check->digest = check->err == OK ? check->found.recomputed : (struct hash128){0};
@@ -249,11 +250,11 @@ void check_snapshot(struct group *group, raft_index index, raft_term term, struc
         return;
     }
 
-    drop_snapshot(check);
+    drop_snapshot(check); /* an earlier one that no call has asked for */
     check->snapshot = snapshot;
     check->index = index;
     check->term = term;
-    check->since_ms = group->node->now_ms;
+    check->snapshot_ms = group->node->now_ms;
     start_reading_if_wanted(check);
 }
 
@@ -281,7 +282,7 @@ static void check_replica(struct group *group, struct node_call *call)
 
     /* A replica that is already known to be wrong need not read its rows. */
     if (atomic_load(&group->is_diverged)) {
-        answer_call(node, call, /* index */ 0, NODE_DIVERGED, (struct hash128){0}, "quarantined");
+        answer_call(node, call, /* index */ 0, NODE_DIVERGED, /* digest */ (struct hash128){0}, "quarantined");
         return;
     }
 
@@ -294,7 +295,7 @@ static void check_replica(struct group *group, struct node_call *call)
 void check_slot_each_second(struct group *group)
 {
     struct replica_check *check = checks_of(group)->check;
-    if (check == NULL)
+    if (check == NULL) /* the slot has had no check since the node started */
         return;
 
     struct node *node = group->node;
@@ -305,7 +306,7 @@ void check_slot_each_second(struct group *group)
 
     /* Close a snapshot for which no call has come in time. */
     bool is_unused = !check->is_running && check->snapshot != NULL;
-    if (is_unused && node->now_ms - check->since_ms > NODE_CHECK_WAIT_MS)
+    if (is_unused && node->now_ms - check->snapshot_ms > NODE_CHECK_WAIT_MS)
         drop_snapshot(check);
 
     /* Answer the calls that have no snapshot, if they cannot get one any more or have waited too long. */
@@ -369,7 +370,8 @@ void check_slot_free(struct group *group)
 
 /* ---- the leader ------------------------------------------------------------------------------ */
 
-/* Whether a majority of the voters has reported this digest. */
+/* Whether a majority of the voters has reported this digest. `admin` has an item for every member, even for one that
+ * has not answered. */
 static bool has_majority(const struct group *group, const struct node_admin *admin, struct hash128 digest)
 {
     uint32_t voters = 0, agreeing = 0;
@@ -440,8 +442,8 @@ static bool judge_answers(const struct group *group, struct node_admin *admin, s
         if (item->checked != NODE_CHECKED_OK)
             continue;
 
-        /* Without a right digest, either the members contradict each other (diverged), or they agree but are too few
-         * for a majority (unchecked). */
+        /* If there is a right digest, a member with another one has diverged. If there is none, either the members
+         * contradict each other (diverged), or they agree but are too few for a majority (unchecked). */
         if (has_right_digest && !hash128_is_equal(item->digest, *ret_right))
             set_result(item, NODE_DIVERGED, "digest differs from a majority's");
         else if (!has_right_digest)
@@ -470,7 +472,8 @@ static void on_all_answered(struct group *group, struct node_call *call, struct 
     STAT_ADD(node, checks_unchecked_total, !has_diverged && has_unchecked);
     STAT_ADD(node, checks_ok_total, !has_diverged && !has_unchecked);
 
-    /* Without a right digest, no replica is known to have good rows to copy, so none is quarantined. */
+    /* Quarantine the diverged replicas, but only if there is a right digest. Otherwise no replica is known to have good
+     * rows to copy. */
     for (uint32_t i = 0; i < admin->items_count && has_right_digest; i++)
         if (admin->items[i].checked == NODE_DIVERGED)
             digest_member_is_wrong(group, admin->items[i].node, call->check.index, right);
@@ -491,7 +494,8 @@ void check_slot(struct group *group, struct node_call *call)
     if (route_to_leader(group, call))
         return;
 
-    /* Propose the CHECK command, and ask all members for their digest at its log position. */
+    /* Propose the CHECK command, and ask all members for their digest at its log position. That position identifies the
+     * check; the id is only a serial number. */
     struct command command = {.kind = COMMAND_CHECK, .check = {.id = ++node->checks->proposed}};
     struct raft_pos pos;
     enum err err = route_propose_own(group, &command, &pos);

@@ -45,7 +45,8 @@ enum node_checked digest_checked(const struct group *group, node_id peer, raft_i
 /* ---- checks ---------------------------------------------------------------------------------- */
 /* Handles NODE_CALL_CHECK: a request to check the slot, or the leader's request for this replica's digest. */
 void check_slot(struct group *group, struct node_call *call);
-/* Called when a CHECK entry has been applied. Takes ownership of snapshot, which is the state after that entry. */
+/* Takes ownership of the snapshot from which a check will compute this replica's digest. Call it when the CHECK entry
+ * with this index and term has been applied. snapshot is the state after that entry. */
 void check_snapshot(struct group *group, raft_index index, raft_term term, struct store_snapshot *snapshot);
 
 /* ---- damaged rows ---------------------------------------------------------------------------- */

@@ -33,8 +33,8 @@ static inline struct slot_checks *checks_of(const struct group *group)
     return &group->node->checks->slots[group->slot];
 }
 
-/* Drops a snapshot that no call has asked for in time, and answers the calls whose snapshot will never be taken.
- * Called once a second. */
+/* Stops a check for which no call waits, drops a snapshot that no call has asked for in time, and answers the calls
+ * whose snapshot will never be taken. Called once a second. */
 void check_slot_each_second(struct group *group);
 /* Discards the result of the replica's last check, because the slot's rows have been replaced. */
 void check_slot_discard_result(struct group *group);

@@ -41,7 +41,7 @@ void purge_deleted(struct group *group, const struct msg_delete_result *deleted)
 /* Notes that the whole slot must be purged again. Call it when the next disk job removes the replica's rows. */
 void purge_dropped(struct group *group);
 /* Notes what must be purged because of an install. Call it when the install begins. The new rows are the slot's state
- * at log index `index`. */
+ * at log index `index`. is_full says that the install replaces all rows, and not only the changed ones. */
 void purge_replaced(struct group *group, raft_index index, bool is_full);
 /* Notes that a purge is needed for discarded log entries, whose payloads stay in the log's files. Call it when the next
  * disk job discards entries that were never applied, beginning at log index `from`. */

@@ -32,7 +32,7 @@
 static const struct row_purge_marker DROPPED_ROW = {.log_index = 0, .time_ms = 1};
 
 /* Returns the state of a replica that is dropped at this moment: nothing of it counts as purged. */
-static struct purged_index dropped_now(const struct node *node)
+static struct purged_index dropped_state(const struct node *node)
 {
     return (struct purged_index){.state = PURGED_DROPPED, .dropped_ms = node->now_ms};
 }
@@ -43,8 +43,8 @@ const struct purged_index *purged_index_load(struct group *group)
     if (purged->state != PURGED_UNREAD)
         return purged;
 
-    /* Each index is stored with a time, in the same row format as a marker. Errors are handled at the end, because
-     * *purged must get a value in any case. */
+    /* Each index is stored with a time, in the same row format as a marker. A missing row reads as 0. Errors are
+     * handled at the end, because *purged must get a value in any case. */
     struct row_purge_marker purged_row = {0}, erased_row = {0};
     enum err err = store_get_purge_marker(group->node->store, group->slot, STORE_SLOT_PURGED, &purged_row);
     if (err == OK)
@@ -53,9 +53,10 @@ const struct purged_index *purged_index_load(struct group *group)
     /* purge_dropped stores DROPPED_ROW in place of the purged index. In the normal case, take both indexes from their
      * rows. The erased index is at least the purged index, because purging all deletes includes the erasures. */
     if (purged_row.log_index == DROPPED_ROW.log_index && purged_row.time_ms == DROPPED_ROW.time_ms)
-        *purged = dropped_now(group->node);
+        *purged = dropped_state(group->node);
     else
-        *purged = (struct purged_index){PURGED_CURRENT, purged_row.log_index,
+        *purged = (struct purged_index){.state = PURGED_CURRENT,
+                                        .index = purged_row.log_index,
                                         .erased = MAX(purged_row.log_index, erased_row.log_index)};
 
     /* No other node has a copy of a damaged index. So assume that nothing is purged, as for a dropped replica. */
@@ -72,7 +73,7 @@ void purged_index_save(struct group *group, const struct purge_part *part, uint6
 {
     const struct purged_index *purged = &purge_slot_of(group)->purged;
     struct store_batch *batch = disk_batch(group->node);
-    const struct row_purge_marker row = {part->target, time_ms};
+    const struct row_purge_marker row = {part->target, time_ms}; /* an index has the same row format as a marker */
     assert(purged->state != PURGED_UNREAD);
     assert_in_tests(part->target >= purged->index);
 
@@ -114,7 +115,7 @@ void purge_dropped(struct group *group)
 
     /* Nothing counts as purged any more. Take the slot out of the running passes, which must not store their result
      * for rows that are gone. */
-    slot->purged = dropped_now(group->node);
+    slot->purged = dropped_state(group->node);
     slot->parts[PASS_URGENT] = slot->parts[PASS_ROUTINE] = NULL;
     slot->counts = (struct purge_counts){0};
 
@@ -155,16 +156,16 @@ static raft_index highest_purged_index(struct group *group)
  * index `index`. */
 static void put_install_markers(struct group *group, raft_index index, bool is_full)
 {
-    /* A marker causes a purge only if it is above the purged index, which can be as high as the applied index. The
-     * markers normally get the install's index, but never less than the applied index. If the install discards
-     * unapplied log entries, the markers must be above the applied index, so that these entries are purged too. */
+    /* The markers normally get the install's index. But this replica can be ahead of the install. The markers must then
+     * cover its discarded rows, which go up to the applied index. If unapplied log entries are discarded too, add 1:
+     * the slot may be purged up to the applied index already, and only a higher marker causes another purge. */
     bool has_unapplied = group->last.index > group->applied;
     raft_index min_index = has_unapplied ? group->applied + 1 : group->applied;
     raft_index marker_index = MAX(index, min_index);
 
-    /* The kind of a marker tells the purge which rows to rewrite. After a full install, that is all rows (REPLACED).
-     * After a delta, it is the expired message ids by which retries were recognized (EXPIRED), and the rows with names
-     * of users (NAMES_REMOVED). */
+    /* The kind of a marker tells the purge which rows to rewrite. A full install discards all rows (REPLACED). A delta
+     * can discard two kinds without a delete: the expired message ids by which retries were recognized (EXPIRED), and
+     * rows with names of users (NAMES_REMOVED). */
     if (is_full) {
         purge_put_marker(group, STORE_SLOT_REPLACED, marker_index);
     } else {
@@ -173,8 +174,8 @@ static void put_install_markers(struct group *group, raft_index index, bool is_f
     }
 
     /* While it runs, an install saves the key of the row that it has reached. A key can contain a name, so the saved
-     * keys must be purged too. Put their marker above the purged index, so that it always causes a purge. If the purged
-     * index is beyond `index`, the caller is about to reset it, hence the MIN. */
+     * keys must always be purged: their marker goes above the purged index. A purged index beyond `index` does not
+     * count, because purge_replaced is about to reset it. */
     raft_index purged_index = MIN(highest_purged_index(group), index);
     purge_put_marker(group, STORE_SLOT_VALUES_REPLACED, MAX(marker_index, purged_index + 1));
 }
@@ -198,8 +199,8 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
 
     /* The install can bring deletes of any number and age, so forget what was known about the unpurged ones. */
     slot->counts = (struct purge_counts){0};
-    slot->due.not_before_ms = 0;
-    purge_reread(group); /* makes the next scan read the slot's deletes again */
+    slot->due.not_before_ms = 0; /* their earliest possible time is unknown */
+    purge_reread(group);         /* makes the purge read the slot's deletes again */
 }
 
 /* ---- queries ---------------------------------------------------------------------------------- */

@@ -196,14 +196,14 @@ static void job_free(struct delete_jobs_work *work, struct running_job *job)
         work->task.job = NULL;
     list_remove(&job->link);
     free((void *)job->id.data);
-    intern_drop(&work->users, job->users);
+    intern_drop(&work->users, job->users); /* jobs share one copy of the same names */
     free((void *)job->sweep.next.id.data);
     plan_free(&job->plan);
     free(job);
 }
 
 /* Frees the jobs of a list that began at the log index `through` or earlier. */
-static void free_jobs(struct delete_jobs_work *work, struct list *jobs, raft_index through)
+static void free_jobs_through_index(struct delete_jobs_work *work, struct list *jobs, raft_index through)
 {
     for (struct list *at = jobs->next, *next; at != jobs; at = next) {
         next = at->next;
@@ -298,8 +298,8 @@ static void list_jobs_done(struct group *group, struct task *task)
 {
     struct delete_jobs_work *work = group->node->delete_jobs;
     struct led_slot *slot = led_slot_of(group);
-    free_jobs(work, &slot->searching, task->applied_at_start);
-    free_jobs(work, &slot->clean, task->applied_at_start);
+    free_jobs_through_index(work, &slot->searching, task->applied_at_start);
+    free_jobs_through_index(work, &slot->clean, task->applied_at_start);
 
     /* The list is ordered oldest first, so the listed jobs go in front of those that have remained. list_append
      * inserts just before the link that it is given. */
@@ -313,9 +313,8 @@ static void list_jobs_done(struct group *group, struct task *task)
     }
 }
 
-/* Every search begins with this, because only the store has the job's whole selection. Reads the job into
- * task->stored, and copies the selection to task->query. With wants_totals, also counts what the job has deleted so
- * far.
+/* Reads the job into task->stored, and copies its selection to task->query. Every step does this first, because only
+ * the store has the whole selection. With wants_totals, also counts what the job has deleted so far.
  *
  * Errors: ERR_NOT_FOUND if the job is not running, and those of the store */
 static enum err read_job(const struct group *group, struct task *task, bool wants_totals)
@@ -390,7 +389,8 @@ static enum err find_messages_run(const struct group *group, struct task *task)
 
     skip_held(task);
     err = skip_damaged(group, task);
-    /* The sweep ends here, and this step has found nothing. So the job may be finished, and its END will need the
+
+    /* If this is the last step of the sweep and has found nothing, the job may be finished. Its END will then need the
      * totals of what it has deleted. */
     if (err == OK && task->found.channels_count == 0 && !task->found.more)
         err = read_job(group, task, /* wants_totals */ true);
@@ -453,7 +453,7 @@ static void find_messages_done(struct group *group, struct task *task)
     if (is_all_deleted) {
         job->deletes = task->stored.deletes;
         job->messages = task->stored.messages;
-        job->last_index = task->stored.last_index;
+        job->last_index = task->stored.last_index; /* the log index of its last delete */
         enter_next_state(group, job);
     }
 }
@@ -472,13 +472,13 @@ static enum err find_channels_run(const struct group *group, struct task *task)
         const struct msg_forgets_query query = {.slot = task->slot,
                                                 .selection = task->query.selection,
                                                 .below_index = task->query.below_index,
-                                                .after = task->query.next};
+                                                .after = task->query.next}; /* where the sweep has got to */
         plan = task->plan = alloc_zero(sizeof(*plan));
         arena_init(&plan->arena);
         err = msg_plan_forgets(group->node->msg, &query, &plan->arena, &plan->forgets, &task->why);
     }
 
-    /* This step continues where the previous one has ended. */
+    /* This step continues where the previous one has ended. If planning has failed, nothing is checked. */
     plan->step_start = plan->step_end;
     plan->step_end = MIN(plan->step_start + NODE_JOB_STEP_FORGETS, plan->forgets.count);
     for (uint32_t i = plan->step_start; err == OK && i < plan->step_end; i++) {
@@ -504,11 +504,10 @@ static void propose_forgets(struct group *group, const struct task *task)
         /* The command records who has asked for the job. */
         command.forget.origin = task->stored.origin;
 
-        /* A *consumer* is a client that follows the channels whose names have a given prefix, and must confirm their
-         * deletes. FORGET removes the name, so it stores two hints that still rule some consumers out.
-         *
-         * token_prefix is the channel prefix to which the operator's access token is limited. It is omitted if it
-         * would reveal the whole name. foreign_consumers lists the consumers that follow none of the job's channels. */
+        /* A *consumer* is a client that follows the channels with a given prefix, and must confirm their deletes. Once
+         * the name is gone, any consumer might have followed this channel. So keep two facts that show which ones did
+         * not. The name began with token_prefix, to which the operator's access token is limited; that is kept unless
+         * it is the whole name. And foreign_consumers follow none of the job's channels. */
         if (command_may_keep_prefix(command.forget.channel, task->stored.selection.token_prefix))
             command.forget.token_prefix = task->stored.selection.token_prefix;
         command.forget.foreign_consumers = task->stored.selection.foreign_consumers;
@@ -548,6 +547,7 @@ static void find_channels_done(struct group *group, struct task *task)
         return;
     }
 
+    /* end_step returns true if a whole sweep has found nothing left to forget. */
     bool is_all_forgotten = end_step(&job->sweep, forgets->more, forgets->last, /* next_seq */ 0);
     if (is_all_forgotten)
         enter_next_state(group, job);
@@ -556,7 +556,7 @@ static void find_channels_done(struct group *group, struct task *task)
 static const struct {
     enum err (*run)(const struct group *group, struct task *task);
     void (*done)(struct group *group, struct task *task); /* only if `run` has succeeded and its result still applies */
-} tasks[TASK_KINDS] = {
+} task_handlers[TASK_KINDS] = {
     [TASK_LIST_JOBS] = {list_jobs_run, list_jobs_done},
     [TASK_FIND_MESSAGES] = {find_messages_run, find_messages_done},
     [TASK_FIND_CHANNELS] = {find_channels_run, find_channels_done},
@@ -566,7 +566,7 @@ static const struct {
 static void task_run(struct node_background_job *background)
 {
     struct task *task = CONTAINER_OF(background, struct task, background);
-    task->err = tasks[task->kind].run(&background->node->groups[task->slot], task);
+    task->err = task_handlers[task->kind].run(&background->node->groups[task->slot], task);
 }
 
 /* Makes the task ready for the next step. Also called if the node stops before the task has run. */
@@ -581,13 +581,13 @@ static void task_clear(struct node_background_job *background)
 
 /* What the loop does with a task that has run. */
 enum task_outcome {
-    TASK_USABLE,       /* uses its result */
-    TASK_OBSOLETE,     /* ignores it: its job has ended meanwhile */
-    TASK_JOB_GONE,     /* frees its job, which has no running row: it has ended, or its BEGIN was refused */
-    TASK_JOB_DAMAGED,  /* pauses its job, which has met a damaged row; the other jobs of the slot continue */
-    TASK_SLOT_DAMAGED, /* pauses the slot, whose rows are damaged or incomplete, and then lists its jobs again */
-    TASK_OLD_TERM,     /* lists the jobs again when this node next leads the slot */
-    TASK_FAILED,       /* stops the node */
+    TASK_USABLE,          /* uses its result */
+    TASK_OBSOLETE,        /* ignores it: its job has ended meanwhile */
+    TASK_JOB_GONE,        /* frees its job, which has no running row: it has ended, or its BEGIN was refused */
+    TASK_JOB_DAMAGED,     /* pauses its job, which has met a damaged row; the other jobs of the slot continue */
+    TASK_SLOT_UNREADABLE, /* pauses the slot, whose rows are damaged or incomplete, and then lists its jobs again */
+    TASK_OLD_TERM,        /* lists the jobs again when this node next leads the slot */
+    TASK_FAILED,          /* stops the node */
 };
 
 /* Decides whether task_done can use the result of a background task. The task may have failed, or the slot may have
@@ -599,11 +599,11 @@ static enum task_outcome outcome_of(const struct group *group, const struct task
     /* While the replica is being replaced or removed, the task may have read incomplete rows, whatever its error
      * says. */
     if (!replica_is_complete(group))
-        return TASK_SLOT_DAMAGED;
+        return TASK_SLOT_UNREADABLE;
 
     if (task->err == ERR_CORRUPT)
         /* A damaged row delays only the task's job. If the task has no job, it delays the whole slot. */
-        return task->job != NULL ? TASK_JOB_DAMAGED : TASK_SLOT_DAMAGED;
+        return task->job != NULL ? TASK_JOB_DAMAGED : TASK_SLOT_UNREADABLE;
 
     /* A search begins by reading its job from the store. ERR_NOT_FOUND means that the job has ended, which is no
      * failure. */
@@ -633,7 +633,7 @@ static void task_done(struct node_background_job *background)
 
     switch (outcome_of(group, task)) {
     case TASK_USABLE:
-        tasks[task->kind].done(group, task);
+        task_handlers[task->kind].done(group, task);
         break;
     case TASK_OBSOLETE:
         break;
@@ -643,7 +643,7 @@ static void task_done(struct node_background_job *background)
     case TASK_JOB_DAMAGED:
         task->job->damage_retry_ms = node->now_ms + NODE_SECOND_MS;
         break;
-    case TASK_SLOT_DAMAGED:
+    case TASK_SLOT_UNREADABLE:
         slot->retry_ms = node->now_ms + NODE_SECOND_MS;
         slot->must_list = true;
         break;
@@ -655,7 +655,7 @@ static void task_done(struct node_background_job *background)
         break;
     }
 
-    node->delete_jobs->is_active = true;
+    node->delete_jobs->is_active = true; /* the next turn may start another task */
     task_clear(background);
 }
 
@@ -682,8 +682,8 @@ static void start_step(struct group *group, struct task *task, struct running_jo
     task->query = (struct msg_selection_query){.slot = group->slot,
                                                .wants = MSG_SELECTED_RANGES,
                                                .skips_damaged = true,
-                                               .rows_max = NODE_JOB_STEP_ROWS,
-                                               .limit = NODE_JOB_STEP_DELETES,
+                                               .rows_max = NODE_JOB_STEP_ROWS, /* to read */
+                                               .limit = NODE_JOB_STEP_DELETES, /* messages to return */
                                                .below_index = job->log_index,
                                                .next = next,
                                                .next_seq = job->sweep.next_seq};
@@ -823,8 +823,8 @@ static bool start_next_task(struct group *group, struct task *task)
     uint64_t now_ms = group->node->now_ms;
     if (slot->listed_term != group->term) {
         /* There was an election since the jobs were listed. Another leader may have ended them, so drop them all. */
-        free_jobs(group->node->delete_jobs, &slot->searching, UINT64_MAX);
-        free_jobs(group->node->delete_jobs, &slot->clean, UINT64_MAX);
+        free_jobs_through_index(group->node->delete_jobs, &slot->searching, UINT64_MAX);
+        free_jobs_through_index(group->node->delete_jobs, &slot->clean, UINT64_MAX);
     }
 
     if (!may_work(group))
@@ -871,7 +871,7 @@ void delete_jobs_turn(struct node *node)
     if (!work->is_active || work->task.kind != TASK_NONE || node->was_drained || node->is_failed)
         return;
 
-    work->is_active = serve_next_slot(node, work);
+    work->is_active = serve_next_slot(node, work); /* false if no slot has work */
 
     /* Finished jobs are ended in batches, so that their ENDs share one write of the log. A batch is due about once a
      * second (is_time_to_end), or as soon as no slot has other work. */
@@ -924,8 +924,8 @@ void delete_job_changed(struct group *group, raft_index index, const struct blob
     struct delete_jobs_work *work = group->node->delete_jobs;
     struct led_slot *slot = led_slot_of(group);
 
-    /* Have the next turn look for work. Only a limited number of ENDs may be proposed at once, and has_more_ends
-     * says that others are waiting. If this command is an END, there is room for another one now. */
+    /* Have the next turn look for work. Only a limited number of ENDs may be in flight. If more are waiting
+     * (has_more_ends), have them tried again, because this command may be an END that has made room. */
     work->is_active = true;
     work->is_time_to_end |= slot->has_more_ends;
 
@@ -936,7 +936,7 @@ void delete_job_changed(struct group *group, raft_index index, const struct blob
      * the store in the current Raft term. Otherwise have them read again. */
     struct command command;
     bool can_update = slot->listed_term == group->term && encoded != NULL;
-    if (!can_update || command_decode(blob_bytes(encoded), &group->node->scratch, &command, NULL) != OK) {
+    if (!can_update || command_decode(blob_bytes(encoded), &group->node->scratch, &command, /* why */ NULL) != OK) {
         slot->must_list = true;
         return;
     }
@@ -963,6 +963,9 @@ struct delete_jobs_work *delete_jobs_new(uint32_t slots)
     }
 
     arena_init(&work->task.arena);
+
+    /* The task shares the background thread that helps replicas catch up. If the node stops before task_done,
+     * task_clear runs instead. */
     work->task.background = (struct node_background_job){
         .lane = NODE_BACKGROUND_CATCHUP, .run = task_run, .done = task_done, .forget = task_clear};
     return work;
@@ -971,8 +974,8 @@ struct delete_jobs_work *delete_jobs_new(uint32_t slots)
 void delete_jobs_free(struct delete_jobs_work *work, uint32_t slots)
 {
     for (uint32_t i = 0; i < slots; i++) {
-        free_jobs(work, &work->slots[i].searching, UINT64_MAX);
-        free_jobs(work, &work->slots[i].clean, UINT64_MAX);
+        free_jobs_through_index(work, &work->slots[i].searching, UINT64_MAX);
+        free_jobs_through_index(work, &work->slots[i].clean, UINT64_MAX);
     }
 
     plan_free(&work->task.plan);

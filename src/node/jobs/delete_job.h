@@ -8,8 +8,11 @@
 
 struct group;
 
+/* Creates a node's state for running delete jobs. `slots` is the number of slots. */
 struct delete_jobs_work *delete_jobs_new(uint32_t slots);
-void delete_jobs_free(struct delete_jobs_work *work, uint32_t slots); /* no background work may be open */
+
+/* Frees that state with all its jobs. Its background task must not be queued or running. */
+void delete_jobs_free(struct delete_jobs_work *work, uint32_t slots);
 /* Call it once a second: makes the next turn check all slots for work. */
 void delete_jobs_second(struct node *node);
 /* Reports the running jobs of a slot that this node leads to *ret, which keeps the most overdue one. */

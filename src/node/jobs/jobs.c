@@ -29,7 +29,7 @@ struct jobs {
     struct mutex lock;
     _Atomic node_id self;
     uint64_t boot, created_count; /* for ids: the node's start counter, and the number of jobs since this start */
-    struct job_record items[NODE_JOBS_MAX]; /* oldest first */
+    struct job_record records[NODE_JOBS_MAX]; /* oldest first */
     uint32_t count;
 };
 
@@ -52,7 +52,7 @@ void jobs_free(struct jobs *jobs)
     if (jobs == NULL)
         return;
     for (uint32_t i = 0; i < jobs->count; i++)
-        free(jobs->items[i].view.items);
+        free(jobs->records[i].view.items);
     mutex_done(&jobs->lock);
     free(jobs);
 }
@@ -87,16 +87,16 @@ static bool is_open(const struct job_record *job)
 static struct job_record *find_open_of_kind(struct jobs *jobs, enum node_job_kind kind)
 {
     for (uint32_t i = 0; i < jobs->count; i++)
-        if (jobs->items[i].view.kind == kind && is_open(&jobs->items[i]))
-            return &jobs->items[i];
+        if (jobs->records[i].view.kind == kind && is_open(&jobs->records[i]))
+            return &jobs->records[i];
     return NULL;
 }
 
 static struct job_record *find_by_id(struct jobs *jobs, struct bytes id)
 {
     for (uint32_t i = 0; i < jobs->count; i++)
-        if (bytes_is_equal(bytes_of_string(jobs->items[i].view.id), id))
-            return &jobs->items[i];
+        if (bytes_is_equal(bytes_of_string(jobs->records[i].view.id), id))
+            return &jobs->records[i];
     return NULL;
 }
 
@@ -112,9 +112,9 @@ static bool make_room(struct jobs *jobs)
     if (jobs->count < NODE_JOBS_MAX)
         return true;
     for (uint32_t i = 0; i < jobs->count; i++) {
-        if (!is_open(&jobs->items[i])) {
-            free(jobs->items[i].view.items);
-            memmove(&jobs->items[i], &jobs->items[i + 1], (jobs->count - i - 1) * sizeof(struct job_record));
+        if (!is_open(&jobs->records[i])) {
+            free(jobs->records[i].view.items);
+            memmove(&jobs->records[i], &jobs->records[i + 1], (jobs->count - i - 1) * sizeof(struct job_record));
             jobs->count--;
             return true;
         }
@@ -122,7 +122,7 @@ static bool make_room(struct jobs *jobs)
     return false;
 }
 
-enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t target, uint64_t total, uint64_t wall_ms,
+enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t target, uint64_t total, uint64_t wall_now_ms,
                   char *ret_id, struct why *why)
 {
     enum err err = OK;
@@ -134,11 +134,11 @@ enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t target, ui
     } else if (!make_room(jobs)) {
         err = why_set(why, ERR_BUSY, "%d jobs are queued or running: wait for one to end, or cancel it", NODE_JOBS_MAX);
     } else {
-        struct job_record *job = &jobs->items[jobs->count++];
-        *job = (struct job_record){.target = target, .total = total};
+        struct job_record *job = &jobs->records[jobs->count++];
+        *job = (struct job_record){.target = target, .total = total}; /* view.state is 0, NODE_JOB_QUEUED */
         job->view.kind = kind;
         job->view.slot = kind == NODE_JOB_CHECK ? target : JOBS_NO_SLOT;
-        job->view.created_ms = wall_ms;
+        job->view.created_ms = wall_now_ms;
 
         (void)snprintf(job->view.id, sizeof(job->view.id), "%" PRIu64 "-%" PRIu64 "-%" PRIu64, (uint64_t)jobs->self,
                        jobs->boot, ++jobs->created_count);
@@ -148,14 +148,14 @@ enum err jobs_add(struct jobs *jobs, enum node_job_kind kind, int64_t target, ui
     return err;
 }
 
-bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_ms, char *ret_id, int64_t *ret_target)
+bool jobs_begin(struct jobs *jobs, enum node_job_kind kind, uint64_t wall_now_ms, char *ret_id, int64_t *ret_target)
 {
     mutex_lock(&jobs->lock);
     struct job_record *job = find_open_of_kind(jobs, kind);
     bool is_queued = job != NULL && job->view.state == NODE_JOB_QUEUED;
     if (is_queued) {
         job->view.state = NODE_JOB_RUNNING;
-        job->view.started_ms = wall_ms;
+        job->view.started_ms = wall_now_ms;
         memcpy(ret_id, job->view.id, NODE_JOB_ID_BYTES);
         *ret_target = job->target;
     }
@@ -175,7 +175,7 @@ void jobs_report(struct jobs *jobs, const char *id, uint64_t done)
 void jobs_get_overdue(struct jobs *jobs, uint64_t now_ms, struct node_metrics *ret)
 {
     mutex_lock(&jobs->lock);
-    for (struct job_record *job = jobs->items; job < jobs->items + jobs->count; job++) {
+    for (struct job_record *job = jobs->records; job < jobs->records + jobs->count; job++) {
         if (!is_open(job))
             continue;
 
@@ -215,13 +215,13 @@ bool jobs_is_cancelled(struct jobs *jobs, const char *id)
     return ret;
 }
 
-void jobs_end(struct jobs *jobs, const char *id, enum node_job_state state, const char *text, uint64_t wall_ms)
+void jobs_end(struct jobs *jobs, const char *id, enum node_job_state state, const char *text, uint64_t wall_now_ms)
 {
     mutex_lock(&jobs->lock);
     struct job_record *job = find_open_by_id(jobs, id);
     if (job != NULL) {
         job->view.state = state;
-        job->view.ended_ms = wall_ms;
+        job->view.ended_ms = wall_now_ms;
         if (text != NULL)
             (void)snprintf(job->view.text, sizeof(job->view.text), "%s", text);
     }
@@ -231,7 +231,7 @@ void jobs_end(struct jobs *jobs, const char *id, enum node_job_state state, cons
 /* ---- what clients see ------------------------------------------------------------------------ */
 
 /* Fills *ret with the job as clients see it. The remaining time is extrapolated from the parts done so far. */
-static void fill_view(const struct job_record *job, uint64_t wall_ms, struct node_job *ret)
+static void fill_view(const struct job_record *job, uint64_t wall_now_ms, struct node_job *ret)
 {
     *ret = job->view;
 
@@ -242,19 +242,19 @@ static void fill_view(const struct job_record *job, uint64_t wall_ms, struct nod
     else
         ret->progress = (uint32_t)(job->done * NODE_JOB_PROGRESS_MAX / job->total);
 
-    bool can_estimate = job->done > 0 && wall_ms > job->view.started_ms;
+    bool can_estimate = job->done > 0 && wall_now_ms > job->view.started_ms;
     if (job->view.state == NODE_JOB_RUNNING && can_estimate) {
-        uint64_t spent_ms = wall_ms - job->view.started_ms;
+        uint64_t spent_ms = wall_now_ms - job->view.started_ms;
         ret->eta_ms = spent_ms * (job->total - job->done) / job->done;
     }
 }
 
-bool jobs_get(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struct arena *arena, struct node_job *ret)
+bool jobs_get(struct jobs *jobs, struct bytes id, uint64_t wall_now_ms, struct arena *arena, struct node_job *ret)
 {
     mutex_lock(&jobs->lock);
     const struct job_record *job = find_by_id(jobs, id);
     if (job != NULL) {
-        fill_view(job, wall_ms, ret);
+        fill_view(job, wall_now_ms, ret);
 
         /* Copy the items, because the job can change or be dropped once the lock is released. */
         size_t size = job->view.items_count * sizeof(struct node_job_item);
@@ -266,7 +266,7 @@ bool jobs_get(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struct arena
     return job != NULL;
 }
 
-uint32_t jobs_list(struct jobs *jobs, uint64_t wall_ms, struct arena *arena, struct node_job **ret)
+uint32_t jobs_list(struct jobs *jobs, uint64_t wall_now_ms, struct arena *arena, struct node_job **ret)
 {
     mutex_lock(&jobs->lock);
     uint32_t count = jobs->count;
@@ -275,7 +275,7 @@ uint32_t jobs_list(struct jobs *jobs, uint64_t wall_ms, struct arena *arena, str
     /* The list has the newest job first, unlike the table. */
     for (uint32_t i = 0; i < count; i++) {
         struct node_job *job = &(*ret)[count - 1 - i];
-        fill_view(&jobs->items[i], wall_ms, job);
+        fill_view(&jobs->records[i], wall_now_ms, job);
         job->items = NULL;
     }
     mutex_unlock(&jobs->lock);
@@ -291,10 +291,11 @@ void jobs_why_absent(struct jobs *jobs, struct bytes id, struct why *why)
         memcpy(text, id.data, len);
     text[len] = '\0';
 
-    /* An id is "<node>-<boot>-<number>". If it names another node, the client has asked the wrong one. */
+    /* An id is "<node>-<boot>-<number>", where boot counts the starts of the node. If the id names another node, the
+     * client has asked the wrong one. */
     uint64_t node = 0, boot = 0, number = 0;
-    int parts = sscanf(text, "%" SCNu64 "-%" SCNu64 "-%" SCNu64, &node, &boot, &number);
-    if (parts == 3 && node != jobs->self) {
+    int parsed_count = sscanf(text, "%" SCNu64 "-%" SCNu64 "-%" SCNu64, &node, &boot, &number);
+    if (parsed_count == 3 && node != jobs->self) {
         (void)why_set(why, ERR_NOT_FOUND, "job '%s' belongs to node %" PRIu64 ": ask that node", text, node);
         return;
     }
@@ -305,12 +306,12 @@ void jobs_why_absent(struct jobs *jobs, struct bytes id, struct why *why)
                       text, (uint64_t)jobs->self);
     } else {
         (void)why_set(why, ERR_NOT_FOUND, "there is no job '%s': node %" PRIu64 " has the jobs '%s' to '%s'", text,
-                      (uint64_t)jobs->self, jobs->items[0].view.id, jobs->items[jobs->count - 1].view.id);
+                      (uint64_t)jobs->self, jobs->records[0].view.id, jobs->records[jobs->count - 1].view.id);
     }
     mutex_unlock(&jobs->lock);
 }
 
-enum err jobs_cancel(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struct why *why)
+enum err jobs_cancel(struct jobs *jobs, struct bytes id, uint64_t wall_now_ms, struct why *why)
 {
     enum err err = OK;
     mutex_lock(&jobs->lock);
@@ -322,7 +323,7 @@ enum err jobs_cancel(struct jobs *jobs, struct bytes id, uint64_t wall_ms, struc
                       node_job_state_slug((enum node_job_state)job->view.state));
     } else {
         job->view.state = NODE_JOB_CANCELLED;
-        job->view.ended_ms = wall_ms;
+        job->view.ended_ms = wall_now_ms;
     }
     mutex_unlock(&jobs->lock);
 

@@ -102,7 +102,7 @@ static void estimate_samples(struct group *group)
      * because they belong after the estimated ones. */
     uint64_t appended_bytes = upkeep->log_bytes;
     upkeep->log_bytes = 0;
-    add_sample(upkeep, group->base.index, /* time_ms */ 0);
+    add_sample(upkeep, group->base.index, /* time_ms */ 0); /* the time of the base is unknown */
 
     /* Divide the old entries into parts, and read only the last entry of each part. With 1600 entries and 16 parts,
      * every 100th entry is read, and its size counts 100 times. */
@@ -119,7 +119,7 @@ static void estimate_samples(struct group *group)
             break; /* a read that needs this entry reports the error */
 
         /* Only commands have a time. Any other entry gets that of the previous sample. */
-        if (row.kind == RAFT_ENTRY_DATA && command_decode(row.payload, &node->scratch, &command, NULL) == OK)
+        if (row.kind == RAFT_ENTRY_DATA && command_decode(row.payload, &node->scratch, &command, /* why */ NULL) == OK)
             time_ms = command.time_ms;
 
         upkeep->log_bytes += (row.payload.len + sizeof(row)) * (index - previous_index);
@@ -138,10 +138,10 @@ static void sample_applied(struct group *group, uint64_t time_ms)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
     if (upkeep->samples_count == 0)
-        estimate_samples(group);
+        estimate_samples(group); /* adds at least one */
 
     const struct group_log_sample *newest = &upkeep->samples[upkeep->samples_count - 1];
-    uint64_t step_bytes = group->node->options.log_max_bytes / SAMPLES_PER_MAX_BYTES + 1;
+    uint64_t step_bytes = group->node->options.log_max_bytes / SAMPLES_PER_MAX_BYTES + 1; /* never 0 */
     bool has_grown = upkeep->log_bytes - newest->bytes >= step_bytes;
     bool has_aged = time_ms - newest->time_ms >= SAMPLE_MINUTES * 60000ull;
     if (group->applied > newest->index && (has_grown || has_aged))
@@ -156,7 +156,7 @@ static raft_index minus_or_zero(raft_index index, uint64_t keep)
 }
 
 /* Returns the index through which log_keep_hours allows the log to be removed: that of the newest sample that is old
- * enough, or 0 if none is. */
+ * enough at the current time time_ms, or 0 if none is. */
 static raft_index removable_by_age(const struct group *group, uint64_t time_ms)
 {
     const struct slot_upkeep *upkeep = upkeep_of(group);
@@ -212,21 +212,21 @@ static raft_index find_target(const struct group *group, uint64_t time_ms)
 static raft_index limit_target(const struct group *group, raft_index to, const char **ret_why)
 {
     *ret_why = NULL;
-    raft_index needed_after = sender_pin(group);
+    raft_index needed_after = sender_pin(group); /* UINT64_MAX if no install needs entries */
     if (to > group->applied) {
         to = group->applied;
         *ret_why = "not_applied";
     }
     if (to > needed_after) {
         to = needed_after;
-        *ret_why = "transfer";
+        *ret_why = "transfer"; /* how reports name an install */
     }
     return to;
 }
 
 /* Ends the installs that this node sends and that keep the log from being compacted, once the log is twice as large
  * as log_max_bytes. sender_pin returns UINT64_MAX if no install needs entries. */
-static void end_long_installs(struct group *group)
+static void end_installs_if_log_too_large(struct group *group)
 {
     uint64_t max_bytes = group->node->options.log_max_bytes;
     if (max_bytes != 0 && group_log_bytes(group) > 2 * max_bytes && sender_pin(group) != UINT64_MAX)
@@ -271,7 +271,7 @@ static bool compact_through(struct group *group, raft_index to, raft_index min_e
     if (to < group->base.index + min_entries)
         return false;
     raft_term term = raft_term_at(group->raft, to);
-    if (term == 0) /* the Raft core does not have the entry */
+    if (term == 0) /* the new base needs a term, and the Raft core knows none */
         return false;
 
     store_compact_prefix(disk_batch(group->node), group->slot, to, term);
@@ -288,11 +288,11 @@ void group_log_remove_applied(struct group *group, struct store_batch *batch)
     if (to <= group->base.index)
         return;
     raft_term term = raft_term_at(group->raft, to);
-    if (term == 0) /* the Raft core does not have the entry */
+    if (term == 0) /* the new base needs a term, and the Raft core knows none */
         return;
 
     store_compact_prefix(batch, group->slot, to, term);
-    remove_configs(group, to);
+    remove_configs(group, to); /* adds to the same batch */
 }
 
 /* Gets the slot's entries out of the oldest log file when the files have grown too large, so that this file can be
@@ -300,6 +300,8 @@ void group_log_remove_applied(struct group *group, struct store_batch *batch)
  * has them copied to the newest file, and returns 0. Also returns 0 if there is nothing to do. */
 static raft_index vacate_oldest_file(struct group *group)
 {
+    /* The store compares the size of the files with entries_bytes, the size of all slots' entries. It returns 0 if the
+     * files are not too large, or if the oldest one has no entry of this slot. */
     raft_index last_in_file = store_log_oldest(group->node->store, group->slot, group->node->upkeep->entries_bytes);
     if (last_in_file == 0)
         return 0;
@@ -339,8 +341,7 @@ static uint64_t min_entries_to_remove(const struct group *group, bool is_urgent)
     return MIN(options->log_min_keep / 4 + 1, (uint64_t)NODE_COMPACT_MIN_ENTRIES);
 }
 
-/* The periodic work for one slot: takes a sample if one is due, and starts a compaction if enough entries can go.
- * time_ms is the wall-clock time of the cluster. */
+/* Takes a sample if one is due, and starts a compaction if enough entries can go. */
 void group_log_second(struct group *group, uint64_t time_ms)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
@@ -365,15 +366,15 @@ void group_log_second(struct group *group, uint64_t time_ms)
     if (must_estimate_samples && node_now_us(group->node) / 1000 - group->node->now_ms > SAMPLING_MS)
         return;
     sample_applied(group, time_ms);
-    end_long_installs(group);
+    end_installs_if_log_too_large(group);
 
     /* The entries through `target` should go. Those through `to` can go now, and blocked_by says what needs the
      * rest. */
     const char *blocked_by;
-    raft_index wanted = find_target(group, time_ms);
-    raft_index target = MAX(must_go_through, wanted);
+    raft_index by_options = find_target(group, time_ms);
+    raft_index target = MAX(must_go_through, by_options);
     raft_index to = limit_target(group, target, &blocked_by);
-    uint64_t min_entries = min_entries_to_remove(group, must_go_through != 0);
+    uint64_t min_entries = min_entries_to_remove(group, /* is_urgent */ must_go_through != 0);
     bool has_begun = compact_through(group, to, min_entries);
 
     /* If enough entries should have gone, but something keeps them, report that as overdue work. */
@@ -406,7 +407,7 @@ bool group_log_is_compacting(const struct group *group)
 }
 
 /* Drops the samples that a compaction through `to` has made useless. The last one at or before `to` stays. */
-static void drop_samples(struct slot_upkeep *upkeep, raft_index to)
+static void drop_obsolete_samples(struct slot_upkeep *upkeep, raft_index to)
 {
     uint32_t drop = 0;
     while (drop + 1 < upkeep->samples_count && upkeep->samples[drop + 1].index <= to)
@@ -436,8 +437,8 @@ static void reduce_size(struct group *group, raft_index to)
     struct slot_upkeep *upkeep = upkeep_of(group);
     struct group_log_sample end = {.index = group->last.index, .bytes = upkeep->log_bytes};
 
-    /* Just after the node has started, there are no samples yet. log_bytes is then simply the size of the entries after
-     * last_at_start. removed_bytes interpolates between `start` and `end` how much of that is gone. */
+    /* Just after the node has started, there are no samples yet. log_bytes is then simply the size of the entries
+     * appended since the start. removed_bytes interpolates between `start` and `end` how much of that is gone. */
     if (upkeep->samples_count == 0) {
         struct group_log_sample start = {.index = MAX(group->base.index, group->last_at_start)};
         upkeep->log_bytes -= removed_bytes(start, end, to);
@@ -447,7 +448,7 @@ static void reduce_size(struct group *group, raft_index to)
     /* With samples, log_bytes is a running total that never shrinks. The first sample has the total at the base, and
      * the size of the log is the difference. So move that sample to the new base. For example, with samples of 1000
      * bytes at index 10 and 3000 at index 20, a compaction through 15 makes the first one 2000 bytes at index 15. */
-    drop_samples(upkeep, to);
+    drop_obsolete_samples(upkeep, to);
     struct group_log_sample *first = &upkeep->samples[0];
     first->bytes += removed_bytes(*first, upkeep->samples_count > 1 ? upkeep->samples[1] : end, to);
     first->index = to;
@@ -460,7 +461,7 @@ void group_log_compacted(struct group *group, raft_index to)
     FAILPOINT("compact.done");
 
     upkeep->compacting_index = 0;
-    upkeep->raft_log.blocked_by = NULL;
+    upkeep->raft_log.blocked_by = NULL; /* no compaction is overdue any more */
 
     reduce_size(group, to);
     group->base = (struct raft_pos){raft_term_at(group->raft, to), to};
@@ -505,11 +506,12 @@ const char *group_log_shorten(struct group *group, raft_index to, bool waits_for
  * queues the call. group_log_continue does the compaction, and ends the call. */
 static void compact_replica(struct group *group, struct node_call *call)
 {
+    /* The operator can spare the newest `keep` applied entries, and all after through_index (0: not given). */
     raft_index to = minus_or_zero(group->applied, call->compact.keep);
     if (call->compact.through_index != 0 && call->compact.through_index < to)
         to = call->compact.through_index;
 
-    call->priv.index = to;
+    call->priv.index = to; /* where group_log_continue stops */
     call->priv.stage = WAITER_PENDING;
 
     /* Prepare the result, with the log's first index before the compaction. end_compact_call fills in the rest. */
@@ -532,11 +534,13 @@ void group_log_compact(struct group *group, struct node_call *call)
         return;
     }
 
+    /* A node knows the slot's members if it has a replica, or still leads a slot that is no longer assigned to it. */
     if (atomic_load(&group->holds) || group->role == RAFT_LEADER) {
         fan_out(group, call, /* on_all */ NULL); /* sends a part to each member, and ends the call with their answers */
         return;
     }
-    /* Without a replica, this node does not know the slot's members. Forward the whole call to a node that does. */
+
+    /* Any other node forwards the whole call to one that knows them. */
     node_id to = group_route(group);
     if (to == 0)
         waiter_finish(group->node, call, ERR_NO_LEADER, NULL);
@@ -545,10 +549,10 @@ void group_log_compact(struct group *group, struct node_call *call)
 }
 
 /* Ends this replica's part of a NODE_CALL_COMPACT, and reports where the log now begins. `why` names what stopped
- * the compaction before the requested index, or is NULL. */
+ * the compaction before the requested index, or is NULL. The call succeeds in both cases. */
 static void end_compact_call(struct group *group, struct node_call *call, const char *why)
 {
-    struct node_admin_item *item = &call->admin->items[0];
+    struct node_admin_item *item = &call->admin->items[0]; /* prepared by compact_replica */
     item->first_after = group->base.index + 1;
     item->applied = group->applied;
     if (why == NULL && item->first_after == item->first_before)
@@ -568,7 +572,7 @@ void group_log_continue(struct group *group)
     struct slot_upkeep *upkeep = upkeep_of(group);
 
     /* A compaction removes a limited number of entries, so a call stays first in the list until its index
-     * (call->priv.index) is reached. The loop ends as soon as a compaction has begun. */
+     * (call->priv.index) is reached. The loop ends as soon as a compaction has begun, which sets compacting_index. */
     while (!list_is_empty(&upkeep->compact_calls) && upkeep->compacting_index == 0) {
         struct node_call *call = WAITER_OF(list_first(&upkeep->compact_calls));
         if (is_being_reset(group)) {

@@ -48,20 +48,20 @@ void flush_tick(struct node *node); /* starts a flush in the background if one i
  * member with that part. */
 void group_log_compact(struct group *group, struct node_call *call);
 void group_log_appended(struct group *group, uint64_t bytes); /* adds a new entry's payload to the size of the log */
-/* Called when the batch that removes the entries through `to` has been written. */
+/* Finishes a compaction: drops the entries through `to` from memory. Call it when their removal has been written. */
 void group_log_compacted(struct group *group, raft_index to);
-/* Continues the operators' NODE_CALL_COMPACT calls that wait in this slot: starts the next removal of entries for
- * the first one, and ends those that can get no further. Call it when more entries have become durable, or an
- * install has begun. */
+/* Continues the operators' NODE_CALL_COMPACT calls that wait in this slot: starts the next removal of entries for the
+ * first one, and ends those that can get no further. Call it when a removal has been written, or an install has
+ * begun. */
 void group_log_continue(struct group *group);
 /* Adds the commit index to the next disk batch, if it has advanced. */
 void group_log_save_commit(struct group *group);
 /* Discards what is known about the ages and sizes of the entries. Call it when the log was replaced. */
 void group_log_reset(struct group *group);
-/* Adds to batch the removal of all applied entries, for a replica that is being removed. Call group_log_reset after
- * it. */
+/* Removes the applied entries of a replica that is being removed, with the Raft configurations that only they need.
+ * batch must be the node's disk_batch. Call group_log_reset afterwards, to empty the rest of the log. */
 void group_log_remove_applied(struct group *group, struct store_batch *batch);
-/* Starts to remove the entries through `to`, which must be applied, so that a purge can remove their bytes from the
+/* Starts to remove the entries through `to`, which must be applied, so that deleted messages in them can leave the
  * disk. With waits_for_members, first waits until the members that are up have received them. Returns NULL once the
  * entries are removed. Otherwise returns a static string that names the obstacle, and must be called again later.
  * The string "raft_log" means that a removal waits for the disk. */
