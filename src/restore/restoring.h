@@ -58,7 +58,8 @@ void warn_of_slot(struct restore *restore, const struct restore_source *source, 
 /* ---- slot.c ---------------------------------------------------------------------------------------- */
 /* Builds the slot fill->restore->slot in the new store from its sources, and adds the result to the report. Sets
  * *ret_known_ms to the time from which on the slot may have missed delete jobs, or to 0 if it has no source. The caller
- * needs that time to begin the missed jobs in the slot (msg_spread).
+ * needs that time to begin the missed jobs in the slot (msg_spread). A delete job must run in all slots, but may have
+ * begun between the backups of two of them.
  * Errors: as restore_fill */
 MUST_USE enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why);
 

@@ -30,7 +30,7 @@ struct slot_fill {
     const struct replica *replica; /* NULL: there is none, or it was read */
     struct raft_pos replica_end;   /* the entry up to which its log is applied */
     bool is_decided;               /* the deciding source has been found */
-    struct version decided;        /* of the deciding source; note_source can raise its known_ms */
+    struct version decided;        /* of the deciding source; accept_source can raise its known_ms */
     bool needs_comparison;         /* a directory has decided, and no file has been compared with it yet */
     struct version unusable;       /* the newest of the damaged sources of the slot, as far as that is known */
     struct raft_pos highest;       /* the highest term and the highest index of all sources */
@@ -47,7 +47,7 @@ static struct version version_of(const struct file *file)
 }
 
 /* Notes the Raft log position of a source, so that the new log can begin above those of all sources. */
-static void note_highest(struct slot_fill *slot, struct raft_pos pos)
+static void raise_highest_pos(struct slot_fill *slot, struct raft_pos pos)
 {
     slot->highest.term = MAX(slot->highest.term, pos.term);
     slot->highest.index = MAX(slot->highest.index, pos.index);
@@ -56,7 +56,7 @@ static void note_highest(struct slot_fill *slot, struct raft_pos pos)
 /* Notes a usable source. The first one decides. Another one can still improve known_ms. For example, the deciding
  * source ends at entry 100 and is complete up to 10:00. If another ends at entry 100 too, and is complete up to
  * 11:00, then so is the deciding one. */
-static void note_source(struct slot_fill *slot, struct version version)
+static void accept_source(struct slot_fill *slot, struct version version)
 {
     /* The new log must begin above every source. */
     assert(version.pos.index <= slot->highest.index);
@@ -111,7 +111,7 @@ static void on_kept(const struct msg_kept *kept, void *arg)
     copy->channel.id = arena_copy(&report->arena, kept->channel.id);
     copy->job = arena_copy(&report->arena, kept->job);
 
-    /* These three reasons mean that the sources lack something: the messages, part of the delete log, or the text of
+    /* These three reasons mean that the sources lack something: the messages, records of old deletes, or the text of
      * the last edit. If a source of this slot was damaged (warned_slots), an intact copy might have supplied it. So
      * report the slot as only partly undone. */
     bool lacks_source =
@@ -183,11 +183,11 @@ static enum err read_replica(struct slot_fill *slot, struct why *why)
 
     slot->replica = NULL; /* marks it as read */
 
-    /* If no source has decided yet, this one does. But a node that has run apart from its cluster can seem newer than
-     * it is, and still have messages that the cluster has deleted. So the next file must then be read for comparison,
-     * even if the merge lacks nothing. */
+    /* If no source has decided yet, accept_source makes this replica decide. But its node may have been run on its own,
+     * outside the cluster. It can then seem newest, and yet have messages that the cluster has deleted. So have the
+     * next file read in any case: the merge learns of such deletes from it. */
     slot->needs_comparison = !slot->is_decided;
-    note_source(slot, (struct version){end, replica->known_ms});
+    accept_source(slot, (struct version){end, replica->known_ms});
     if (!msg_merge_needs_source(slot->merge))
         return OK;
 
@@ -241,12 +241,12 @@ static enum err read_frames(struct slot_fill *slot, struct file *file, struct sl
             return OK; /* the next BEGIN frame, or the end of the file */
 
         attempt->is_whole = frame.kind == BACKUP_END;
-        attempt->counts = frame.counts;
+        attempt->counts = frame.counts; /* those of the END frame remain */
         bool takes_rows = frame.kind == BACKUP_ROWS && attempt->is_wanted && !attempt->has_wrong_rows;
         if (takes_rows)
             err = take_rows(slot, file, &frame, attempt, why);
         else
-            err = report_progress(slot->restore, why);
+            err = report_progress(slot->restore, why); /* take_rows reports its own */
         if (err != OK)
             return err;
     }
@@ -301,7 +301,8 @@ static bool wants_rows(const struct slot_fill *slot, const struct file *file)
 }
 
 /* Reads the frames of one attempt: into the merge if attempt->is_wanted is set, and otherwise only to get past them. */
-static enum err read_attempt(struct slot_fill *slot, struct file *file, struct slot_attempt *attempt, struct why *why)
+static enum err read_attempt_rows(struct slot_fill *slot, struct file *file, struct slot_attempt *attempt,
+                                  struct why *why)
 {
     const struct backup_head *head = &file->state->head;
     enum err err = backup_check_level(head, slot->restore->options.feature_level, why);
@@ -332,14 +333,14 @@ static enum err accept_or_reject_attempt(struct slot_fill *slot, const struct fi
     /* Remember what the merge has got in full, so that is_superseded can skip the older files that add nothing. */
     if (attempt->is_wanted && is_intact) {
         slot->intact = attempt->version.pos;
-        slot->intact_since = attempt->since;
+        slot->intact_since = attempt->since; /* not 0 for a differential backup */
     }
 
     bool is_usable = is_intact || (attempt->can_decide && !attempt->has_wrong_rows);
     assert(attempt->is_wanted || slot->is_decided); /* no rows are skipped until a source has decided */
     if (is_usable) {
         slot->needs_comparison = false; /* read_replica may have asked for one usable file to be read; this is it */
-        note_source(slot, attempt->version);
+        accept_source(slot, attempt->version);
         return OK;
     }
 
@@ -361,16 +362,16 @@ static bool has_unread_attempt(const struct slot_fill *slot, const struct file *
 
 /* Reads one attempt at the slot from a backup file, and passes its rows to the merge if the merge wants them. The file
  * has been read through the attempt's BEGIN frame. Afterwards it has been read through the next one. */
-static enum err read_file(struct slot_fill *slot, struct file *file, struct why *why)
+static enum err read_next_attempt(struct slot_fill *slot, struct file *file, struct why *why)
 {
     assert(file->state->head.slot == slot->slot);
 
-    /* file->state->head holds the attempt's BEGIN frame. Copy from it now, because read_attempt overwrites it. */
+    /* file->state->head holds the attempt's BEGIN frame. Copy from it now, because read_attempt_rows overwrites it. */
     struct slot_attempt attempt = {
         .version = version_of(file), .since = file->state->head.since, .is_wanted = wants_rows(slot, file)};
-    note_highest(slot, attempt.version.pos);
+    raise_highest_pos(slot, attempt.version.pos);
 
-    enum err err = read_attempt(slot, file, &attempt, why);
+    enum err err = read_attempt_rows(slot, file, &attempt, why);
     if (err != OK)
         return err;
 
@@ -449,8 +450,10 @@ static enum err read_sources(struct slot_fill *slot, struct why *why)
 
     if (replica->source != NULL) {
         slot->replica = replica;
+
+        /* The newest file shows whether a later leader may have replaced the replica's uncommitted entries. */
         slot->replica_end = usable_log_end(replica, next_file(slot));
-        note_highest(slot, replica->last);
+        raise_highest_pos(slot, replica->last);
     }
 
     /* Note the sources that are already known to be damaged, so that the report can tell whether one of them was the
@@ -469,7 +472,7 @@ static enum err read_sources(struct slot_fill *slot, struct why *why)
         if (is_replica_next)
             err = read_replica(slot, why);
         else
-            err = blame_if_source_fault(file->source, read_file(slot, file, why), why);
+            err = blame_if_source_fault(file->source, read_next_attempt(slot, file, why), why);
     }
 
     /* The replica is still unread if it is the oldest source, or the only one. */
@@ -486,17 +489,19 @@ static void report_slot(const struct slot_fill *slot, const struct msg_merge_res
     assert(slot->is_decided || result->messages == 0);
 
     struct restore_report *report = slot->fill->report;
+
+    /* The slot has all writes before known_ms. That is at least the time at which the old cluster was created. */
     uint64_t known_ms = MAX(slot->decided.known_ms, slot->restore->plan.cluster.began_ms);
     report->messages += result->messages;
     report->channels += result->channels;
-    report->undone += result->undone;
-    report->returned += result->returned;
-    if (result->lacks_old_records)
+    report->undone += result->undone;     /* messages whose delete was to be undone */
+    report->returned += result->returned; /* those of them that are back */
+    if (result->lacks_old_records)        /* no source had the delete records that a differential backup left out */
         ranges_add(&report->without_old_records, slot->slot, slot->slot);
 
     /* Normally the slot counts for report->known_ms, the time up to which the whole restore is complete. Two kinds of
      * slots are listed separately instead. An empty slot had no usable source. An outdated slot was restored from an
-     * older source, because the newest one was damaged. */
+     * older source, because a newer one, by log position or by time, was damaged. */
     bool was_newest_damaged = pos_is_newer(slot->unusable.pos, slot->decided.pos) || slot->unusable.known_ms > known_ms;
     if (!slot->is_decided) {
         ranges_add(&report->empty_slots, slot->slot, slot->slot);
@@ -543,7 +548,7 @@ enum err fill_slot(struct fill *fill, uint64_t *ret_known_ms, struct why *why)
     if (err != OK)
         return err;
 
-    if (result.needs_purge)
+    if (result.needs_purge) /* the merge has removed rows again, whose bytes must leave the files */
         store_purge_add_slot(&fill->discarded, slot.slot);
     report_slot(&slot, &result);
 
