@@ -45,7 +45,8 @@ static int compare_names(const void *a, const void *b)
  * slots so far, sorted and without duplicates. */
 static void add_users(struct request *req, struct blocked_users *page, const struct msg_blocks *found)
 {
-    /* Append the names that the page lacks, and sort again. Usually all slots have the same names. */
+    /* Append the names that the page lacks, and sort again. The array has room for page->limit more. Usually all slots
+     * have the same names. */
     uint32_t sorted_count = page->count;
     for (uint32_t i = 0; i < MIN(found->count, page->limit); i++)
         if (bsearch(&found->users[i], page->users, sorted_count, sizeof(*page->users), compare_names) == NULL)
@@ -54,7 +55,7 @@ static void add_users(struct request *req, struct blocked_users *page, const str
         qsort(page->users, page->count, sizeof(*page->users), compare_names);
 
     /* Another page follows if the slot has more names than it has returned, or if names are cut off here. */
-    bool slot_has_more = found->more && page->count > 0;
+    bool slot_has_more = found->more && page->count > 0; /* an empty page has no name for a cursor */
     if (slot_has_more || page->count > page->limit)
         page->more = true;
     page->count = MIN(page->count, page->limit);
@@ -68,7 +69,7 @@ static enum err take_blocks(struct request *req, struct slot_scan *scan, struct 
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK)
-        add_users(req, (struct blocked_users *)scan, &answer.blocks);
+        add_users(req, (struct blocked_users *)scan, &answer.blocks); /* scan is the first member */
     arena_done(&arena);
     return err;
 }
@@ -88,7 +89,7 @@ static void reply_blocks(struct request *req)
     }
     buf_put_u8(&req->out, ']');
 
-    page->scan.more = page->more;
+    page->scan.more = page->more; /* the cursor is sent only if this is set */
     slot_scan_reply(req, &page->scan, &next);
 }
 
@@ -105,7 +106,7 @@ static enum err read_page_parameters(struct request *req, struct blocked_users *
         err = why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
 
     page->after = cursor.name;
-    page->limit = (uint32_t)MIN(limit, (uint64_t)MSG_BLOCKS_PAGE_MAX);
+    page->limit = (uint32_t)MIN(limit, (uint64_t)MSG_BLOCKS_PAGE_MAX); /* a slot returns no more in one answer */
     return err;
 }
 

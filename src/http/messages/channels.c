@@ -45,6 +45,8 @@ static void write_channel(const struct request *req, struct buf *out, const stru
     jwrite_member_u64(out, "bytes", channel->bytes);
     jwrite_member_u64(out, "last_timestamp", channel->last_timestamp_ms);
     jwrite_member_u64(out, "delete_version", channel->delete_version);
+
+    /* These seqs were never used, because a restore has continued after them. */
     delete_reply_write_ranges(out, "skipped", channel->skipped, channel->skipped_count);
 
     jwrite_member_bool(out, "held", channel->hold.len > 0);
@@ -60,15 +62,16 @@ static void write_channel(const struct request *req, struct buf *out, const stru
         buf_put_u8(out, '}');
     }
 
-    /* Only a list shows the retention limits. The reply for a single channel can be cached by its ETag, which does not
-     * change with the limits, so a client could keep seeing old ones. */
+    /* The channel's retention limits say when its old messages expire. Only a list shows them. The reply for a single
+     * channel can be cached by its ETag, which does not change with the limits, so a client could keep seeing old
+     * ones. */
     const struct retention limits = {.max_age_ms = channel->retention_max_age_ms,
                                      .max_messages = channel->retention_max_messages,
                                      .max_bytes = channel->retention_max_bytes};
     if (is_listed && !retention_is_none(&limits)) {
         jwrite_key(out, "retention");
         buf_put_u8(out, '{');
-        retention_limits_write(out, &limits, /* is_rule */ false);
+        retention_limits_write(out, &limits, /* is_rule */ false); /* a rule would have max_idle too */
         buf_put_u8(out, '}');
     }
 
@@ -80,7 +83,7 @@ static void reply_channel(struct request *req)
 {
     struct msg_channel channel;
     if (!read_options_channel(req, &channel))
-        return;
+        return; /* the read has failed, and the error was sent */
 
     /* Take the name and the slot from the request, so that they are set even if the channel does not exist yet. */
     channel.channel = req->channel;
@@ -227,7 +230,7 @@ static void add_candidate(struct request *req, struct channels_state *state, str
  * (scan.items_left) or the maximum size of a reply. The first candidate that does not fit becomes the bound. */
 static void trim_candidates(struct request *req, struct channels_state *state)
 {
-    struct arena old_arena = *request_scratch(req);
+    struct arena old_arena = *request_scratch(req); /* holds the candidates */
     struct ranked_channel *sorted = state->items;
     uint32_t sorted_count = state->count;
     if (sorted_count == 0)
@@ -243,7 +246,7 @@ static void trim_candidates(struct request *req, struct channels_state *state)
     state->items = NULL;
     state->bytes = state->count = state->capacity = 0;
     while (state->count < MIN(sorted_count, state->scan.items_left) && state->bytes < HTTP_REPLY_MAX_BYTES)
-        add_candidate(req, state, sorted[state->count]);
+        add_candidate(req, state, sorted[state->count]); /* raises state->count and state->bytes */
     if (state->count < sorted_count)
         copy_rank(&state->bound, sorted[state->count].rank);
     arena_done(&old_arena);
@@ -280,7 +283,8 @@ static struct rank add_candidates(struct request *req, struct channels_state *st
     for (uint32_t i = 0; i < found->count; i++) {
         const struct msg_channel *channel = &found->channels[i];
         rank = (struct rank){state->is_by_time ? channel->last_timestamp_ms : 0, channel->channel};
-        bool is_on_earlier_page = state->after.channel.id.len > 0 && compare_ranks(&rank, &state->after) <= 0;
+        bool has_cursor = state->after.channel.id.len > 0;
+        bool is_on_earlier_page = has_cursor && compare_ranks(&rank, &state->after) <= 0;
         bool is_left_out = channel->message_count == 0 && !state->includes_empty;
         if (is_left_out)
             state->empty_skipped_count++;
@@ -316,12 +320,13 @@ static void take_piece(struct request *req, struct channels_state *state, const 
 
     /* Normally a slot is read to its end. But a slot returns its channels by name. So in a list by name, if the last
      * channel of this piece is already beyond the page, the rest of the slot is too. */
-    scan->more = found->more && last.channel.id.len > 0;
+    scan->more = found->more && last.channel.id.len > 0; /* an empty piece has no channel to continue after */
     if (scan->more && !state->is_by_time && is_beyond_page(state, &last))
         scan->more = false;
 
     /* With include_empty=false, a slot could return any number of empty channels without filling the page. To keep the
-     * request short, give up after empty_skipped_max of them. The last channel read becomes the horizon. */
+     * request short, give up after empty_skipped_max of them. The last channel read becomes the horizon. A list by
+     * time cannot give up, because any unread channel may sort first. */
     if (scan->more && !state->is_by_time && state->empty_skipped_count >= state->empty_skipped_max) {
         copy_rank(&state->horizon, last);
         scan->more = false;
@@ -340,7 +345,7 @@ static void take_piece(struct request *req, struct channels_state *state, const 
  * has read too many channels. */
 static enum err take_channels(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct channels_state *state = (struct channels_state *)scan;
+    struct channels_state *state = (struct channels_state *)scan; /* scan is its first member */
     struct msg_answer answer;
     struct arena arena;
     arena_init(&arena);
@@ -374,14 +379,14 @@ static void send_page(struct request *req, struct channels_state *state)
 
     /* The page is full if a channel before the horizon did not fit (the bound). If the page is not full but there is a
      * horizon, reading has stopped in a long run of empty channels. The next page then begins after the horizon, so
-     * that it does not read the same empty channels again. */
+     * that it does not read the same empty channels again. Only a list by name has a horizon, so it needs no time. */
     bool is_full = has_rank(&state->bound) && !is_past_horizon(state, &state->bound.rank);
     if (!is_full && has_rank(&state->horizon)) {
         next.numbers[CURSOR_TYPE] = state->horizon.rank.channel.type;
         next.name = state->horizon.rank.channel.id;
     }
 
-    state->scan.more = is_full || has_rank(&state->horizon);
+    state->scan.more = is_full || has_rank(&state->horizon); /* tells the client that another page follows */
     slot_scan_reply(req, &state->scan, &next);
     arena_done(request_scratch(req)); /* frees the candidates */
 }
@@ -461,8 +466,8 @@ static void read_first_messages(struct request *req, struct channels_state *stat
     request_wait_calls(req, state->calls, count, write_first_messages);
 }
 
-/* Runs when all slots were read, so that the candidates that sort first are the page. Writes them, with their first
- * messages if the client wants these. */
+/* Runs when all slots were read. Cuts the candidates down to one page and writes it, with the first message of each
+ * channel if the client wants that. */
 static void finish_list(struct request *req)
 {
     struct channels_state *state = req->state;
@@ -483,7 +488,7 @@ static void finish_list(struct request *req)
     send_page(req, state);
 }
 
-/* Sets state->after from the parameter `cursor`, if there is one. */
+/* Sets state->after, the rank at which the previous page has ended, from the parameter `cursor`, if there is one. */
 static enum err read_cursor(struct request *req, struct channels_state *state, struct why *why)
 {
     struct bytes text;
@@ -495,8 +500,8 @@ static enum err read_cursor(struct request *req, struct channels_state *state, s
     if (err != OK)
         return err;
 
-    state->after = (struct rank){state->is_by_time ? cursor.numbers[CURSOR_TIME] : 0,
-                                 {(uint8_t)cursor.numbers[CURSOR_TYPE], cursor.name}};
+    state->after = (struct rank){.time_ms = state->is_by_time ? cursor.numbers[CURSOR_TIME] : 0,
+                                 .channel = {(uint8_t)cursor.numbers[CURSOR_TYPE], cursor.name}};
 
     /* A client can forge a cursor that cursor_parse accepts, so the channel in it must be checked. */
     if (channel_check(state->after.channel, /* why */ NULL) != OK)
@@ -505,7 +510,7 @@ static enum err read_cursor(struct request *req, struct channels_state *state, s
 }
 
 /* Reads the parameters `order` and `include_empty`. */
-static enum err read_order(struct request *req, struct channels_state *state, struct why *why)
+static enum err read_order_and_include_empty(struct request *req, struct channels_state *state, struct why *why)
 {
     struct bytes order;
     if (query_find(&req->query, "order", &order)) {
@@ -558,7 +563,7 @@ static enum err read_list_parameters(struct request *req, struct channels_state 
     if (err == OK)
         err = query_bool(&req->query, "include_first_message", &state->includes_first_message, why);
     if (err == OK)
-        err = read_order(req, state, why);
+        err = read_order_and_include_empty(req, state, why);
     if (err != OK)
         return err;
 
@@ -577,8 +582,8 @@ static enum err read_list_parameters(struct request *req, struct channels_state 
      * The order and the prefix are hashed. The type and the slot are added like two digits of a number in base
      * SCOPE_TYPE_STEP. Each digit is 0 for "any", and otherwise the value plus 1. */
     const char *list = state->is_by_time ? "recent channels" : "channels";
-    state->scope = cursor_scope(list, (struct channel){0, BYTES_NONE}, state->prefix);
-    state->scope += (uint64_t)(state->type + 1) * SCOPE_TYPE_STEP;
+    state->scope = cursor_scope(list, /* no single channel */ (struct channel){0, BYTES_NONE}, state->prefix);
+    state->scope += (uint64_t)(state->type + 1) * SCOPE_TYPE_STEP; /* CHANNEL_TYPE_ANY is -1 */
     if (is_one_slot)
         state->scope += slot + 1;
     return read_cursor(req, state, why);

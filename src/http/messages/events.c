@@ -21,7 +21,7 @@ void events_write_retry(struct request *req)
 }
 
 /* Writes text between two fixed strings, or nothing at all if text is empty. */
-static void write_between(struct buf *out, const char *before, struct bytes text, const char *after)
+static void write_unless_empty(struct buf *out, const char *before, struct bytes text, const char *after)
 {
     if (text.len == 0)
         return;
@@ -34,11 +34,11 @@ struct buf *event_begin(struct request *req, const char *name, struct bytes id)
 {
     struct buf *out = &req->out;
     if (req->accepts == MEDIA_EVENTS) {
-        write_between(out, "id: ", id, "\n");
-        write_between(out, "event: ", bytes_of_string(name), "\ndata: ");
+        write_unless_empty(out, "id: ", id, "\n");
+        write_unless_empty(out, "event: ", bytes_of_string(name), "\ndata: ");
     } else {
-        write_between(out, "{\"event\":\"", bytes_of_string(name), "\",");
-        write_between(out, "\"id\":\"", id, "\",");
+        write_unless_empty(out, "{\"event\":\"", bytes_of_string(name), "\",");
+        write_unless_empty(out, "\"id\":\"", id, "\",");
         buf_append_string(out, "\"data\":");
     }
     return out;

@@ -9,7 +9,7 @@
 #include "http/request/access.h"
 
 /* Sets ret->before_ms from the text of the member `before`. Only older messages are selected. */
-static enum err read_before(const struct request *req, struct bytes text, struct selection *ret, struct why *why)
+static enum err read_time_limit(const struct request *req, struct bytes text, struct selection *ret, struct why *why)
 {
     enum err err = deletes_read_before(req, text, &ret->before_ms, why);
     if (ret->before_ms == 0)
@@ -27,7 +27,7 @@ static enum err check_selector(struct request *req, struct selection *ret, struc
 }
 
 /* Reads the senders from `one`, the member from_uid, or from `list`, the member from_uids. An absent member is NULL,
- * and at least one is present. ret->from_uid gets all names, joined into one string. */
+ * and at least one is present. ret->from_uid gets all names, sorted and separated by newlines. */
 static enum err read_users(struct request *req, const struct jvalue *one, const struct jvalue *list,
                            struct selection *ret, struct why *why)
 {
@@ -90,9 +90,9 @@ enum err selector_of_body(struct request *req, const struct jvalue **ret_body, s
     if (err == OK && (user != NULL || users != NULL))
         err = read_users(req, user, users, ret, why);
     if (err == OK && before != NULL) /* a time can also be a JSON number, which is parsed from its raw text */
-        err = read_before(req, before->kind == JVALUE_STRING ? before->string : before->raw, ret, why);
+        err = read_time_limit(req, before->kind == JVALUE_STRING ? before->string : before->raw, ret, why);
 
-    bool has_condition = fields_present(selection_fields(ret)) != 0; /* any field of *ret is set */
+    bool has_condition = fields_present(selection_fields(ret)) != 0; /* each field of *ret is a condition */
     if (err == OK)
         err = check_all_or_condition(body, has_condition, why);
     return err == OK ? check_selector(req, ret, why) : err;
