@@ -199,7 +199,8 @@ uint64_t rocks_flush_bytes(struct rocks *rocks); /* returns the most bytes that 
 /* Flushes and waits, but only if the reserve stays free. Errors: ERR_DISK_FULL, and as rocks_flush */
 MUST_USE enum err rocks_flush_if_space(struct rocks *rocks, struct why *why);
 /* Runs a manual compaction of the tables with keys from start to end, both included, and waits for it. One compaction
- * does not always drop all deleted rows. Thread: one at a time.
+ * does not always drop all deleted rows, so a caller that needs them gone must check, and repeat it.
+ * Thread: one at a time.
  * Errors: ERR_DISK_FULL  the compaction was refused or aborted, because only the reserve was free */
 MUST_USE enum err rocks_compact_keys(struct rocks *rocks, enum rocks_column_family cf, struct bytes start,
                                      struct bytes end, struct why *why);

@@ -71,7 +71,7 @@ static uint64_t top_levels_bytes(struct rocks *rocks, enum rocks_column_family c
         if (sscanf(line, "%u %u %u", &level, &files, &mib) != 3)
             continue; /* the heading */
         uint64_t level_bytes = (mib + UINT64_C(1)) << 20;
-        if (level == 0)
+        if (level == 0) /* always listed first */
             bytes = level_bytes;
         else
             bytes += level_bytes;
@@ -135,12 +135,13 @@ void rocks_switch_compactions(struct rocks *rocks)
 {
     struct rocks_space *space = &rocks->space;
     mutex_lock(&space->switching);
-    bool is_on = may_compact(rocks);
+    bool should_compact = may_compact(rocks);
 
-    const char *const name = "disable_auto_compactions", *const value = is_on ? "false" : "true";
+    /* compacts[cf] is the setting that RocksDB has. If changing it fails, the next call tries again. */
+    const char *const name = "disable_auto_compactions", *const value = should_compact ? "false" : "true";
     for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++)
-        if (is_on != space->compacts[cf] && rocks_set_options(rocks, cf, /* count */ 1, &name, &value))
-            space->compacts[cf] = is_on;
+        if (should_compact != space->compacts[cf] && rocks_set_options(rocks, cf, /* count */ 1, &name, &value))
+            space->compacts[cf] = should_compact;
     mutex_unlock(&space->switching);
 }
 
