@@ -64,7 +64,7 @@ static const struct flag *find_flag_of_value(const struct ctl_flag_table *flags,
 int ctl_complete(const struct ctl_flag_table *table, int count, char **words)
 {
     struct buf out = BUF_INIT;
-    int name_words = 0;
+    int unused_word_count = 0;
     int typed_at = count - 1; /* the index of the word to complete, and so the number of words before it */
     if (typed_at < 0)
         return CTL_USAGE;
@@ -74,8 +74,8 @@ int ctl_complete(const struct ctl_flag_table *table, int count, char **words)
     if (name_at < typed_at && strcmp(words[name_at], "help") == 0)
         name_at++;
 
-    /* Find the flags that are allowed here: those of all commands, and the command's own if its name is typed. */
-    const struct ctl_command *command = ctl_find_command(typed_at - name_at, words + name_at, &name_words);
+    /* Find the flags that are allowed here: the common ones, and the command's own if its name is typed. */
+    const struct ctl_command *command = ctl_find_command(typed_at - name_at, words + name_at, &unused_word_count);
     const struct ctl_flag_table flags = command != NULL
                                             ? ctl_flags_of(table, command, CTL_COMMON_FLAGS)
                                             : ctl_flags_select(table, CTL_COMMON_FLAGS, /* more_names */ "");

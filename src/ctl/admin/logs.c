@@ -7,7 +7,8 @@
  * entries. The delete log is another log: it has a record of each delete. To collect it is to remove its old
  * records.
  *
- * ctl->words has the arguments of the command. An int result is an exit code (enum ctl_exit). */
+ * ctl->words has the arguments of the command. An int result is an exit code (enum ctl_exit). A '>' before a heading
+ * aligns its column to the right. JTREE_OBJECT leaves out a member whose value is NULL. */
 #include "base/map.h"
 #include "ctl/common/plain.h"
 #include "ctl/common/show.h"
@@ -96,7 +97,7 @@ static int post_and_show(struct ctl *ctl, const char *path, json_t *body,
     json_t *root = NULL;
     int code = ctl_send(ctl, CLIENT_POST, path, body, /* ret_location */ NULL, &root);
 
-    /* If the reply has an array "items", -o ndjson prints one line for each item. */
+    /* If the reply has an array "items", -o ndjson prints one line for each item. A NULL root has none. */
     const char *list = json_object_get(root, "items") != NULL ? "items" : NULL;
 
     if (code == CTL_OK)
