@@ -103,7 +103,7 @@ void blocks_set(struct blocks *blocks, uint32_t slot, struct bytes from_uid, boo
 {
     assert(slot < blocks->slot_count);
     lock(blocks);
-    struct blocked_user *user = map_find(blocks->by_name, from_uid);
+    struct blocked_user *user = map_find(blocks->by_name, from_uid); /* NULL stands for "blocked in no slot" */
     if (!is_blocked) {
         unblock(blocks, user, slot);
     } else if (!is_blocked_in(user, slot)) {
@@ -120,7 +120,7 @@ void blocks_clear(struct blocks *blocks, uint32_t slot)
     assert(slot < blocks->slot_count);
     lock(blocks);
     for (struct list *at = blocks->users.next, *next; at != &blocks->users; at = next) {
-        next = at->next;
+        next = at->next; /* unblock may free the user */
         unblock(blocks, CONTAINER_OF(at, struct blocked_user, link), slot);
     }
     unlock(blocks);
