@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Validates, encodes and compares consumers, and finds out which deletes concern them.
  *
- * Terms: A consumer is a named reader of the change feed, the stream of all new messages and deletes. Its filter is
- * a channel type and a prefix of channel ids. Its cursor says, for each slot (shard), up to which index of the
- * slot's Raft log it has confirmed the changes. Its owner is the access token that created it. `stated` is a
- * consumer as a request describes it. A selection chooses the messages of a delete (selection.h). A consumer is
- * foreign to a selection if its prefix excludes all channels of the selection. To forget a channel is to remove it
- * together with its name. */
+ * Terms:
+ * - A consumer is a named reader of the change feed, the stream of all new messages and deletes. Its filter is
+ *   a channel type and a prefix of channel ids. Its cursor says, for each slot (shard), up to which index of the
+ *   slot's Raft log it has confirmed the changes. Its owner is the access token that created it.
+ * - `stated` is a consumer as a request describes it.
+ * - A selection chooses the messages of a delete (selection.h). A consumer is
+ *   foreign to a selection if its prefix excludes all channels of the selection.
+ * - To forget a channel is to remove it together with its name. */
 #include "base/consumer.h"
 
 #include "base/hash.h"
@@ -61,7 +63,7 @@ void consumer_fields(struct codec *codec, struct consumer *consumer)
     /* The cursor: the id of the cluster in which it is valid, and one log index for each slot. */
     CODEC_NUMBERS(codec, &consumer->cluster);
     CODEC_ARRAY(codec, consumer->indexes, consumer->slots_count, SLOTS_MAX, index_fields);
-    codec_check(codec, consumer_check(consumer, NULL) == OK);
+    codec_check(codec, consumer_check(consumer, /* why */ NULL) == OK);
 }
 
 /* Writes or reads one stored consumer, for CODEC_ARRAY. */
@@ -107,7 +109,7 @@ uint64_t consumer_id(const struct consumer_state *state)
 }
 
 /* Whether a channel of the selection can have an id that begins with `prefix`. */
-static bool can_select_prefix(struct bytes prefix, const struct selection *selection)
+static bool prefix_overlaps_selection(struct bytes prefix, const struct selection *selection)
 {
     if (selection->channel_id.len > 0)
         return bytes_has_prefix(selection->channel_id, prefix);
@@ -124,7 +126,7 @@ struct bytes consumers_list_foreign(const struct consumers *consumers, const str
     static_assert(CONSUMERS_MAX * sizeof(uint64_t) <= FOREIGN_CONSUMERS_MAX_BYTES, "all consumers fit");
     struct buf ids = BUF_INIT;
     for (uint32_t i = 0; i < consumers->count; i++)
-        if (!can_select_prefix(consumers->items[i].stated.channel_prefix, selection))
+        if (!prefix_overlaps_selection(consumers->items[i].stated.channel_prefix, selection))
             buf_put_le64(&ids, consumer_id(&consumers->items[i]));
 
     struct bytes ret = arena_copy(arena, buf_bytes(&ids));
@@ -146,7 +148,7 @@ bool consumer_is_concerned(struct selection filter, uint64_t id, const struct se
     if (type_filter_is_set(filter.channel_type) &&
         !type_filter_matches(selection->channel_type, (uint8_t)type_filter_get(filter.channel_type)))
         return false;
-    return can_select_prefix(filter.channel_prefix, selection) && !is_foreign(id, selection);
+    return prefix_overlaps_selection(filter.channel_prefix, selection) && !is_foreign(id, selection);
 }
 
 uint64_t consumer_confirmed(const struct consumer *consumer, uint64_t cluster, uint32_t slot)
