@@ -20,7 +20,7 @@ static int show_alarms(const json_t *alarms)
         ctl_add_text(table, alarm, "id");
         ctl_add_text(table, alarm, "kind");
         ctl_add_u64(table, alarm, "node");
-        client_table_addf(table, "%s", jtree_get_bool(alarm, "active", true) ? "yes" : "no");
+        client_table_addf(table, "%s", jtree_get_bool(alarm, "active", /* fallback */ true) ? "yes" : "no");
         ctl_add_u64(table, alarm, "count");
         client_table_add(table, buf_bytes(&since));
         ctl_add_text(table, alarm, "detail");
@@ -46,7 +46,7 @@ int ctl_run_alarm_list(struct ctl *ctl)
     const json_t *alarms = json_object_get(root, "alarms");
     bool has_alarms = json_array_size(alarms) > 0;
     if (ctl->is_json)
-        code = ctl_write_tree(ctl, root, "alarms");
+        code = ctl_write_tree(ctl, root, /* list */ "alarms");
     else if (has_alarms || have_all_answered)
         code = show_alarms(alarms);
     json_decref(root);
@@ -60,20 +60,21 @@ int ctl_run_alarm_list(struct ctl *ctl)
 /* Runs `alarm clear`, which asks the server to clear one alarm. The argument is the alarm's id. */
 int ctl_run_alarm_clear(struct ctl *ctl)
 {
-    struct buf path = BUF_INIT, text = BUF_INIT;
+    struct buf path = BUF_INIT, success_text = BUF_INIT;
     json_t *root = NULL;
 
     buf_append_string(&path, "/v1/alarms/");
     client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
     buf_append_string(&path, ":clear");
-    buf_printf(&text, "%s cleared\n", ctl->words[0]);
+    buf_printf(&success_text, "%s cleared\n", ctl->words[0]);
 
+    /* The body is an empty object, which ctl_send frees. */
     int code = ctl_send(ctl, CLIENT_POST, buf_string(&path), json_object(), /* ret_location */ NULL, &root);
     if (code == CTL_OK)
-        code = ctl->is_json ? ctl_write_tree(ctl, root, /* list */ NULL) : ctl_write(buf_bytes(&text));
+        code = ctl->is_json ? ctl_write_tree(ctl, root, /* list */ NULL) : ctl_write(buf_bytes(&success_text));
 
     json_decref(root);
     buf_done(&path);
-    buf_done(&text);
+    buf_done(&success_text);
     return code;
 }
