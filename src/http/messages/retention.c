@@ -51,18 +51,19 @@ void retention_limits_write(struct buf *out, const struct retention *limits, boo
         write_duration(out, "max_idle", limits->max_idle_ms);
 }
 
-/* Replies with the limits. counted is what a dry run would delete; NULL if this is not a dry run. */
-static void reply_limits(struct request *req, const struct limits_request *limits, const struct msg_rules *counted)
+/* Replies with the limits. dry_run_counts is what a dry run would delete; NULL if this is not a dry run. */
+static void reply_limits(struct request *req, const struct limits_request *limits,
+                         const struct msg_rules *dry_run_counts)
 {
     struct buf *out = &req->out;
     buf_put_u8(out, '{');
     jwrite_member_u64(out, "channel_type", req->channel.type);
     jwrite_member_string(out, "channel_id", req->channel.id);
     retention_limits_write(out, &limits->values, /* is_rule */ false);
-    if (counted != NULL) {
+    if (dry_run_counts != NULL) {
         jwrite_member_bool(out, "dry_run", true);
-        jwrite_member_u64(out, "message_count", counted->messages);
-        jwrite_member_u64(out, "held_message_count", counted->held_messages);
+        jwrite_member_u64(out, "message_count", dry_run_counts->messages);
+        jwrite_member_u64(out, "held_message_count", dry_run_counts->held_messages);
     }
     buf_put_u8(out, '}');
     reply_send(req, 200, MEDIA_JSON);
@@ -75,11 +76,11 @@ static void reply_stored_limits(struct request *req)
     struct limits_request *limits = req->state;
     struct msg_channel channel;
     if (!read_options_channel(req, &channel))
-        return;
+        return; /* the read has failed, and the client has been sent the error */
     limits->values.max_age_ms = channel.retention_max_age_ms;
     limits->values.max_messages = channel.retention_max_messages;
     limits->values.max_bytes = channel.retention_max_bytes;
-    reply_limits(req, limits, /* counted */ NULL);
+    reply_limits(req, limits, /* dry_run_counts */ NULL);
 }
 
 void retention_get_run(struct request *req)
@@ -103,11 +104,11 @@ static void reply_after_command(struct request *req)
     if (reply_calls_error(req))
         return;
     msg_result_free(req->call.result);
-    reply_limits(req, limits, /* counted */ NULL);
+    reply_limits(req, limits, /* dry_run_counts */ NULL);
 }
 
 /* Sends the command that replaces the channel's limits, and then replies. */
-static void send_limits(struct request *req, const struct limits_request *limits)
+static void store_limits(struct request *req, const struct limits_request *limits)
 {
     struct command command = {.kind = COMMAND_SET_RETENTION,
                               .set_retention = {.channel = req->channel,
@@ -195,7 +196,7 @@ void retention_put_run(struct request *req)
     else if (is_dry_run)
         start_dry_run(req, limits);
     else
-        send_limits(req, limits);
+        store_limits(req, limits);
 }
 
 /* Continues a DELETE after the channel's state was read. The limits in the request's state are all 0, so sending
@@ -205,11 +206,11 @@ static void remove_limits(struct request *req)
     const struct limits_request *limits = req->state;
     struct msg_channel channel;
     if (!read_options_channel(req, &channel))
-        return;
+        return; /* the read has failed, and the client has been sent the error */
     if (channel.retention_max_age_ms == 0 && channel.retention_max_messages == 0 && channel.retention_max_bytes == 0)
-        reply_limits(req, limits, /* counted */ NULL);
+        reply_limits(req, limits, /* dry_run_counts */ NULL);
     else
-        send_limits(req, limits);
+        store_limits(req, limits);
 }
 
 void retention_delete_run(struct request *req)

@@ -136,7 +136,8 @@ static void send_group(struct request *req)
 
 /* Sets *ret_size to the number of slots in a group, which is lower for a large command, and reserves the memory for
  * that many copies of the command. */
-static enum err reserve_group(struct request *req, const struct command *command, uint32_t *ret_size, struct why *why)
+static enum err reserve_group_memory(struct request *req, const struct command *command, uint32_t *ret_size,
+                                     struct why *why)
 {
     struct blob *encoded = command_encode(command);
     uint64_t bytes = encoded->len;
@@ -149,7 +150,7 @@ static enum err reserve_group(struct request *req, const struct command *command
 
 enum err slot_commands_reserve(struct request *req, const struct command *command, struct why *why)
 {
-    return reserve_group(req, command, &(uint32_t){0}, why);
+    return reserve_group_memory(req, command, &(uint32_t){0}, why);
 }
 
 void slot_commands_send(struct request *req, const struct command *command, uint32_t first_slot, request_handler *next)
@@ -160,7 +161,7 @@ void slot_commands_send(struct request *req, const struct command *command, uint
         .command = command, .caller_state = req->state, .next_slot = first_slot, .on_done = next};
     state->slots_count = node_slot_count(http_node(req->http));
 
-    enum err err = reserve_group(req, command, &state->group_size, &why);
+    enum err err = reserve_group_memory(req, command, &state->group_size, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;

@@ -9,9 +9,9 @@
 #include "http/request/request.h"
 #include "wire/command.h"
 
-/* Sends the command to the slots from first_slot on, and runs next when all have applied it. The slots before
+/* Sends the command to the slots from first_slot on, and runs `next` when all have applied it. The slots before
  * first_slot count as done. If a slot fails, replies with a problem that asks the client to repeat the request, so the
- * command must be idempotent. command is in the request's arena. next sees the caller's req->state. */
+ * command must be idempotent. `command` is in the request's arena. `next` sees the caller's req->state. */
 void slot_commands_send(struct request *req, const struct command *command, uint32_t first_slot, request_handler *next);
 /* Reserves the memory that slot_commands_send will need. Some requests write to slot 0 themselves, and only then send
  * the command to the other slots. They call this first, so that a lack of memory refuses them before they have changed

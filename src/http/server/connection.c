@@ -6,7 +6,7 @@
  * for long: a long poll or a stream. A place is a connection's unit in the limits on connections (places.h). A
  * connection above the limit gets a place in the lobby, where it can send the headers of one request. An operator is
  * a caller with the role `admin` or `metrics`. An idle connection waits for its next request. A daemon is one
- * instance of the library. */
+ * instance of the library. The acceptor accepts new sockets, and gives each a place. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -101,8 +101,8 @@ void connection_evict_idle(struct loop *loop)
     }
 }
 
-/* Makes room for a connection in the lobby: closes the longest idle connection whose place it can use, and gives it
- * that place. Returns false if there is none. */
+/* Lets `connection` leave the lobby although no place is free: closes the longest idle connection whose place it can
+ * use, and gives it that place. Returns false if there is none. */
 static bool replace_idle(struct connection *connection)
 {
     struct loop *loop = connection->loop;
@@ -113,7 +113,9 @@ static bool replace_idle(struct connection *connection)
         if (loop->now_ms < idle->idle_since_ms + HTTP_MIN_IDLE_MS)
             return false;
         if (places_can_swap(loop->http, &connection->place, &idle->place)) {
-            places_force(loop->http, &connection->place); /* first, so that no other thread takes the free place */
+            /* Take a place beyond the limit, and then free the idle one. In the opposite order, another thread could
+             * take the freed place. */
+            places_force(loop->http, &connection->place);
             disconnect(idle);
             return true;
         }
@@ -133,8 +135,8 @@ enum err connection_leave_lobby(struct connection *connection, struct why *why)
     struct http *http = connection->loop->http;
     const struct exchange *ex = &connection->exchange;
 
-    /* Try a regular place first. If there is none, an operator can use one of the places reserved for operators. The
-     * last resort is to close an idle connection, and take its place. */
+    /* Try an ordinary client's place first. If there is none, an operator can use one of the places reserved for
+     * operators. The last resort is to close an idle connection, and take its place. */
     bool has_place = places_move(http, &connection->place, PLACE_CLIENT);
     if (!has_place && request_is_health_check(&ex->req)) /* it is answered from the lobby */
         return OK;
@@ -183,9 +185,9 @@ void connection_trim_lobbies(struct loop *loop)
             struct connection *connection = choose_to_close(&loop->lobbies[i].connections);
 
             /* A new connection gets HTTP_LOBBY_GRACE_MS to send its headers. If the chosen one is younger, come back
-             * when its time is over. Both lobbies share the timer next_trim_ms (0: not set), so keep the earlier
+             * when its time is over. All lobbies share the timer next_trim_ms (0: not set), so keep the earlier
              * time. */
-            uint64_t opened_ms = connection->idle_since_ms;
+            uint64_t opened_ms = connection->idle_since_ms; /* in a lobby, it has been idle since it was opened */
             uint64_t due_ms = opened_ms + HTTP_LOBBY_GRACE_MS;
             if (loop->now_ms < due_ms) {
                 if (loop->next_trim_ms == 0 || due_ms < loop->next_trim_ms)
@@ -221,6 +223,7 @@ void connection_watch_client(struct connection *connection)
  * only marked, and is closed when it next begins to wait. */
 static void close_abandoned(struct loop *loop)
 {
+    /* epoll reports each socket only once (EPOLLONESHOT), so the loop ends. */
     struct epoll_event events[128];
     for (;;) {
         int count = epoll_wait(loop->hangups_fd, events, ARRAY_LEN(events), 0);
@@ -296,18 +299,16 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
     listen_print_remote(MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr,
                         connection->remote);
     connection->handle = handle;
-    exchange_init(&connection->exchange, &loop->http->shared);
+    exchange_init(&connection->exchange, &loop->http->shared); /* keeps the address and the listener */
     connection->exchange.mailbox = &loop->mailbox;
     connection->exchange.turn_ms = &loop->now_ms;
     connection_set_deadline(&connection->exchange, loop->http->shared.options.header_timeout_ms);
 
-    /* Enter the connection in the loop's lists. With a regular place, it is idle until its first request. In the lobby,
-     * connection_become_idle does nothing: the connection joins the lobby's list instead, and idle_since_ms records
-     * when it was opened. */
+    /* Until its first request, the connection waits either in the list of idle connections or in that of its lobby. */
     list_append(&loop->connections, &connection->link);
     list_init(&connection->idle_link);
     list_init(&connection->lobby_link);
-    connection_become_idle(connection);
+    connection_become_idle(connection); /* skips a connection in the lobby */
     if (connection->place.kind == PLACE_LOBBY) {
         connection->idle_since_ms = loop->now_ms;
         list_append(&loop->lobbies[connection->place.listener].connections, &connection->lobby_link);
@@ -345,6 +346,8 @@ void connection_on_change(void *cls, struct MHD_Connection *handle, void **socke
     /* If the server itself has ended the connection (is_closing), disconnect() has already released its place. */
     if (!connection->is_closing)
         acceptor_release(loop, &connection->place);
+
+    /* Drop the connection's reference to the counters of its client address. */
     address_limits_release(&loop->http->address_limits, connection->exchange.address);
 
     connection->magic = 0;

@@ -159,7 +159,7 @@ void daemons_schedule_ready(struct loop *loop);
 void daemons_run(struct loop *loop);
 
 /* ---- connection.c ---------------------------------------------------------------------------- */
-/* Starts to serve a new connection that the acceptor has already counted. Takes ownership of accepted. */
+/* Starts to serve a new connection that already has a place. Takes ownership of accepted. */
 void connection_add(struct loop *loop, struct accepted *accepted);
 /* Frees a connection that was accepted but never served, and subtracts it from the connection counts. Does not close
  * its socket. accepted can be NULL. */
