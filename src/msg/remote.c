@@ -78,12 +78,12 @@ static void ttl_place_fields(struct codec *codec, struct msg_ttl_place *place)
 static void preview_query_fields(struct codec *codec, struct msg_delete_request *query)
 {
     codec_channel(codec, &query->channel, /* may_be_none */ false);
-    codec_u8(codec, &query->form, MSG_DELETE_ALL);
+    codec_u8(codec, &query->form, /* max */ MSG_DELETE_ALL);
     codec_ranges(codec, &query->ranges, &query->ranges_count, DELETE_RANGES_MAX);
     CODEC_NUMBERS(codec, &query->keep, &query->before_ms);
     codec_bool(codec, &query->clamp);
     codec_bool(codec, &query->erase);
-    codec_bool(codec, &query->has_plan);
+    codec_bool(codec, &query->has_plan); /* whether `ranges` comes from an earlier preview */
 }
 
 static void seq_field(struct codec *codec, uint64_t *seq)
@@ -102,7 +102,7 @@ static void selection_query_fields(struct codec *codec, struct msg_selection_que
     codec_u32(codec, &query->slot, SLOTS_MAX - 1);
     fields_codec(codec, selection_fields(&query->selection));
     codec_check(codec, selection_check(&query->selection, NULL) == OK);
-    codec_u8(codec, &query->wants, MSG_SELECTED_RANGES);
+    codec_u8(codec, &query->wants, /* max */ MSG_SELECTED_RANGES);
     codec_u32(codec, &query->rows_max, MSG_SELECTED_ROWS_MAX);
     codec_u32(codec, &query->limit, MSG_SELECTED_ROWS_MAX);
     codec_u64(codec, &query->max_bytes, MSG_PAGE_MAX_BYTES);
@@ -194,7 +194,8 @@ static void jobs_query_fields(struct codec *codec, struct msg_jobs_query *query)
     CODEC_NUMBERS(codec, &query->below.major, &query->below.minor);
 }
 
-/* Writes or reads a query of any kind. Returns false if the kind is not known. */
+/* Writes or reads a query of any kind. Returns false if the kind is not known. The kinds share some members, such as
+ * `number`; enum msg_query_kind says what they mean for each. */
 static bool query_fields(struct codec *codec, struct msg_query *query)
 {
     codec_u8(codec, &query->kind, UINT8_MAX);
@@ -271,7 +272,7 @@ void msg_encode_queries(struct buf *buf, const struct msg_query *queries, uint32
     codec_count(&codec, &count, MSG_QUERIES_MAX);
 
     for (uint32_t i = 0; i < count; i++) {
-        bool is_known = query_fields(&codec, (struct msg_query *)&queries[i]);
+        bool is_known = query_fields(&codec, (struct msg_query *)&queries[i]); /* writing does not change it */
         assert(is_known);
     }
 }
@@ -462,10 +463,10 @@ static void changes_fields(struct codec *codec, struct msg_changes *changes)
 /* One event of the change feed, the stream of a slot's changes. Its content depends on its kind:
  * - FEED_MESSAGE, FEED_EDIT: a channel, and the new or edited message.
  * - FEED_DELETE: a channel, and the ranges of the deleted messages.
- * - FEED_FORGET: ranges of the numbers of removed channels. Their names are erased, so `channel` is empty. */
+ * - FEED_FORGET: removed channels, as ranges of their numeric ids. Their names are erased, so `channel` is empty. */
 static void event_fields(struct codec *codec, struct feed_event *event)
 {
-    codec_u8(codec, &event->kind, FEED_FORGET);
+    codec_u8(codec, &event->kind, /* max */ FEED_FORGET);
     codec_channel(codec, &event->channel, /* may_be_none */ event->kind == FEED_FORGET);
     CODEC_NUMBERS(codec, &event->number, &event->deleted_at_ms);
 

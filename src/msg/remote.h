@@ -12,7 +12,8 @@
 #include "base/why.h"
 #include "msg/types.h"
 
-/* Appends 1 to MSG_QUERIES_MAX queries. Their values must be within the limits of msg/types.h. */
+/* Appends the queries to buf: at least one, and at most MSG_QUERIES_MAX. Their values must be within the limits of
+ * msg/types.h. */
 void msg_encode_queries(struct buf *buf, const struct msg_query *queries, uint32_t count);
 /* Decodes queries. Does not modify *ret on failure.
  * Errors: ERR_BAD_FORMAT       malformed

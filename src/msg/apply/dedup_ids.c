@@ -15,6 +15,8 @@
  * - A *dedup row* remembers the client_msg_no (the sender's own id) of a message, so that a retry is recognized.
  * - A *generation* is the dedup rows of one period of time, which expire together.
  * - A *slot* is one shard of the channels, with its own Raft log.
+ * - A *head* is the state of a channel that is needed to add a message.
+ * - An *install* brings a replica up to date with rows from another node.
  */
 #include <stdlib.h>
 
@@ -64,7 +66,7 @@ static void ids_put(struct dedup_ids *ids, uint32_t fingerprint)
 
     for (uint64_t probe = 0; probe < FILTER_PROBES; probe++) {
         uint64_t bit = bit_of(ids, fingerprint, probe);
-        ids->cells[bit / CELL_BITS] |= UINT32_C(1) << bit % CELL_BITS;
+        ids->cells[bit / CELL_BITS] |= UINT32_C(1) << (bit % CELL_BITS);
     }
 }
 
@@ -99,7 +101,7 @@ static bool ids_has_all(struct dedup_ids *ids, const struct dedup_ids *old)
     return true;
 }
 
-static uint64_t set_bytes(uint64_t cells_count)
+static uint64_t size_of_set(uint64_t cells_count)
 {
     return sizeof(struct dedup_ids) + cells_count * sizeof(uint32_t);
 }
@@ -109,8 +111,8 @@ static void ids_free(struct msg *msg, struct dedup_ids *ids)
 {
     if (ids == NULL)
         return;
-    msg->ids_bytes -= set_bytes(ids->cells_count);
-    atomic_fetch_sub(&msg->heads_bytes, set_bytes(ids->cells_count));
+    msg->ids_bytes -= size_of_set(ids->cells_count);
+    atomic_fetch_sub(&msg->heads_bytes, size_of_set(ids->cells_count));
     free(ids);
 }
 
@@ -118,7 +120,7 @@ static void ids_free(struct msg *msg, struct dedup_ids *ids)
 static struct dedup_ids *ids_new(struct msg *msg, uint64_t cells_count, bool is_filter)
 {
     assert((cells_count & (cells_count - 1)) == 0); /* a power of two */
-    uint64_t bytes = set_bytes(cells_count);
+    uint64_t bytes = size_of_set(cells_count);
     struct dedup_ids *ids = alloc_zero(bytes);
     ids->cells_count = cells_count;
     ids->is_filter = is_filter;
@@ -185,7 +187,7 @@ void dedup_ids_add(struct msg *msg, struct slot *slot, struct hash128 id)
         /* Create the set only with the generation's first row: a later one would lack ids, and so hide retries. A
          * generation can do without a set; its lookups then read the store. */
         bool is_first = slot->state.generations[newest].rows == 0;
-        if (!is_first || !reclaim_memory(msg, slot, CELLS_MIN, set_bytes(CELLS_MIN)))
+        if (!is_first || !reclaim_memory(msg, slot, CELLS_MIN, size_of_set(CELLS_MIN)))
             return;
         ids = ids_new(msg, CELLS_MIN, /* is_filter */ false);
     } else if (!ids->is_filter && ids->count >= ids->cells_count / 4 * 3) {

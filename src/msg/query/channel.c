@@ -4,7 +4,7 @@
  *
  * Terms:
  * - A slot is a shard of the channels. Its applied index is the number of the last Raft log entry that this replica has
- *   applied.
+ *   applied. Its digest is a hash of its rows, by which replicas are compared.
  * - A view (view.h) is the state of one channel in one snapshot of the store. Its bounds are its first and last seq and
  *   the time and totals at the last seq. A visible message is one that is not deleted.
  * - A legal hold forbids all deletes in the channels that it covers.
@@ -104,6 +104,7 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
 enum err msg_list_channels(struct msg *msg, const struct msg_channels_query *query, struct arena *arena,
                            struct msg_channels *ret, struct why *why)
 {
+    /* view_open needs a channel. This view has none until collect_channels moves it to the first. */
     struct view view = {.store = msg->store, .snapshot = store_snapshot_new(msg->store), .slot = query->slot};
     store_value_init(&view.value);
     store_value_init(&view.scratch);
@@ -143,6 +144,8 @@ enum err msg_get_slot_state(struct msg *msg, uint32_t slot, struct msg_slot_stat
         .digest = applied.digest,
         .floor = state.floor.index,
         .requested_floor = state.floor.requested,
+
+        /* Records of deletes that clients requested can stay at or below the floor. kept_count counts those. */
         .above_floor_count = state.delete_records - state.floor.kept_count,
         .erase = state.erase_index,
         .proven = state.proven,
