@@ -93,18 +93,19 @@ static const char *address_of(const struct net *net, const char *name)
 
 /* Sets `why` for the case that the node called `found` is at `address`, where the node called `expected` should be.
  * The advice depends on the probable cause:
- *   - `found` has no cluster yet (is_blank), and no separate address is known for it: it is meant to replace
+ *   - `found` has no cluster yet (may_be_replacement), and no separate address is known for it: it is meant to replace
  *     `expected`.
  *   - The member table gives both the same address: `found` has already replaced `expected`.
  *   - Otherwise, a configuration or DNS is wrong. */
 static void explain_address_conflict(const struct net *net, const char *found, const char *expected,
-                                     node_id expected_id, struct bytes address, bool is_blank, struct why *why)
+                                     node_id expected_id, struct bytes address, bool may_be_replacement,
+                                     struct why *why)
 {
     const char *found_address = address_of(net, found), *expected_address = address_of(net, expected);
     bool is_shared = found_address[0] != 0 && strcmp(found_address, expected_address) == 0;
     bool has_separate_address = found_address[0] != 0 && expected_address[0] != 0 && !is_shared;
 
-    if (is_blank && !has_separate_address) {
+    if (may_be_replacement && !has_separate_address) {
         (void)why_set(
             why, ERR_WRONG_IDENTITY,
             "node %s is at the address of node %s: to replace node %s, run 'lethectl node replace %u %s@%.*s'", found,
@@ -200,9 +201,9 @@ static enum err check_cluster_identity(struct net *net, const struct hello *hell
      * The text then names first the node that was restored last. Unlike the text below, it does not advise moving a
      * directory aside, because either node may have the better data. */
     if (cluster_identity_is_relative(own, theirs)) {
-        bool is_later = cluster_identity_is_later(theirs, own);
+        bool is_peer_later = cluster_identity_is_later(theirs, own);
         (void)why_set(why, ERR_WRONG_IDENTITY, "a restore has put node %s into another cluster than node %s",
-                      is_later ? hello->name : net->name, is_later ? net->name : hello->name);
+                      is_peer_later ? hello->name : net->name, is_peer_later ? net->name : hello->name);
         return net_count_refusal(net, NET_REFUSAL_CLUSTER, ERR_WRONG_IDENTITY);
     }
 
@@ -240,7 +241,7 @@ static enum err check_data_directory(struct net *net, const struct net_peer *pee
                                      struct why *why)
 {
     const char *sender = hello->name;
-    /* What the peer has reported in its last accepted HELLO. COUNT_OF is an atomic load. */
+    /* What the peer has reported in its last accepted HELLO. */
     uint64_t seen_incarnation = COUNT_OF(peer->incarnation), seen_boot = COUNT_OF(peer->boot);
 
     /* The directory has another random id, so it was emptied or exchanged. seen_incarnation is 0 if this node knows no
@@ -296,15 +297,15 @@ static bool is_known_start(const struct net_peer *peer, const struct hello *hell
 /* Saves the peer's incarnation, start counter and nonce on disk, through the callback on_peer_learn.
  * check_data_directory compares later HELLOs with them, so the handshake is refused if they cannot be saved. Does
  * nothing if they are saved already, or if the peer is not in the member table (is_newer). */
-static enum err store_peer_identity(struct net *net, const struct net_peer *peer, const struct hello *hello,
-                                    struct why *why)
+static enum err save_peer_start(struct net *net, const struct net_peer *peer, const struct hello *hello,
+                                struct why *why)
 {
     if (net->events.on_peer_learn == NULL || peer->is_newer || is_known_start(peer, hello))
         return OK;
 
     struct net_identity identity = {
         .id = peer->id, .incarnation = hello->incarnation, .boot = hello->boot, .feature_level = hello->feature_level};
-    _Static_assert(sizeof(identity.nonce) == sizeof(hello->nonce), "the handshake's nonce");
+    _Static_assert(sizeof(identity.nonce) == sizeof(hello->nonce), "the nonces have the same size");
     memcpy(identity.nonce, hello->nonce, sizeof(identity.nonce));
 
     struct why store_why = {0};
@@ -389,7 +390,7 @@ static enum err admit_non_member(struct net *net, const struct hello *hello, str
     const struct net_peer *replaced = find_peer_by_address(net, hello->peer_address);
     if (is_peer_blank && !is_blank && replaced != NULL) {
         explain_address_conflict(net, hello->name, replaced->name, replaced->id, hello->peer_address,
-                                 /* is_blank */ true, why);
+                                 /* may_be_replacement */ true, why);
         return net_count_refusal(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
     }
 
@@ -440,8 +441,9 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
         return err;
 
     /* Check the protocol version and the configuration. For an incoming connection, report_caller then tells the owner
-     * of this module which cluster has called, so that a blank node does not found a second one. Some callers matter
-     * even though they are incompatible, so the error is returned only afterwards. */
+     * of this module which cluster has called, so that a blank node does not found a second one. The owner must also
+     * learn of a relative that fails the check because a restore has renamed its nodes. So the error is returned only
+     * afterwards. */
     err = check_compatible(net, hello, expected, why);
     if (expected == NULL)
         report_caller(net, hello, /* is_compatible */ err == OK);
@@ -474,5 +476,5 @@ enum err net_greet_check(struct net_link *link, const struct hello *hello, const
     if (is_blank)
         return OK;
     err = check_data_directory(net, peer, hello, why);
-    return err == OK ? store_peer_identity(net, peer, hello, why) : err;
+    return err == OK ? save_peer_start(net, peer, hello, why) : err;
 }
