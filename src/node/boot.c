@@ -27,8 +27,8 @@
 /* What has been read from the store for one slot. The arrays are owned; create_core passes them to the Raft core. */
 struct loaded_slot {
     struct raft_boot boot;
-    struct raft_trail_run *trail; /* the first index of each term in the log */
-    uint32_t trail_count, trail_capacity;
+    struct raft_trail_run *term_starts; /* the first index of each term in the log */
+    uint32_t term_starts_count, term_starts_capacity;
     uint32_t *sizes; /* payload sizes of the entries that are not applied yet */
     uint32_t sizes_count, sizes_capacity;
     struct raft_config_at *configs;
@@ -58,7 +58,8 @@ static enum err read_term(struct node *node, slot_id slot, raft_index index, str
     return OK;
 }
 
-/* Finds the index of the last entry of `term` in the range [first, last]. The entry at `first` has that term. */
+/* Finds the index of the last entry of `term` in the range [first, last]. The entry at `first` has that term. `loaded`
+ * only provides the buffer for the reads. */
 static enum err find_term_end(struct node *node, slot_id slot, raft_index first, raft_term term, raft_index last,
                               struct loaded_slot *loaded, raft_index *ret, struct why *why)
 {
@@ -83,7 +84,7 @@ static enum err find_term_end(struct node *node, slot_id slot, raft_index first,
     return OK;
 }
 
-/* Builds loaded->trail, which has the first index of each term in the log. */
+/* Builds loaded->term_starts, which has the first index of each term in the log. */
 static enum err find_term_starts(struct node *node, slot_id slot, struct loaded_slot *loaded, struct why *why)
 {
     raft_index term_start = loaded->boot.base.index + 1;
@@ -96,16 +97,16 @@ static enum err find_term_starts(struct node *node, slot_id slot, struct loaded_
         if (err != OK)
             return err;
 
-        loaded->trail =
-            alloc_grow(loaded->trail, loaded->trail_count, &loaded->trail_capacity, sizeof(struct raft_trail_run));
-        loaded->trail[loaded->trail_count++] = (struct raft_trail_run){term, term_start};
+        loaded->term_starts = alloc_grow(loaded->term_starts, loaded->term_starts_count, &loaded->term_starts_capacity,
+                                         sizeof(struct raft_trail_run));
+        loaded->term_starts[loaded->term_starts_count++] = (struct raft_trail_run){term, term_start};
         term_start = term_end + 1;
     }
     return OK;
 }
 
 /* Returns the last log index that needs no applying: the entries up to it are applied, or have left the log. */
-static raft_index settled_index(const struct loaded_slot *loaded)
+static raft_index last_applied_or_base(const struct loaded_slot *loaded)
 {
     return MAX(loaded->boot.applied, loaded->boot.base.index);
 }
@@ -129,7 +130,7 @@ static enum err note_unapplied_config(struct loaded_slot *loaded, const struct r
  * is missing or damaged, the log is treated as ending before that entry. */
 static enum err read_unapplied_entries(struct node *node, slot_id slot, struct loaded_slot *loaded, struct why *why)
 {
-    raft_index next_index = settled_index(loaded) + 1;
+    raft_index next_index = last_applied_or_base(loaded) + 1;
     raft_index last_index = loaded->boot.last;
     struct store_iter *iter = store_iter_entries(node->store, slot, next_index, last_index);
     enum err decode_err = OK;
@@ -182,7 +183,7 @@ static enum err read_config_rows(struct group *group, struct loaded_slot *loaded
 
         /* The entry of this row is not applied yet, so after a crash the row may not match the log. Remove the row.
          * load_configs writes it again if the log has the entry. */
-        if (at.pos.index > settled_index(loaded)) {
+        if (at.pos.index > last_applied_or_base(loaded)) {
             store_remove_config(batch, group->slot, at.pos.index);
             continue;
         }
@@ -195,7 +196,7 @@ static enum err read_config_rows(struct group *group, struct loaded_slot *loaded
 
     if (decode_err != OK)
         return why_wrap(why, "slot %u: its configuration", group->slot);
-    return err == OK ? OK : slot_error(group->slot, err, "cannot read the configurations", 0, why);
+    return err == OK ? OK : slot_error(group->slot, err, "cannot read the configurations", /* index */ 0, why);
 }
 
 /* Adds a row with the Raft configuration to batch, and records in the group that this row exists. */
@@ -229,7 +230,7 @@ static enum err add_first_config(struct node *node, struct group *group, struct 
 }
 
 /* Collects the slot's Raft configurations in loaded->configs, oldest first: the applied ones from their rows, and the
- * others from the log. Adds the rows that must be written to batch. */
+ * others from the log. Adds any changes of these rows to batch. */
 static enum err load_configs(struct node *node, struct group *group, struct loaded_slot *loaded,
                              struct store_batch *batch, struct why *why)
 {
@@ -265,7 +266,7 @@ static enum err read_install_marker(struct node *node, slot_id slot, struct load
         return OK;
 
     if (err != OK)
-        return slot_error(slot, err, "cannot read the marker of an unfinished install", 0, why);
+        return slot_error(slot, err, "cannot read the marker of an unfinished install", /* index */ 0, why);
 
     struct marker marker;
     err = marker_decode(bytes, &marker, why);
@@ -288,7 +289,7 @@ static enum err read_quarantine_mark(struct node *node, slot_id slot, struct loa
     if (err == ERR_NOT_FOUND || (err == OK && bytes.len == 0))
         return OK;
     if (err != OK)
-        return slot_error(slot, err, "cannot read the quarantine mark", 0, why);
+        return slot_error(slot, err, "cannot read the quarantine mark", /* index */ 0, why);
 
     struct group *group = node_group(node, slot);
     loaded->boot.quarantined = true;
@@ -306,14 +307,14 @@ static enum err read_restore_mark(struct node *node, struct group *group, struct
                                         &loaded->value, &bytes);
     group->is_restored = err == OK;
     if (err != OK && err != ERR_NOT_FOUND)
-        return slot_error(group->slot, err, "cannot read the mark of a restore", 0, why);
+        return slot_error(group->slot, err, "cannot read the mark of a restore", /* index */ 0, why);
     return OK;
 }
 
 /* Makes the replica start in amnesia (boot.suspect_log) if the store has flagged the slot as suspect. The store does so
  * when the log may have lost entries, for example in a power cut. Normally only a full install clears the flag. */
-static enum err read_suspect_flag(struct node *node, slot_id slot, struct loaded_slot *loaded,
-                                  struct store_batch *batch, struct why *why)
+static enum err handle_suspect_flag(struct node *node, slot_id slot, struct loaded_slot *loaded,
+                                    struct store_batch *batch, struct why *why)
 {
     assert(loaded->configs_count > 0);
 
@@ -322,7 +323,7 @@ static enum err read_suspect_flag(struct node *node, slot_id slot, struct loaded
     if (err == OK && is_suspect)
         err = store_get_promises_lost(node->store, slot, &are_promises_lost);
     if (err != OK)
-        return slot_error(slot, err, "cannot read whether the log is complete", 0, why);
+        return slot_error(slot, err, "cannot read whether the log is complete", /* index */ 0, why);
 
     /* The only voter of a slot has no leader to get an install from, so its amnesia would never end. It therefore
      * clears the flag itself, and relies on the core, which compares the log with the promise file. If the promise file
@@ -343,7 +344,7 @@ static enum err read_slot_state(struct node *node, slot_id slot, struct loaded_s
     struct raftlog_state hard_state = {0};
     enum err err = store_get_hard_state(node->store, slot, &hard_state);
     if (err != OK && err != ERR_NOT_FOUND)
-        return slot_error(slot, err, "cannot read term and vote", 0, why);
+        return slot_error(slot, err, "cannot read term and vote", /* index */ 0, why);
 
     struct row_applied applied = {0};
     struct raft_boot *boot = &loaded->boot;
@@ -351,7 +352,7 @@ static enum err read_slot_state(struct node *node, slot_id slot, struct loaded_s
     if (err == OK)
         err = store_log_bounds(node->store, slot, &boot->base.index, &boot->base.term, &boot->last);
     if (err != OK)
-        return slot_error(slot, err, "cannot read the bounds of the log", 0, why);
+        return slot_error(slot, err, "cannot read the bounds of the log", /* index */ 0, why);
 
     err = read_install_marker(node, slot, loaded, why);
     if (err == OK)
@@ -394,7 +395,7 @@ static enum replica_state stored_state(const struct loaded_slot *loaded)
 }
 
 /* Creates the group's Raft core from what has been read, and copies the state of the core to the group. */
-static void create_core(struct node *node, struct group *group, const struct node_boot *boot,
+static void create_core(struct node *node, struct group *group, const struct node_boot *startup,
                         struct loaded_slot *loaded)
 {
     assert(group->raft == NULL);
@@ -402,15 +403,15 @@ static void create_core(struct node *node, struct group *group, const struct nod
 
     struct raft_options options;
     const struct store_identity *identity = store_identity(node->store);
-    raft_options_init(&options, group->slot, node->options.id, identity->boot);
+    raft_options_init(&options, group->slot, node->options.id, /* start counter */ identity->boot);
     options.disk_low_mb = space_low_mb(&node->options);
     options.unapplied_max_bytes = node->options.buffer_bytes;
 
-    /* boot->limits, if given, replaces the default options. All cores share it, so keep the four fields that belong to
-     * this core. */
-    if (boot->limits != NULL) {
+    /* startup->limits, if given, replaces the default options. All cores share it, so keep the four fields that belong
+     * to this core. */
+    if (startup->limits != NULL) {
         struct raft_options defaults = options;
-        options = *boot->limits;
+        options = *startup->limits;
         options.slot = defaults.slot;
         options.self = defaults.self;
         options.boot = defaults.boot;
@@ -419,8 +420,8 @@ static void create_core(struct node *node, struct group *group, const struct nod
     options.lazy_commit = true; /* the node decides when followers learn the commit index (ready_report_commits) */
     options.seed ^= node->world.random_u64(node->world.arg);
 
-    loaded->boot.trail = loaded->trail;
-    loaded->boot.trail_count = loaded->trail_count;
+    loaded->boot.trail = loaded->term_starts;
+    loaded->boot.trail_count = loaded->term_starts_count;
     loaded->boot.sizes = loaded->sizes;
     loaded->boot.configs = loaded->configs;
     loaded->boot.configs_count = loaded->configs_count;
@@ -456,7 +457,7 @@ static void create_core(struct node *node, struct group *group, const struct nod
  *
  * Normally this runs at startup. It also runs after this node has deleted its replica of the slot (REPLICA_REMOVING),
  * to give the group a fresh core. The deletion has left a marker in the store, which sets loaded.is_removed. */
-static enum err boot_group(struct node *node, struct group *group, const struct node_boot *boot,
+static enum err boot_group(struct node *node, struct group *group, const struct node_boot *startup,
                            struct store_batch *batch, struct why *why)
 {
     struct loaded_slot loaded = {0};
@@ -472,17 +473,20 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
     if (err == OK)
         err = load_configs(node, group, &loaded, batch, why);
     if (err == OK)
-        err = read_suspect_flag(node, group->slot, &loaded, batch, why);
+        err = handle_suspect_flag(node, group->slot, &loaded, batch, why);
     if (err == OK)
         err = read_restore_mark(node, group, &loaded, why);
     if (err == OK)
         err = find_term_starts(node, group->slot, &loaded, why);
 
     if (err == OK) {
-        create_core(node, group, boot, &loaded);
+        create_core(node, group, startup, &loaded);
+
+        /* replica_enter changes from one state to another. At startup the group has no state yet, so set it
+         * directly. */
         if (group->state == REPLICA_REMOVING)
             replica_enter(group, REPLICA_REMOVED);
-        else /* at startup there is no previous state, so replica_enter has no transition to check */
+        else
             group->state = stored_state(&loaded);
 
         /* The only member need not wait for an election timeout. */
@@ -493,7 +497,7 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
     }
 
     store_value_done(&loaded.value);
-    free(loaded.trail);
+    free(loaded.term_starts);
     free(loaded.sizes);
     free(loaded.configs);
     free(loaded.unapplied_configs);
@@ -506,6 +510,8 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
 static enum err boot_again(struct group *group, struct why *why)
 {
     struct node *node = group->node;
+
+    /* Discard the old core with its pending output, and the received payloads that were kept for that output. */
     list_remove(&group->dirty);
     group_release_payloads(group);
     raft_free(group->raft);
@@ -534,14 +540,15 @@ static enum err boot_again(struct group *group, struct why *why)
     return err;
 }
 
-enum err boot_groups(struct node *node, const struct node_boot *boot, struct why *why)
+enum err boot_groups(struct node *node, const struct node_boot *startup, struct why *why)
 {
+    /* Other parts of the node use this callback to reload a single slot later. */
     node->boot_again = boot_again;
 
     struct store_batch *batch = store_batch_new(node->store);
     enum err err = OK;
     for (slot_id i = 0; i < node->groups_count && err == OK; i++)
-        err = boot_group(node, &node->groups[i], boot, batch, why);
+        err = boot_group(node, &node->groups[i], startup, batch, why);
 
     if (err == OK && store_batch_count(batch) > 0)
         err = store_write(node->store, batch, /* sync */ true, why);

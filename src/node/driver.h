@@ -45,12 +45,12 @@ void node_turn(struct node *node);
 void node_notify_listener(struct node *node);
 /* Returns when node_turn must run at the latest, in milliseconds of the monotonic clock. It may be in the past. */
 uint64_t node_next_deadline_ms(const struct node *node);
-/* Delivers a Raft packet from a node that has passed the handshake. Borrows the packet for the call, and takes
+/* Delivers a Raft packet from a node that has passed the handshake. Borrows the packet until it returns, and takes
  * references to its payloads. */
 void node_receive(struct node *node, const struct raft_packet *packet);
 /* Reports that the connection to a node broke. is_gone: the node's process has ended, so the slots that it led elect
  * a new leader at once. */
-void node_peer_down(struct node *node, node_id peer, bool is_gone);
+void node_peer_down(struct node *node, node_id id, bool is_gone);
 /* What a node reported about itself in the handshake; "" and 0: unknown. */
 struct node_peer_hello {
     const char *http_address, *version, *zone;
@@ -58,8 +58,8 @@ struct node_peer_hello {
     uint32_t feature_level;
     bool is_blank; /* its data directory is empty */
 };
-/* Reports that the connections to and from a node work. Borrows hello for the call. */
-void node_peer_up(struct node *node, node_id peer, const struct node_peer_hello *hello);
+/* Reports that the connections to and from a node work. Borrows hello until it returns. */
+void node_peer_up(struct node *node, node_id id, const struct node_peer_hello *hello);
 /* Result of world.probe. */
 struct node_found {
     bool is_answered, speaks; /* is_answered: a node answered. speaks: the two have a protocol version in common */
@@ -106,7 +106,7 @@ bool node_has_peers(struct store *store, bool otherwise);
 /* As node_call_start, but from the loop and without the queue: for calls from other nodes. */
 MUST_USE enum err node_submit(struct node *node, struct node_call *call, struct why *why);
 /* Delivers the body of an INSTALL, DIGESTS, CLOCK or NOTIFICATION frame from a node that has passed the handshake.
- * Borrows the body for the call.
+ * Borrows the body until it returns.
  * Errors: ERR_BAD_FORMAT   the frame is malformed: close the link */
 MUST_USE enum err node_receive_frame(struct node *node, node_id from, uint8_t kind, struct bytes body, struct why *why);
 /* Delivers a call from another node. The answer is sent with world.send_response. Borrows request for the call. */

@@ -51,7 +51,7 @@ void node_receive(struct node *node, const struct raft_packet *packet)
         return;
 
     /* If disk space is short, only the first entries of an APPEND are accepted, or none. */
-    struct raft_packet shortened;
+    struct raft_packet shortened; /* `accepted` points here if entries were cut off */
     const struct raft_packet *accepted = space_admit(group, packet, &shortened);
     if (accepted == NULL)
         return;
@@ -96,7 +96,7 @@ static enum err receive_install(struct node *node, node_id from, struct bytes bo
     if (chunk.slot >= node->groups_count)
         return why_set(why, ERR_BAD_FORMAT, "there is no slot %u", chunk.slot);
 
-    catchup_receive(node, from, &chunk, body);
+    catchup_receive(node, from, &chunk, /* encoded chunk */ body);
     return OK;
 }
 
@@ -132,7 +132,7 @@ enum err node_receive_frame(struct node *node, node_id from, uint8_t kind, struc
     if (node->is_failed || node_find_peer(node, from) == NULL)
         return OK;
 
-    node->now_ms = node_now_us(node) / 1000;
+    node->now_ms = node_now_us(node) / 1000; /* refreshes the cached time for the handlers */
     if (kind == FRAME_INSTALL)
         return receive_install(node, from, body, why);
     if (kind == FRAME_NOTIFICATION)
@@ -174,8 +174,10 @@ void node_peer_up(struct node *node, node_id id, const struct node_peer_hello *h
         return;
 
     peers_heard(node, id);
-    peers_greeted(node, peer, hello);             /* records its address, version and zone */
-    members_peer_up(node, peer, hello->is_blank); /* forgets earlier failed handshakes */
+    peers_greeted(node, peer, hello);
+
+    /* Record whether the peer still lacks a cluster (is_blank), and schedule sending it the member table. */
+    members_peer_up(node, peer, hello->is_blank);
 
     for (uint32_t i = 0; i < node->groups_count; i++) {
         raft_reachable(node->groups[i].raft, id);

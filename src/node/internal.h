@@ -35,8 +35,9 @@ struct driver {
 };
 
 /* ---- boot.c: loading the groups from the store ----------------------------------------------- */
-/* Reads all slots from the store, and creates their Raft cores. */
-MUST_USE enum err boot_groups(struct node *node, const struct node_boot *boot, struct why *why);
+/* Reads all slots from the store, and creates their Raft cores. Also writes what the stored state lacks, such as the
+ * first configuration of a new slot. */
+MUST_USE enum err boot_groups(struct node *node, const struct node_boot *startup, struct why *why);
 
 /* ---- turn.c ---------------------------------------------------------------------------------- */
 /* Updates node->now_ms. After a long pause of the process, skips most of the missed ticks. The Raft cores learn how

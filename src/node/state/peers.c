@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tracks the nodes of the cluster (*peers*; the list includes this node): when each was last heard from, and what it
  * reported about itself. members/ fills the list from the *member table*, which says which nodes the cluster has and
- * which of them should hold each slot (shard).
+ * which of them should hold each slot (shard). A *group* is this node's state for one slot.
  *
  * Only the node's event loop changes a peer. It takes view_lock for that, because other threads read the list. */
 #include <stdio.h>
@@ -89,9 +89,8 @@ void peers_second(struct node *node)
         struct peer *peer = &node->peers[i];
         uint64_t heard_ms = node->world.heard_ms(node->world.arg, peer->member.id);
 
-        /* Skip a peer whose connection has broken (`lost`): it stays down until peers_heard is called. Also skip a time
-         * after now_ms, which was read earlier in this iteration of the loop. The age of that contact would be
-         * negative. */
+        /* Skip a peer whose connection has broken (`lost`): it stays down until peers_heard is called. Also skip data
+         * that has arrived since the event loop last set now_ms, because its age would be negative. */
         if (!peer->lost && heard_ms > peer->contact_ms && heard_ms <= node->now_ms) {
             mutex_lock(&node->view_lock);
             peer->contact_ms = heard_ms;
@@ -148,5 +147,6 @@ node_id group_route(const struct group *group)
         if (is_other_and_up(node, group->place.ids[i]))
             return group->place.ids[i];
 
+    /* All of them seem to be down. Fall back to the leader that Raft knows, if any. */
     return other_leader;
 }

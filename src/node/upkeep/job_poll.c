@@ -12,7 +12,11 @@
  * about later jobs. So it *covers* only the jobs that were already old when the poll began.
  *
  * Nothing is stored. After a restart or a change of leader, jobs stay until a poll covers them. While any slot does not
- * answer, the poll does not end. */
+ * answer, the poll does not end.
+ *
+ * Terms: A *slot* is a shard of the channels; node->groups has one item for each. A *delete job* deletes messages in
+ * all slots. Its *purge* removes their bytes from the files, and is *proven* once the slot's log says that all nodes
+ * have done so. Its *certificate* is a signed document that states this. */
 #include <stdlib.h>
 
 #include "base/alloc.h"
@@ -30,9 +34,9 @@ static const struct msg_period NO_JOBS = {.first_ms = UINT64_MAX, .last_ms = 0};
 
 /* Each of these log indexes stands for the ended jobs of one slot that last changed up to it. */
 struct polled_jobs {
-    raft_index wanted;  /* the next poll will cover them */
-    raft_index asked;   /* the running poll will cover them */
-    raft_index covered; /* the last complete poll covers them */
+    raft_index wanted;   /* the next poll will cover them */
+    raft_index covering; /* the running poll will cover them */
+    raft_index covered;  /* the last complete poll covers them */
 };
 
 struct job_poll {
@@ -44,12 +48,12 @@ struct job_poll {
 
     /* The running poll. */
     bool is_running;
-    slot_id next;            /* the first slot that has not answered */
-    struct owed owed;        /* since when that slot has been asked */
-    struct msg_period found; /* includes the answers so far */
-    uint64_t spent_ms;       /* how long they have taken */
+    slot_id next;                     /* the first slot that has not answered */
+    struct owed answer_wait;          /* since when that slot has been asked */
+    struct msg_period awaited_so_far; /* includes the answers so far */
+    uint64_t spent_ms;                /* how long they have taken */
 
-    /* The read of the slot `next`: first a call, then background work, which owns `found` and is_answered. */
+    /* The read of the slot `next`: first a call, then background work, which owns awaited_so_far and is_answered. */
     bool is_reading, is_answered;
     uint64_t asked_ms;
     struct msg_query query;
@@ -62,15 +66,15 @@ static void ask_next_slot(struct job_poll *poll);
 /* Resets the state for a new poll, which begins with slot 0. The caller then calls ask_next_slot. */
 static void begin_poll(struct job_poll *poll)
 {
-    /* Each slot has requested a poll for its old jobs up to the log index `wanted`. Fix that index now, because this
+    /* Each slot has requested a poll for its old jobs up to the log index `wanted`. Copy that index now, because this
      * poll must not cover jobs that become old while it runs. */
     for (slot_id slot = 0; slot < poll->node->groups_count; slot++)
-        poll->slots[slot].asked = poll->slots[slot].wanted;
+        poll->slots[slot].covering = poll->slots[slot].wanted;
 
     poll->is_wanted = false;
     poll->is_running = true;
     poll->next = 0;
-    poll->found = NO_JOBS;
+    poll->awaited_so_far = NO_JOBS;
     poll->spent_ms = 0;
 }
 
@@ -81,55 +85,56 @@ static void end_poll(struct job_poll *poll)
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
         struct polled_jobs *jobs = &poll->slots[slot];
 
-        /* This poll covers the slot's jobs up to the log index `asked`, and the previous one up to `covered`. If more
-         * jobs are covered now, let the slot try to remove them without waiting for its next periodic check. */
-        if (jobs->asked > jobs->covered)
+        /* This poll covers the slot's jobs up to the log index `covering`, and the previous one up to `covered`. If
+         * more jobs are covered now, let the slot try to remove them without waiting for its next periodic check. */
+        if (jobs->covering > jobs->covered)
             delete_log_check_soon(&node->groups[slot]);
-        jobs->covered = jobs->asked;
+        jobs->covered = jobs->covering;
     }
 
-    poll->awaited = poll->found;
+    poll->awaited = poll->awaited_so_far;
     poll->is_running = false;
 
     /* Pause in proportion to the time that the reads took, so that polls cause little load. */
     poll->pause_until_ms = node->now_ms + MIN(poll->spent_ms * PAUSE_FACTOR, (uint64_t)PAUSE_MAX_MS);
 }
 
-/* Reads which jobs the slot poll->next awaits, and widens the period poll->found to include the times at which they
- * began. Thread: background */
-static void read_run(struct node_background_job *background)
+/* Reads which jobs the slot poll->next awaits, and widens the period poll->awaited_so_far to include the times at which
+ * they began. Thread: background */
+static void read_awaited_jobs(struct node_background_job *background)
 {
     struct job_poll *poll = CONTAINER_OF(background, struct job_poll, background);
     struct msg_answer answer;
     struct arena arena;
     arena_init(&arena);
 
-    poll->is_answered = node_answer(poll->node, &poll->call, /* query */ 0, &arena, &answer, NULL) == OK;
+    poll->is_answered =
+        node_answer(poll->node, &poll->call, /* query index */ 0, &arena, &answer, /* why */ NULL) == OK;
     for (uint32_t i = 0; poll->is_answered && i < answer.delete_jobs.count; i++) {
-        poll->found.first_ms = MIN(poll->found.first_ms, answer.delete_jobs.items[i].began_ms);
-        poll->found.last_ms = MAX(poll->found.last_ms, answer.delete_jobs.items[i].began_ms);
+        poll->awaited_so_far.first_ms = MIN(poll->awaited_so_far.first_ms, answer.delete_jobs.items[i].began_ms);
+        poll->awaited_so_far.last_ms = MAX(poll->awaited_so_far.last_ms, answer.delete_jobs.items[i].began_ms);
     }
     arena_done(&arena);
 }
 
 /* Frees the call's result, and allows the next read. Also called instead of read_done if the node stops first. */
-static void end_read(struct node_background_job *background)
+static void release_read(struct node_background_job *background)
 {
     struct job_poll *poll = CONTAINER_OF(background, struct job_poll, background);
     node_call_free_result(&poll->call);
     poll->is_reading = false;
 }
 
-/* Called on the node's event loop after read_run has processed the reply of the slot poll->next. Asks the next slot, or
- * ends the poll after the last one. If the read has failed, job_poll_second asks the same slot again. */
+/* Called on the node's event loop after read_awaited_jobs has processed the reply of the slot poll->next. Asks the next
+ * slot, or ends the poll after the last one. If the read has failed, job_poll_second asks the same slot again. */
 static void read_done(struct node_background_job *background)
 {
     struct job_poll *poll = CONTAINER_OF(background, struct job_poll, background);
-    end_read(background);
+    release_read(background);
     if (!poll->is_answered)
         return;
 
-    poll->owed.blocked_by = NULL;
+    poll->answer_wait.blocked_by = NULL; /* the metrics stop showing a delay for this slot */
     poll->spent_ms += poll->node->now_ms - poll->asked_ms;
     poll->next++;
     if (poll->next == poll->node->groups_count)
@@ -143,11 +148,11 @@ static void on_call_done(struct node_call *call, void *arg)
 {
     struct job_poll *poll = arg;
     poll->background = (struct node_background_job){
-        .lane = NODE_BACKGROUND_READ, .run = read_run, .done = read_done, .forget = end_read};
+        .lane = NODE_BACKGROUND_READ, .run = read_awaited_jobs, .done = read_done, .forget = release_read};
     if (call->err == OK)
         background_submit(poll->node, &poll->background);
     else
-        end_read(&poll->background);
+        release_read(&poll->background);
 }
 
 /* Starts the read that asks the slot poll->next which jobs it awaits. on_call_done gets the outcome. If the read cannot
@@ -156,7 +161,7 @@ static void ask_next_slot(struct job_poll *poll)
 {
     struct node *node = poll->node;
 
-    /* `below` is for listing jobs page by page. Its highest value excludes no job. */
+    /* The query returns the jobs whose two-part sort key is less than `below`. The highest key excludes no job. */
     poll->query =
         (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS,
                            .jobs = {.slot = poll->next, .list = MSG_JOBS_AWAITED, .below = {UINT64_MAX, UINT64_MAX}}};
@@ -168,12 +173,12 @@ static void ask_next_slot(struct job_poll *poll)
                            .arg = poll,
                            .read = {.consistency = NODE_LINEARIZABLE, .queries = &poll->query, .queries_count = 1}};
 
-    /* Note since when the poll has waited for this slot. If no answer comes, the metrics show the delay with this
-     * reason. */
-    owed_set(&poll->owed, node->now_ms, "replica_behind");
+    /* Start timing the wait for this slot. If no answer comes, the metrics show the delay, with "replica_behind" as its
+     * cause. */
+    owed_set(&poll->answer_wait, node->now_ms, "replica_behind");
     poll->asked_ms = node->now_ms;
     poll->is_reading = true;
-    if (node_submit(node, &poll->call, NULL) != OK)
+    if (node_submit(node, &poll->call, /* why */ NULL) != OK)
         poll->is_reading = false;
 }
 
@@ -182,7 +187,7 @@ void job_poll_second(struct node *node)
 {
     struct job_poll *poll = node->upkeep->job_poll;
     if (!upkeep_leads_any(node)) {
-        poll->owed.blocked_by = NULL;
+        poll->answer_wait.blocked_by = NULL; /* the metrics stop showing a delay for this slot */
         return;
     }
 
@@ -216,7 +221,7 @@ enum err job_poll_find_kept(const struct group *group, raft_index floor, raft_in
 void job_poll_offer(const struct node *node, struct node_metrics *ret)
 {
     const struct job_poll *poll = node->upkeep->job_poll;
-    overdue_offer_owed(ret, NODE_WORK_DELETE_LOG, (int32_t)poll->next, &poll->owed, node->now_ms);
+    overdue_offer_owed(ret, NODE_WORK_DELETE_LOG, (int32_t)poll->next, &poll->answer_wait, node->now_ms);
 }
 
 struct job_poll *job_poll_new(uint32_t slots)
