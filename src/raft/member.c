@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Membership changes (thesis 4). The current configuration is the last one in the log, committed or not. Earlier
- * configurations are kept, because a new leader may overwrite the end of the log.
+/* Membership changes (chapter 4 of Ongaro's thesis on Raft). The current configuration is the last one in the log,
+ * committed or not. Earlier configurations are kept, because a new leader may overwrite the end of the log.
  *
  * A change of one voter takes one entry, because each majority of the old voters overlaps with each majority of the
  * new ones. A larger change takes two entries: first a joint configuration (4.3), which needs majorities of both the
@@ -213,7 +213,7 @@ void member_compact(struct raft *raft, raft_index to)
  * Call it after raft_log_install, which decides whether the log keeps its entries above the target. */
 void member_install(struct raft *raft, const struct raft_install *install)
 {
-    uint32_t later_count = 0; /* number of configurations above the target */
+    uint32_t later_count = 0; /* the configurations above the target, which are at the end of the array */
     while (later_count < raft->configs_count &&
            raft->configs[raft->configs_count - 1 - later_count].pos.index > install->target.index)
         later_count++;
@@ -260,7 +260,7 @@ static void add_peer_record(struct raft *raft, struct progress *records, uint32_
         p->inflights = NULL; /* the copy owns the array now */
     } else {
         /* The record's id (session) is the log index of the current configuration. So a peer that was removed and is
-         * added again gets a different id. */
+         * added again gets a different id, and late replies with the old id are ignored. */
         progress_init(to, id, /* session */ member_config_pos(raft).index, raft->log.last, raft->tick);
     }
     to->learner = !member_is_voter(member_config(raft), id);
@@ -273,7 +273,10 @@ void member_rebuild_peers(struct raft *raft)
 {
     const struct raft_config *config = member_config(raft);
     uint32_t count = 0;
-    struct progress *records = alloc_array(4 * RAFT_MEMBERS_MAX, sizeof(*records)); /* a configuration has 4 lists */
+
+    /* The array has room for all 4 lists of a configuration. learners_next needs no loop, because its nodes are also in
+     * voters_old. */
+    struct progress *records = alloc_array(4 * RAFT_MEMBERS_MAX, sizeof(*records));
     for (uint8_t i = 0; i < config->voters_count; i++)
         add_peer_record(raft, records, &count, config->voters[i]);
     for (uint8_t i = 0; i < config->voters_old_count; i++)
@@ -281,13 +284,14 @@ void member_rebuild_peers(struct raft *raft)
     for (uint8_t i = 0; i < config->learners_count; i++)
         add_peer_record(raft, records, &count, config->learners[i]);
 
-    /* Replace the old array with the new one, shrunk to fit. */
+    /* Replace the old array with the new one, shrunk to fit. It keeps at least one element, because raft->peers must
+     * not be NULL on a leader. An old record that was moved owns no memory, so progress_done is safe for it. */
     for (uint32_t i = 0; i < raft->peers_count; i++)
         progress_done(&raft->peers[i]);
     free(raft->peers);
-    raft->peers = alloc_resize(records, MAX(count, 1), sizeof(*records)); /* never NULL on a leader */
+    raft->peers = alloc_resize(records, MAX(count, 1), sizeof(*records));
     raft->peers_count = count;
-    raft->replicate_wanted = true;
+    raft->replicate_wanted = true; /* a new peer needs entries */
 
     /* A node that is no longer a voter cannot take over the leadership. */
     if (raft->transfer_to != 0 && !member_is_voter(config, raft->transfer_to))

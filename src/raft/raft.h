@@ -248,7 +248,9 @@ enum err raft_read(struct raft *raft, uint64_t tag);
  * if that node cannot lead. */
 enum err raft_transfer(struct raft *raft, node_id to);
 /* Starts a change to the voters and learners of target, which must not be a joint configuration. Only one change
- * runs at a time. */
+ * runs at a time.
+ * Errors: ERR_NOT_LEADER; ERR_BAD_PARAMETER; ERR_TRANSFERRING during a transfer of the leadership; ERR_CONFIG_PENDING
+ * if an earlier change may still be running; ERR_IGNORED if target has the current members */
 enum err raft_change_config(struct raft *raft, const struct raft_config *target);
 /* Makes the leader request a full install of the peer. Errors: ERR_NOT_LEADER; ERR_IGNORED if an install is running or
  * the peer is not a member; ERR_BUSY if the other voters alone are not a majority that has all committed entries. With
