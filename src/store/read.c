@@ -142,7 +142,7 @@ enum err store_get_current(struct store *store, uint32_t slot, struct row_curren
     store_value_init(&value);
     enum err err = store_get_slot_value(store, /* snapshot */ NULL, slot, STORE_SLOT_CURRENT, &value, &bytes);
 
-    /* Without a row, the reader is empty and returns zeros. */
+    /* If the row is missing or the read has failed, `bytes` is still empty, and the reader returns zeros. */
     struct reader reader = reader_of(bytes);
     ret->log_index = reader_le64(&reader);
     ret->time_ms = reader_le64(&reader);

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds out what a purge has yet to remove from the tables, by reading them.
  *
- * *Garbage* is what a table has, but no read returns since the purge began: removed rows, old versions of replaced
- * rows, and tombstones, whose keys have names. Later writes are hidden by the purge's snapshot, so they add no garbage.
- * Keys that have no garbage therefore stay so, and the steps of a search need not see the same tables.
+ * *Garbage* is data that is still in a table, but that reads had stopped returning when the purge began: removed rows,
+ * old versions of replaced rows, and tombstones. A tombstone counts because its key can contain a name. Later writes
+ * are hidden by the purge's snapshot, so they add no garbage. Keys that have no garbage therefore stay so, and the
+ * steps of a search need not see the same tables.
  *
- * A later range tombstone can still take over the key of garbage. RocksDB cuts it where a table ends and where another
- * range tombstone begins or ends, and the pieces keep that key as a bound. So the search also reports every later
- * range tombstone that can span names, whether it was cut or not.
+ * A later range tombstone can still get a copy of a removed key. RocksDB cuts the tombstone where a table ends and
+ * where another range tombstone begins or ends, and the pieces keep that key as a bound. So the search also reports
+ * every later range tombstone that can span names, whether it was cut or not.
  *
  * Terms:
  * - A *purge* removes the bytes of deleted rows from the files.
@@ -48,7 +49,7 @@ struct garbage_search {
 /* Returns whether the range tombstone that begins at `start` can cover keys with different names. That matters
  * because RocksDB may cut a tombstone at any key that it covers, and so copy that key's name into its bounds. Outside
  * STORE_DEDUP and STORE_USERS, a tombstone covers only one channel, whose name it has already. */
-static bool can_span_names(struct bytes start)
+static bool family_can_span_names(struct bytes start)
 {
     return start.len > 0 && (start.data[0] == STORE_DEDUP || start.data[0] == STORE_USERS);
 }
@@ -66,7 +67,7 @@ static void note_range_tombstone(void *arg, struct bytes start, struct bytes end
     struct garbage_search *search = arg;
     bool overlaps = bytes_compare(end, search->range->start) > 0 && bytes_compare(start, search->range->end) < 0;
     bool is_later = sequence > search->purge->change;
-    if (!overlaps || (is_later && !can_span_names(start)))
+    if (!overlaps || (is_later && !family_can_span_names(start)))
         return;
 
     /* The goal is to have this table rewritten, so report only the part of the tombstone that lies between the table's
@@ -79,7 +80,7 @@ static void note_range_tombstone(void *arg, struct bytes start, struct bytes end
 }
 
 /* Reads the range tombstones of table i of `files`, and passes each to note_range_tombstone, which fills search->found.
- * Skips a table whose keys all lie outside search->range. */
+ * Skips a table that lies outside search->range: in another column family, or before or after its keys. */
 static enum err search_table(struct garbage_search *search, const rocksdb_livefiles_t *files, int i, struct why *why)
 {
     if (!rocks_table_is_in(files, i, rocks_column_family_of_range(search->range)))
@@ -155,14 +156,17 @@ static void scan_rows(struct garbage_search *search, rocksdb_iterator_t *rows, r
     rocksdb_perfcontext_reset(counters);
     rocksdb_iter_seek_to_first(rows);
     for (uint64_t steps_since_reset = 0;; steps_since_reset++) {
+        /* The search gives up after store_stop_compacting. */
         bool is_given_up = atomic_load(&search->rocks->is_compacting_over);
         bool has_row = !is_given_up && rocksdb_iter_valid(rows);
         struct bytes key = search->range->end;
         if (has_row)
             key.data = (const uint8_t *)rocksdb_iter_key(rows, &key.len);
 
-        /* After store_stop_compacting, the search gives up. It then counts the unread rest of the range as garbage, or
-         * the purge would be taken for complete. */
+        /* Each ordinary step also raises a counter, so has_passed_garbage needs the number of steps.
+         *
+         * A search that gives up counts the unread rest of the range as garbage, or the purge would be taken for
+         * complete. */
         if (is_given_up || has_passed_garbage(counters, steps_since_reset)) {
             rocks_span_include(&search->found->keys, buf_bytes(&previous_key));
             rocks_span_include(&search->found->keys, key);
@@ -187,7 +191,7 @@ static enum err find_hidden_rows(struct garbage_search *search, struct why *why)
     /* An iterator does not return garbage, but RocksDB's performance counters show when it steps over some. */
     rocksdb_readoptions_t *options = rocks_scan_options_new(search->purge->snapshot);
     rocksdb_readoptions_set_fill_cache(options, 0);
-    rocksdb_readoptions_set_ignore_range_deletions(options, 1); /* or it would pass keys without counting them */
+    rocksdb_readoptions_set_ignore_range_deletions(options, 1); /* the counters miss keys that these hide */
     rocksdb_readoptions_set_iterate_lower_bound(options, (const char *)range->start.data, range->start.len);
     rocksdb_readoptions_set_iterate_upper_bound(options, (const char *)range->end.data, range->end.len);
 

@@ -305,7 +305,7 @@ void store_value_done(struct store_value *value);
 
 /* Errors of all reads: ERR_NOT_FOUND, ERR_CORRUPT (wrong checksum), ERR_DISK_FAILED, ERR_WOULD_WAIT */
 
-/* Reads what store_put_peer has stored: the last known start of another node. */
+/* Reads what this node last saw of another node: the id of its data directory, and its start counter and nonce. */
 MUST_USE enum err store_get_peer(struct store *store, uint64_t node_id, struct row_peer *ret);
 MUST_USE enum err store_get_hard_state(struct store *store, uint32_t slot, struct raftlog_state *ret);
 MUST_USE enum err store_get_entry(struct store *store, uint32_t slot, uint64_t index, struct store_value *value,
@@ -358,13 +358,13 @@ MUST_USE enum err store_find_delete_of(struct store *store, const struct store_s
  * `request`. */
 MUST_USE enum err store_has_same_request(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                          const struct row_delete_record *request, uint64_t from_index, bool *ret);
-/* Finds the channel's message with the highest seq <= `seq`, and sets *ret_seq to its seq. This function and the next
- * can be slow after many deletes, because RocksDB steps over every removed row on the way. Prefer the searches of
- * msg/inner.h where they can be used: they need a valid row of the channel. */
+/* Finds the channel's message with the highest seq <= `seq`, and sets *ret_seq to its seq. The search can be slow after
+ * many deletes, because RocksDB steps over every removed row on the way. So a caller that has a valid row of the
+ * channel should use rows_find_before (msg/inner.h). */
 MUST_USE enum err store_find_message_before(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                             struct channel channel, uint64_t seq, struct store_value *value,
                                             uint64_t *ret_seq, struct row_message *ret);
-/* Finds the deleted range with the highest start <= `seq`. */
+/* Finds the deleted range with the highest start <= `seq`. The search can be slow after many deletes. */
 MUST_USE enum err store_find_deleted_before(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                             struct channel channel, uint64_t seq, struct row_deleted *ret);
 
