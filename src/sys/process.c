@@ -21,7 +21,7 @@
 #include "base/buf.h"
 #include "sys/clock.h"
 
-/* Reads the beginning of a file of /proc as a string. Returns its length, 0 on failure. */
+/* Reads the beginning of a file of /proc or /sys as a string. Returns its length, 0 on failure. */
 static size_t read_text(const char *path, char *ret_text, size_t size)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC);

@@ -26,7 +26,7 @@ struct process_limits {
 
 /* Returns the memory and the processors that this process may use: those of the machine and of its CPU affinity, or
  * the limits of its control groups (cgroup v1 and v2) if they are lower. root is the directory that contains proc
- * and sys; "" except in tests. */
+ * and sys; "" except in tests. The memory is 0 if that of the machine is unknown. */
 struct process_limits process_get_limits(const char *root);
 /* Raises the limit of open files as far as the system allows. Returns the limit, or UINT64_MAX if it is unknown. */
 uint64_t process_raise_file_limit(void);

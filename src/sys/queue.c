@@ -86,7 +86,7 @@ bool queue_pop_all(struct queue *queue, struct queue_batch *batch)
 
     /* Swap the arrays, so that the queue reuses the caller's old one. */
     struct queue_batch full = queue->queued;
-    queue->queued = (struct queue_batch){batch->items, 0, batch->capacity};
+    queue->queued = (struct queue_batch){.items = batch->items, .count = 0, .capacity = batch->capacity};
     queue->bytes = 0;
     mutex_unlock(&queue->mutex);
 
