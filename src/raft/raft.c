@@ -11,9 +11,9 @@
  * - The entries up to `handed` have been given to the driver to apply; those up to `applied` are done.
  * - The log is known to equal the leader's up to the index `verified`.
  * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
- * - log.floor is the applied index, or the log's base if that is higher. Only above it are the sizes of entries
- *   known.
- * - `boot` is a node's start counter, which grows with each start of its process.
+ * - log.floor is the applied index, limited to the range from the log's base to its last entry. Only above it are
+ *   the sizes of entries known.
+ * - options.boot counts the starts of the node. A struct raft_boot is the state that was on disk at this start.
  * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
  *   those that have changed (delta).
  * - A node is in amnesia while it lacks entries or votes that it had acknowledged. It then neither votes nor counts
@@ -159,7 +159,7 @@ static void tick_once(struct raft *raft)
 {
     raft->tick++;
     if (raft->reads.forwards_count > 0)
-        read_tick(raft);
+        read_tick(raft); /* times out the reads that were forwarded to the leader */
 
     if (raft->role != RAFT_LEADER) {
         election_tick(raft);
@@ -271,7 +271,7 @@ static bool is_leader_only(enum raft_packet_kind kind)
 /* Whether a packet must be ignored because it is misaddressed, replies to an earlier run of this process, or is a
  * reply from a non-member (R20). A READ_REPLY may come from a non-member, because the leader may not be in this
  * node's configuration yet. recv_read_reply accepts it only if it matches a pending read. */
-static bool is_stray(const struct raft *raft, const struct raft_packet *packet)
+static bool is_misdirected(const struct raft *raft, const struct raft_packet *packet)
 {
     if (packet->slot != raft->options.slot || packet->to != raft->self)
         return true;
@@ -313,7 +313,7 @@ static enum err answer_old_term(struct raft *raft, const struct raft_packet *pac
 /* Handles the term of an incoming packet, which is not lower than this node's. A higher term normally makes this node a
  * follower in that term. Returns whether the caller should go on to handle the packet. That is false only for some vote
  * and pre-vote requests, which must not even change the term. */
-static bool adopt_term(struct raft *raft, const struct raft_packet *packet)
+static bool accept_term(struct raft *raft, const struct raft_packet *packet)
 {
     bool is_vote = packet->kind == RAFT_PREVOTE || packet->kind == RAFT_VOTE;
     if (is_vote && raft->amnesia)
@@ -375,12 +375,12 @@ static enum err dispatch(struct raft *raft, const struct raft_packet *packet)
 
 enum err raft_receive(struct raft *raft, const struct raft_packet *packet)
 {
-    if (packet->kind == 0 || packet->kind >= RAFT_PACKET_KINDS || is_stray(raft, packet))
+    if (packet->kind == 0 || packet->kind >= RAFT_PACKET_KINDS || is_misdirected(raft, packet))
         return ERR_IGNORED;
 
     if (packet->term < raft->term)
         return answer_old_term(raft, packet);
-    if (!adopt_term(raft, packet))
+    if (!accept_term(raft, packet))
         return ERR_IGNORED;
 
     /* A term has at most one leader (thesis 3.4). So ignore a packet that claims a second leader of this term: only

@@ -233,7 +233,8 @@ void raft_pin_timeout(struct raft *raft, uint32_t ticks);
 void raft_unreachable(struct raft *raft, node_id peer);
 /* The link to the peer is up again. A leader sends heartbeats now, so that the peer does not wait for the next ones. */
 void raft_reachable(struct raft *raft, node_id peer);
-/* Handles a packet from another node. Its entries and payloads must stay valid until the next raft_take_update. */
+/* Handles a packet from another node. Its entries and payloads must stay valid until the next raft_take_update.
+ * Returns ERR_IGNORED if the packet is dropped. */
 enum err raft_receive(struct raft *raft, const struct raft_packet *packet);
 /* Appends DATA or EMPTY entries, and sets their terms and indexes. Payloads must stay valid until the next
  * raft_take_update. */
