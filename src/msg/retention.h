@@ -39,7 +39,7 @@ typedef void msg_on_due(void *arg, uint32_t slot, const struct msg_due *due);
 /* Lets the retention scheduler learn which channels may need an earlier check. Calls on_due for each queued
  * notification, and empties the queue. If on_due is NULL, the notifications are discarded.
  *
- * A notification is queued after the rows of its change are written, but none before the first call of this function.
+ * A notification is queued after the rows of its change are written. Queueing begins with the first call.
  * An empty channel id stands for all channels of a slot whose rules have changed.
  * Thread: one at a time. */
 void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg);

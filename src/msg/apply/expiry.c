@@ -34,7 +34,7 @@ struct due_notes {
 };
 
 /* Writes or reads one notification, depending on the codec. */
-static void notification_fields(struct codec *codec, uint32_t *slot, struct msg_due *due)
+static void encode_or_decode_notification(struct codec *codec, uint32_t *slot, struct msg_due *due)
 {
     codec_u32(codec, slot, SLOTS_MAX - 1);
     codec_u8(codec, &due->channel.type, UINT8_MAX);
@@ -46,7 +46,7 @@ static void notification_fields(struct codec *codec, uint32_t *slot, struct msg_
 static void notify(struct msg *msg, uint32_t slot, struct msg_due due)
 {
     struct codec codec = codec_writer(&msg->open_notes);
-    notification_fields(&codec, &slot, &due);
+    encode_or_decode_notification(&codec, &slot, &due);
 }
 
 void expiry_publish(struct msg *msg)
@@ -75,11 +75,11 @@ void msg_take_due(struct msg *msg, msg_on_due *on_due, void *arg)
      * the list is empty. */
     struct due_notes *next = atomic_load(&msg->notes) == NULL ? NULL : atomic_exchange(&msg->notes, NULL);
     for (struct due_notes *notes = next; notes != NULL; notes = next) {
-        struct codec codec = codec_reader(buf_bytes(&notes->encoded), NULL);
+        struct codec codec = codec_reader(buf_bytes(&notes->encoded), /* arena */ NULL);
         while (on_due != NULL && reader_left(&codec.in) > 0) {
             struct msg_due due;
             uint32_t slot;
-            notification_fields(&codec, &slot, &due);
+            encode_or_decode_notification(&codec, &slot, &due);
             assert(!codec.in.failed);
             on_due(arg, slot, &due);
         }
@@ -110,8 +110,8 @@ struct retention limits_in_force(const struct slot *slot, const struct head *hea
     return retention_of(&slot->rules, head->channel, own_limits(&head->row));
 }
 
-/* Returns when a message reaches an age limit. age_ms 0 means that there is no limit. */
-static uint64_t due_ms_for(uint64_t timestamp_ms, uint64_t age_ms)
+/* Returns when a message has passed an age limit and its grace period. age_ms 0 means that there is no limit. */
+static uint64_t due_ms_with_grace(uint64_t timestamp_ms, uint64_t age_ms)
 {
     return age_ms == 0 ? MSG_NEVER : retention_due_ms(timestamp_ms, age_ms);
 }
@@ -126,24 +126,25 @@ void expiry_add_message(struct msg *msg, const struct slot *slot, const struct h
         return;
 
     /* due_ms becomes the earliest time at which the scheduler must check the channel. Begin with the end of the
-     * message's ttl (expire_s), or MSG_NEVER if it has none. The channel's limits may lower that time below. */
+     * message's ttl (expire_s) plus a grace period, or MSG_NEVER if it has no ttl. The channel's limits may lower that
+     * time below. */
     struct msg_due due = {.channel = head->channel,
-                          .due_ms = due_ms_for(row->timestamp_ms, row->body.expire_s * UINT64_C(1000)),
+                          .due_ms = due_ms_with_grace(row->timestamp_ms, row->body.expire_s * UINT64_C(1000)),
                           .ttl_from_ms = MSG_NEVER};
     struct retention limits = limits_in_force(slot, head);
     uint64_t message_count = head->last_seq - head->row.deleted_count;
 
-    /* store_put_ttl skips a message without a ttl. The ttl index is ordered by expiry time, and ttl_from_ms tells the
-     * scheduler where to look for the new row. */
-    store_put_ttl(msg->batch, slot->id, head->channel, seq, row);
+    store_put_ttl(msg->batch, slot->id, head->channel, seq, row); /* does nothing without a ttl */
+
+    /* Tell the scheduler where the new row is in the ttl index, which is ordered by the exact time of expiry. */
     if (row->body.expire_s != 0)
         due.ttl_from_ms = message_expires_ms(&row->body, row->timestamp_ms);
 
-    /* Age limits matter only for the first message of an empty channel. In any other channel, an older message has
-     * already made the channel due earlier. */
+    /* The limits on the age of a message, and on the time without a new message (max_idle_ms), matter only if the
+     * channel was empty. Otherwise an older message has already made the channel due earlier. */
     if (message_count == 1) {
-        due.due_ms = MIN(due.due_ms, due_ms_for(row->timestamp_ms, limits.max_age_ms));
-        due.due_ms = MIN(due.due_ms, due_ms_for(row->timestamp_ms, limits.max_idle_ms));
+        due.due_ms = MIN(due.due_ms, due_ms_with_grace(row->timestamp_ms, limits.max_age_ms));
+        due.due_ms = MIN(due.due_ms, due_ms_with_grace(row->timestamp_ms, limits.max_idle_ms));
     }
 
     /* A channel with too many messages or bytes needs its check at once. */
@@ -160,7 +161,7 @@ void expiry_check_now(struct msg *msg, uint32_t slot, struct channel channel)
     notify(msg, slot, (struct msg_due){.channel = channel, .due_ms = DUE_NOW, .ttl_from_ms = MSG_NEVER});
 }
 
-/* ---- commands ---------------------------------------------------------------------------------- */
+/* ---- rules and commands ------------------------------------------------------------------------ */
 enum err rules_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot, struct arena *arena,
                     struct retention_rules *ret, struct why *why)
 {
@@ -181,7 +182,7 @@ enum err rules_read(struct store *store, const struct store_snapshot *snapshot, 
 
 /* Sets the rules of a slot in memory. Slots with the same rules share one copy in msg->rule_sets, which has the encoded
  * rules in `bytes`, and the decoded ones in `derived`. */
-static void rules_share(struct msg *msg, struct slot *slot, const struct retention_rules *rules)
+static void rules_set_in_memory(struct msg *msg, struct slot *slot, const struct retention_rules *rules)
 {
     struct buf encoded = BUF_INIT;
     retention_rules_encode(rules, &encoded);
@@ -205,9 +206,9 @@ enum err rules_load(struct msg *msg, struct slot *slot, struct why *why)
     struct arena arena;
     struct retention_rules rules;
     arena_init(&arena);
-    enum err err = rules_read(msg->store, NULL, slot->id, &arena, &rules, why);
+    enum err err = rules_read(msg->store, /* snapshot */ NULL, slot->id, &arena, &rules, why);
     if (err == OK && rules.revision != 0) /* 0: the slot has never had rules */
-        rules_share(msg, slot, &rules);
+        rules_set_in_memory(msg, slot, &rules);
     arena_done(&arena);
     return err;
 }
@@ -219,7 +220,7 @@ static void rules_put(struct msg *msg, struct slot *slot, const struct retention
     struct bytes old = slot->encoded_rules == NULL ? BYTES_NONE : slot->encoded_rules->bytes;
     slot_digest_sub(slot, msg_slot_value_hash(slot->id, STORE_SLOT_RULES, old));
 
-    rules_share(msg, slot, rules);
+    rules_set_in_memory(msg, slot, rules);
     slot_digest_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_RULES, slot->encoded_rules->bytes));
     store_put_slot_value(msg->batch, slot->id, STORE_SLOT_RULES, slot->encoded_rules->bytes);
     expiry_check_now(msg, slot->id, /* all channels */ (struct channel){0});

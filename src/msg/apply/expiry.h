@@ -8,7 +8,8 @@
 
 #include "msg/apply/state.h"
 
-/* Reads the retention rules and legal holds of a slot into arena. */
+/* Reads the retention rules and legal holds of a slot into arena. If the slot has none, *ret is empty. If snapshot is
+ * NULL, reads the current state. */
 MUST_USE enum err rules_read(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                              struct arena *arena, struct retention_rules *ret, struct why *why);
 /* Reads the stored retention rules and legal holds into slot->rules. Called when a slot is loaded into memory. */

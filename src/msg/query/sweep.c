@@ -40,7 +40,7 @@ struct swept_channel {
     struct buf id; /* owned; empty: there is none */
     uint8_t type;
     struct window_row **candidates; /* owned, with the rows */
-    uint32_t count, capacity;
+    uint32_t candidates_count, capacity;
     struct map *unseen;     /* owned; from_uid -> candidate, for those of whom no message was found */
     uint64_t next_seq;      /* none of `unseen` has a message below this seq */
     uint32_t visited_count; /* the last command has covered this many candidates, from the end of the array */
@@ -88,7 +88,7 @@ static void begin_channel(struct swept_channel *channel, struct channel name)
 /* Frees the state of the current channel, if there is one. The sweep then has no current channel. */
 static void end_channel(struct swept_channel *channel)
 {
-    for (uint32_t i = 0; i < channel->count; i++)
+    for (uint32_t i = 0; i < channel->candidates_count; i++)
         free(channel->candidates[i]);
     free(channel->candidates);
     map_free(channel->unseen, NULL);
@@ -104,7 +104,7 @@ static void end_channel(struct swept_channel *channel)
 static enum err check_candidate(struct step *step, const struct window_row *sender, uint64_t removable_index, bool *ret)
 {
     struct view *view = &step->view;
-    const struct row_user_channel *row = &sender->row;
+    const struct row_user_channel *user_row = &sender->row;
     *ret = false;
 
     /* The purpose of removing a user row is to hide that the user has written in the channel. If the channel's id
@@ -112,25 +112,26 @@ static enum err check_candidate(struct step *step, const struct window_row *send
     if (sender_is_in_id(sender->channel, sender->from_uid))
         return OK;
 
-    if (row->is_idle) {
-        *ret = row->idle_index <= removable_index;
+    if (user_row->is_idle) {
+        *ret = user_row->idle_index <= removable_index;
         return OK;
     }
 
     /* What remains is to find out whether the user's first message is deleted. The channel's metadata (view->row) often
      * tells that without a read. All messages from seq 1 to first_deleted_end are deleted. */
-    if (row->first_seq <= view->row.first_deleted_end) {
+    if (user_row->first_seq <= view->row.first_deleted_end) {
         *ret = true;
         return OK;
     }
-    /* Every delete brings last_seq in the metadata up to date, but a new message does not. So a message with a higher
-     * seq has arrived after the last delete, and still exists. */
-    if (row->first_seq > view->row.last_seq)
+    /* view->row.last_seq was the channel's last seq when the metadata was written, and every delete writes it. So a
+     * message with a higher seq has arrived after the last delete, and still exists. */
+    if (user_row->first_seq > view->row.last_seq)
         return OK;
 
+    /* Otherwise look the message up. If it is not found, it was deleted, which is no error. */
     step->work += LOOKUP_WORK;
-    enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, row->first_seq,
-                                     &view->scratch, &(struct row_message){0});
+    enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, user_row->first_seq,
+                                     &view->scratch, /* ret, unused */ &(struct row_message){0});
     *ret = err == ERR_NOT_FOUND;
     return *ret ? OK : err;
 }
@@ -140,13 +141,13 @@ static enum err check_candidate(struct step *step, const struct window_row *send
 static void add_candidate(struct swept_channel *channel, struct window_row *sender)
 {
     channel->candidates =
-        alloc_grow(channel->candidates, channel->count, &channel->capacity, sizeof(struct window_row *));
-    channel->candidates[channel->count++] = sender;
+        alloc_grow(channel->candidates, channel->candidates_count, &channel->capacity, sizeof(struct window_row *));
+    channel->candidates[channel->candidates_count++] = sender;
     map_put(channel->unseen, sender->from_uid, sender);
     channel->next_seq = MIN(channel->next_seq, sender->row.first_seq);
 }
 
-/* Takes the rows of the current channel from the window, and keeps those that are candidates. */
+/* Stage 1: takes the rows of the current channel from the window, and keeps those that are candidates. */
 static enum err choose_candidates(struct step *step)
 {
     struct msg_sweep *sweep = step->sweep;
@@ -224,16 +225,16 @@ static enum err list_candidates(struct step *step)
     uint32_t visited_count = 0; /* those, and the candidates that the loop skips */
 
     /* Go backwards, because msg_sweep_confirm removes the visited candidates from the end of the array. */
-    while (visited_count < MIN(channel->count, (uint32_t)DROP_SENDERS_MAX)) {
+    while (visited_count < MIN(channel->candidates_count, (uint32_t)DROP_SENDERS_MAX)) {
         visited_count++;
-        struct bytes name = channel->candidates[channel->count - visited_count]->from_uid;
+        struct bytes name = channel->candidates[channel->candidates_count - visited_count]->from_uid;
         if (map_find(channel->unseen, name) == NULL)
             continue; /* stage 2 has found a message of this user */
 
         /* Check that the user row still exists. Since the window was filled, a request may have erased all traces of
          * the user. Commands are stored in the Raft log, so this one would bring the name back to the disk. */
         err = store_get_user_channel(view->store, view->snapshot, view->slot, name, view->channel,
-                                     &(struct row_user_channel){0});
+                                     /* ret, unused */ &(struct row_user_channel){0});
         if (err == OK)
             sweep->users[users_count++] = name;
         else if (err != ERR_NOT_FOUND)
@@ -241,7 +242,7 @@ static enum err list_candidates(struct step *step)
     }
 
     step->ret->command = (struct command_drop_senders){view->channel, view->last_seq, sweep->users, users_count};
-    step->work = STEP_WORK; /* a step has one command at most */
+    step->work = STEP_WORK; /* ends the step, which can return only one command */
     channel->visited_count = visited_count;
 
     /* If all were skipped, the owner has nothing to submit or to confirm. Remove the visited candidates now. */
@@ -254,7 +255,7 @@ void msg_sweep_confirm(struct msg_sweep *sweep)
 {
     struct swept_channel *channel = &sweep->current;
     for (; channel->visited_count > 0; channel->visited_count--) {
-        struct window_row *sender = channel->candidates[--channel->count];
+        struct window_row *sender = channel->candidates[--channel->candidates_count];
         (void)map_remove(channel->unseen, sender->from_uid);
         free(sender);
     }
@@ -278,7 +279,7 @@ static enum err examine_channel(struct step *step)
     if (channel->is_left_out)
         return OK;
 
-    err = choose_candidates(step);
+    err = choose_candidates(step); /* stage 1 */
     if (err != OK)
         return err;
 
@@ -303,7 +304,7 @@ static enum err examine_window(struct step *step)
     struct swept_channel *channel = &sweep->current;
 
     while (step->work < STEP_WORK) {
-        /* Discard the rows of a channel that is left out. */
+        /* If an earlier iteration has left the current channel out, discard its remaining rows. */
         for (; channel->is_left_out && step->work < STEP_WORK && has_row_of_channel(sweep); step->work++)
             free(window_take(&sweep->window));
 
@@ -320,9 +321,11 @@ static enum err examine_window(struct step *step)
             begin_channel(channel, window_peek(&sweep->window)->channel);
         }
 
-        /* ERR_CORRUPT means that some stored data of the channel is unreadable. It could be a message of any candidate.
-         * So leave the channel out, report the damage, and continue with the other channels. */
+        /* The channel is still one that is left out only if the work limit has interrupted the discarding above. */
         enum err err = channel->is_left_out ? OK : examine_channel(step);
+
+        /* Unreadable data could be a message of any candidate. So leave the channel out, report the damage, and
+         * continue with the other channels. */
         if (err == ERR_CORRUPT)
             channel->is_left_out = step->ret->has_damage = true;
         else if (err != OK)
