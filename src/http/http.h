@@ -35,7 +35,7 @@ struct http_options {
 /* Sets the defaults, which are those of lethed. */
 void http_options_init(struct http_options *options);
 
-/* Starts the server. options and its strings are borrowed for the call, node and config until
+/* Starts the server. options and its strings are borrowed for the call, node and options->config until
  * http_stop. The values must be in the ranges of config/options.h.
  * Errors: ERR_BAD_CONFIG  an address or TLS certificate is invalid, or the tokens cannot be read (why has file:line)
  *         ERR_IO          cannot listen on the address; why has the system's reason */

@@ -45,7 +45,7 @@ struct delete_job_listing {
     /* The state of the current round. The candidates are sorted, highest place first. No job is missing from them
      * between list->below and `horizon`. Below the horizon, some may be. */
     struct job_candidate candidates[2 * MSG_JOBS_PAGE_MAX];
-    uint32_t count;
+    uint32_t candidates_count;
     bool has_horizon; /* false: they are complete to the end of the list */
     struct msg_job_place horizon;
     struct bytes ids[MSG_JOBS_PAGE_MAX];
@@ -65,9 +65,9 @@ static void note_incomplete(struct request *req, struct delete_job_listing *list
 /* Called by the scan of step 1 for each slot: builds the query for a page of that slot's candidates. */
 static void build_candidates_query(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
-    struct delete_job_listing *listing = (struct delete_job_listing *)scan; /* both have the same address */
+    struct delete_job_listing *listing = (struct delete_job_listing *)scan; /* the listing begins with its scan */
     struct request *req = listing->reading.req;
-    (void)limit;
+    (void)limit; /* add_candidates limits the size of a round */
     *ret = (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS,
                               .jobs = {.slot = slot, .list = listing->source, .below = listing->list->below}};
 
@@ -103,15 +103,15 @@ static int compare_highest_first(const void *a, const void *b)
 static void add_candidates(struct request *req, struct delete_job_listing *listing, const struct msg_delete_jobs *page)
 {
     /* Several slots can offer the same job. Add only those that are new. */
-    uint32_t old_count = listing->count;
+    uint32_t old_count = listing->candidates_count;
     for (uint32_t i = 0; i < MIN(page->count, (uint32_t)MSG_JOBS_PAGE_MAX); i++) {
         struct job_candidate candidate = {.place = msg_job_place_of(listing->source, &page->items[i])};
         if (bsearch(&candidate, listing->candidates, old_count, sizeof(candidate), compare_highest_first) != NULL)
             continue;
         candidate.id = arena_copy(&req->arena, page->items[i].job);
-        listing->candidates[listing->count++] = candidate;
+        listing->candidates[listing->candidates_count++] = candidate;
     }
-    qsort(listing->candidates, listing->count, sizeof(*listing->candidates), compare_highest_first);
+    qsort(listing->candidates, listing->candidates_count, sizeof(*listing->candidates), compare_highest_first);
 
     /* The slot has more jobs below page->last, the place at which its answer ends. If this round listed lower
      * candidates from other slots, it would skip those jobs. So the round must end at page->last or above. */
@@ -119,24 +119,24 @@ static void add_candidates(struct request *req, struct delete_job_listing *listi
         raise_horizon(listing, page->last);
 
     /* If there are too many candidates for one round, it ends at the last one that fits. */
-    if (listing->count > MSG_JOBS_PAGE_MAX) {
+    if (listing->candidates_count > MSG_JOBS_PAGE_MAX) {
         raise_horizon(listing, listing->candidates[MSG_JOBS_PAGE_MAX - 1].place);
-        listing->count = MSG_JOBS_PAGE_MAX;
+        listing->candidates_count = MSG_JOBS_PAGE_MAX;
     }
     if (!listing->has_horizon)
         return;
 
     /* Drop the candidates below the horizon. A later round finds them again. */
-    while (listing->count > 0 &&
-           msg_job_place_is_below(listing->candidates[listing->count - 1].place, listing->horizon))
-        listing->count--;
+    while (listing->candidates_count > 0 &&
+           msg_job_place_is_below(listing->candidates[listing->candidates_count - 1].place, listing->horizon))
+        listing->candidates_count--;
 }
 
 /* Called by the scan of step 1 when a slot has answered: adds its candidates to those of the round. A slot that
  * cannot be read does not fail the request; the reply then says that the list may lack jobs. */
 static enum err add_slot_candidates(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct delete_job_listing *listing = (struct delete_job_listing *)scan; /* both have the same address */
+    struct delete_job_listing *listing = (struct delete_job_listing *)scan; /* the listing begins with its scan */
     const struct node_call *call = slot_scan_call(scan);
     if (call->err != OK) {
         note_incomplete(req, listing, call->why.text);
@@ -196,7 +196,7 @@ static void end_round(struct request *req, struct delete_job_listing *listing, u
     /* Record where the next round, or the client's next page, begins. If the page became full before all candidates
      * were examined, that is below the last examined one. Otherwise it is below the horizon. A round without a horizon
      * had all remaining jobs as candidates. */
-    bool has_candidates_left = examined_count < listing->count;
+    bool has_candidates_left = examined_count < listing->candidates_count;
     list->has_more = has_candidates_left || listing->has_horizon;
     list->below = has_candidates_left ? listing->candidates[examined_count - 1].place : listing->horizon;
 
@@ -217,7 +217,7 @@ static void on_parts_read(struct request *req)
     if (listing->reading.unread_slots > 0)
         note_incomplete(req, listing, listing->reading.failed_call.why.text);
 
-    while (examined_count < listing->count && listing->listed_count < listing->list->limit)
+    while (examined_count < listing->candidates_count && listing->listed_count < listing->list->limit)
         list_job_if_selected(req, listing, &listing->reading.sums[examined_count++]);
     end_round(req, listing, examined_count);
 }
@@ -226,15 +226,15 @@ static void on_parts_read(struct request *req)
 static void on_candidates_found(struct request *req)
 {
     struct delete_job_listing *listing = req->state;
-    if (listing->count == 0) {
+    if (listing->candidates_count == 0) {
         end_round(req, listing, /* examined_count */ 0);
         return;
     }
 
-    for (uint32_t i = 0; i < listing->count; i++)
+    for (uint32_t i = 0; i < listing->candidates_count; i++)
         listing->ids[i] = listing->candidates[i].id;
     listing->reading.ids = listing->ids;
-    listing->reading.count = listing->count;
+    listing->reading.count = listing->candidates_count;
 
     req->timed_from_ms = clock_mono_ms();
     job_parts_read(req, on_parts_read);
@@ -249,12 +249,12 @@ static void begin_round(struct request *req)
      * spreads to the other slots. So slot 0 alone knows all jobs (NEWEST), and those that may not have spread
      * everywhere (PARTIAL). The other indexes select jobs by their state, which differs from slot to slot. */
     bool needs_all_slots = listing->source != MSG_JOBS_NEWEST && listing->source != MSG_JOBS_PARTIAL;
-    listing->count = 0;
+    listing->candidates_count = 0;
     listing->has_horizon = false;
 
     const struct slot_scan scan = {.end_slot = needs_all_slots ? node_slot_count(http_node(req->http)) : 1,
                                    .consistency = NODE_LINEARIZABLE,
-                                   .items_left = 1, /* a scan ends early if this falls to 0; here it never does */
+                                   .items_left = 1, /* never lowered, so the scan visits all its slots */
                                    .ask = build_candidates_query,
                                    .visit = add_slot_candidates,
                                    .finish = on_candidates_found,
@@ -271,7 +271,7 @@ static void begin_round(struct request *req)
 static void on_consumers_read(struct request *req)
 {
     struct delete_job_listing *listing = req->state;
-    struct why why = req->call.why;
+    struct why why = req->call.why; /* the error of the call, or else that of request_answer */
     struct msg_answer answer;
     listing->has_consumers = req->call.err == OK && request_answer(req, &req->call, /* query */ 0, &answer, &why) == OK;
     if (listing->has_consumers)

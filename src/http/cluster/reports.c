@@ -55,9 +55,9 @@ static void on_reports_answered(struct request *req)
     struct collection *collection = req->state;
     struct reports *reports = &collection->reports;
     for (uint32_t i = 0; i < req->calls_count; i++)
-        for (uint32_t at = 0; at < reports->count; at++)
-            if (reports->nodes[at].node == req->calls[i].job.node)
-                take_answer(req, &req->calls[i], &reports->nodes[at]);
+        for (uint32_t node_index = 0; node_index < reports->count; node_index++)
+            if (reports->nodes[node_index].node == req->calls[i].job.node)
+                take_answer(req, &req->calls[i], &reports->nodes[node_index]);
     collection->next(req, reports);
 }
 
@@ -67,7 +67,8 @@ void reports_collect(struct request *req, reports_handler *next, void *arg)
     struct node_cluster *cluster = arena_alloc(&req->arena, sizeof(*cluster));
     node_get_cluster(node, cluster);
 
-    struct collection *collection = req->state = arena_alloc(&req->arena, sizeof(*collection));
+    struct collection *collection = arena_alloc(&req->arena, sizeof(*collection));
+    req->state = collection;
     struct reported *nodes = arena_zero(&req->arena, cluster->peers_count * sizeof(*nodes));
     struct node_call *calls = arena_alloc(&req->arena, cluster->peers_count * sizeof(*calls));
     uint32_t calls_count = 0;
@@ -87,7 +88,7 @@ void reports_collect(struct request *req, reports_handler *next, void *arg)
         if (nodes[i].failure != NULL)
             continue;
 
-        jobs_prepare_ask(req, &calls[calls_count], peer->id, NODE_JOB_ASK_REPORT, BYTES_NONE);
+        jobs_prepare_ask(req, &calls[calls_count], peer->id, NODE_JOB_ASK_REPORT, /* text */ BYTES_NONE);
 
         /* By default a call ends at the request's deadline, which may be near. Give the node the full time to
          * answer. */

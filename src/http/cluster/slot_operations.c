@@ -15,7 +15,7 @@
 #include "http/request/reply.h"
 
 /* The error of one slot. */
-struct fault {
+struct failure {
     uint32_t slot;
     enum err err;
     struct why why;
@@ -29,8 +29,8 @@ struct slot_operation {
     bool force_floor;                                                              /* for COLLECT */
     bool is_one_slot;
     uint32_t next_slot, end_slot; /* the slots from next_slot to end_slot - 1 have not been started */
-    struct fault *faults;         /* in arena */
-    uint32_t faults_count;
+    struct failure *failures;     /* in arena */
+    uint32_t failures_count;
 };
 
 /* Appends the result of compacting one slot's Raft log to "items": one JSON object for each node of the slot. */
@@ -63,10 +63,10 @@ static void finish_operation(struct request *req)
     const struct slot_operation *operation = req->state;
     struct buf *out = &req->out;
     buf_append_string(out, "],\"failed\":[");
-    for (uint32_t i = 0; i < operation->faults_count; i++) {
-        const struct fault *fault = &operation->faults[i];
-        json_t *json = JTREE_OBJECT({"slot", jtree_u64(fault->slot)});
-        jtree_append_take(out, reply_add_problem(json, fault->err, &fault->why));
+    for (uint32_t i = 0; i < operation->failures_count; i++) {
+        const struct failure *failure = &operation->failures[i];
+        json_t *json = JTREE_OBJECT({"slot", jtree_u64(failure->slot)});
+        jtree_append_take(out, reply_add_problem(json, failure->err, &failure->why));
     }
     buf_append_string(out, "]}");
     reply_send(req, 200, MEDIA_JSON);
@@ -85,8 +85,8 @@ static void on_batch_done(struct request *req)
     for (uint32_t i = 0; i < req->calls_count; i++) {
         struct node_call *call = &req->calls[i];
         if (call->err != OK) {
-            operation->faults[operation->faults_count++] =
-                (struct fault){.slot = call->slot, .err = call->err, .why = call->why};
+            operation->failures[operation->failures_count++] =
+                (struct failure){.slot = call->slot, .err = call->err, .why = call->why};
             continue;
         }
 
@@ -130,8 +130,8 @@ static void start_operation(struct request *req, struct slot_operation *operatio
 {
     uint32_t slots = node_slot_count(http_node(req->http));
     operation->end_slot = operation->is_one_slot ? operation->next_slot + 1 : slots;
-    operation->faults =
-        arena_alloc(&req->arena, (operation->end_slot - operation->next_slot) * sizeof(*operation->faults));
+    operation->failures =
+        arena_alloc(&req->arena, (operation->end_slot - operation->next_slot) * sizeof(*operation->failures));
 
     req->state = operation;
     buf_append_string(&req->out, "{\"items\":[");
@@ -156,7 +156,7 @@ void compact_log_run(struct request *req)
     if (err == OK)
         err = json_fields_number(body, "keep", 0, HTTP_MAX_INTEGER, &operation->keep, /* ret_has */ NULL, &why);
     if (err == OK)
-        err = json_fields_number(body, "slot", 0, slots - 1, &slot, &operation->is_one_slot, &why);
+        err = json_fields_number(body, "slot", 0, slots - 1, &slot, /* ret_has */ &operation->is_one_slot, &why);
     if (err == OK && operation->through_index != 0 && !operation->is_one_slot)
         err = why_set(&why, ERR_BAD_PARAMETER, "'through_index' needs 'slot': each slot has its own log");
     operation->next_slot = (uint32_t)slot;
@@ -183,7 +183,7 @@ void collect_delete_log_run(struct request *req)
     if (err == OK)
         err = json_fields_bool(body, "force_floor", &operation->force_floor, &why);
     if (err == OK)
-        err = json_fields_number(body, "slot", 0, slots - 1, &slot, &operation->is_one_slot, &why);
+        err = json_fields_number(body, "slot", 0, slots - 1, &slot, /* ret_has */ &operation->is_one_slot, &why);
     operation->next_slot = (uint32_t)slot;
 
     if (err != OK)
@@ -209,12 +209,12 @@ void full_sync_run(struct request *req)
 {
     struct why why = {.err = OK};
     const struct jvalue *body = NULL;
-    uint64_t to = 0;
+    uint64_t target = 0;
     bool has_node = false;
 
     enum err err = json_fields_parse(req, &body, &why);
     if (err == OK)
-        err = json_fields_number(body, "node", 1, CLUSTER_NODE_ID_MAX, &to, &has_node, &why);
+        err = json_fields_number(body, "node", 1, CLUSTER_NODE_ID_MAX, &target, &has_node, &why);
     if (err == OK && !has_node)
         err = why_set(&why, ERR_BAD_PARAMETER, "'node' is needed");
     if (err != OK) {
@@ -223,13 +223,14 @@ void full_sync_run(struct request *req)
     }
 
     request_prepare_call(req, &req->call, NODE_CALL_FULL_SYNC, req->slot);
-    req->call.full_sync.node = (node_id)to;
+    req->call.full_sync.node = (node_id)target;
     request_wait_calls(req, &req->call, 1, on_full_sync_answered);
 }
 
 /* ---- configuration ----------------------------------------------------------------------------------- */
 
-/* GET /v1/admin/config: replies with each option of this node, its value, and where that value comes from. */
+/* GET /v1/admin/config: replies with each option of this node, its value, and where that value comes from.
+ * "after_restart" is a changed value that takes effect only at the next start. */
 void config_run(struct request *req)
 {
     json_t *values = json_array();

@@ -25,7 +25,7 @@ enum { PART_ROWS = 500, PART_MAX_BYTES = 64 * 1024 };
 
 /* The meaning of cursor.numbers: the channel type and seq of the last message that was sent, and the totals so far.
  * cursor.name is the channel id. */
-enum { CURSOR_TYPE, CURSOR_SEQ, CURSOR_MESSAGES, CURSOR_CHANNELS };
+enum { CURSOR_CHANNEL_TYPE, CURSOR_MESSAGE_SEQ, CURSOR_MESSAGES, CURSOR_CHANNELS };
 
 struct selected_export {
     struct selection_walk walk;
@@ -34,7 +34,7 @@ struct selected_export {
     uint32_t slot, confirmed_end, slots_count;
     bool is_confirming, is_done;
     uint64_t scope;
-    struct stream_query reader;
+    struct stream_query slot_reader;
     struct node_call *calls;
 };
 
@@ -50,7 +50,7 @@ static void start_confirming(struct request *req, struct selected_export *export
     for (uint32_t i = 0; i < count; i++)
         request_prepare_read(req, &export->calls[i], export->slot + i, NODE_LINEARIZABLE);
 
-    export->confirmed_end = export->slot + count;
+    export->confirmed_end = export->slot + count; /* if one of the reads fails, the export ends */
     export->is_confirming = true;
     request_wait_calls(req, export->calls, count, next);
 }
@@ -72,8 +72,8 @@ static void write_message(struct selected_export *export, struct channel channel
 {
     struct cursor cursor = {.scope = export->scope, .name = channel.id};
     export->walk.messages++;
-    cursor.numbers[CURSOR_TYPE] = channel.type;
-    cursor.numbers[CURSOR_SEQ] = message->seq;
+    cursor.numbers[CURSOR_CHANNEL_TYPE] = channel.type;
+    cursor.numbers[CURSOR_MESSAGE_SEQ] = message->seq;
     cursor.numbers[CURSOR_MESSAGES] = export->walk.messages;
     cursor.numbers[CURSOR_CHANNELS] = export->walk.channels;
 
@@ -99,17 +99,20 @@ static void write_totals(const struct selected_export *export, struct buf *out)
 static enum err export_next_messages(struct request *req, struct selected_export *export, bool *ret_waits,
                                      struct why *why)
 {
-    struct stream_query *reader = &export->reader;
+    struct stream_query *slot_reader = &export->slot_reader;
+
+    /* stream_query_read uses req->slot to find an up-to-date replica, and selected.slot chooses the rows. The walk's
+     * query serves all slots, so its copy gets the slot here. */
     req->slot = export->slot;
-    reader->queries_count = 1;
-    reader->queries[0] =
+    slot_reader->queries_count = 1;
+    slot_reader->queries[0] =
         (struct msg_query){.kind = MSG_QUERY_SELECTED, .slot = export->slot, .selected = export->walk.query};
-    reader->queries[0].selected.slot = export->slot;
-    enum err err = stream_query_read(req, reader, ret_waits, why);
+    slot_reader->queries[0].selected.slot = export->slot;
+    enum err err = stream_query_read(req, slot_reader, ret_waits, why);
     if (err != OK || *ret_waits)
         return err;
 
-    const struct msg_selected *found = &reader->answers[0].selected;
+    const struct msg_selected *found = &slot_reader->answers[0].selected;
     for (uint32_t i = 0; i < found->channels_count; i++) {
         const struct msg_selected_channel *channel = &found->channels[i];
         selection_walk_enter(&export->walk, channel->channel); /* counts the channel for the totals */
@@ -123,7 +126,7 @@ static enum err export_next_messages(struct request *req, struct selected_export
         export->slot++;
         /* by_call was set if this node could not read the finished slot from its own store. It may be able to read the
          * next one, so try that first. */
-        reader->by_call = false;
+        slot_reader->by_call = false;
     }
     return OK;
 }
@@ -171,7 +174,7 @@ static enum stream_next write_next_part(struct request *req)
         return break_stream(req, err, why.text);
     if (waits)
         return STREAM_WAITS;
-    return req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN;
+    return req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN; /* AGAIN: no message has matched in this part */
 }
 
 /* Begins the stream after the first slots were confirmed, so that their errors can still get an HTTP status. */
@@ -205,11 +208,11 @@ static enum err read_cursor(struct request *req, struct selected_export *export,
     enum err err = cursor_parse(text, export->scope, &req->arena, &cursor, why);
     if (err != OK)
         return err;
-    struct channel channel = {(uint8_t)cursor.numbers[CURSOR_TYPE], cursor.name};
-    if (channel_check(channel, /* why */ NULL) != OK || cursor.numbers[CURSOR_SEQ] >= HTTP_MAX_INTEGER)
+    struct channel channel = {(uint8_t)cursor.numbers[CURSOR_CHANNEL_TYPE], cursor.name};
+    if (channel_check(channel, /* why */ NULL) != OK || cursor.numbers[CURSOR_MESSAGE_SEQ] >= HTTP_MAX_INTEGER)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
 
-    selection_walk_seek(&export->walk, channel, cursor.numbers[CURSOR_SEQ]);
+    selection_walk_seek(&export->walk, channel, cursor.numbers[CURSOR_MESSAGE_SEQ]);
     export->walk.messages = cursor.numbers[CURSOR_MESSAGES];
     export->walk.channels = cursor.numbers[CURSOR_CHANNELS];
     export->slot = channel_slot(channel, export->slots_count);
@@ -223,8 +226,8 @@ static void start_export(struct request *req, const struct selection *selection)
     struct selected_export *export = req->state = arena_zero(&req->arena, sizeof(*export));
     export->slots_count = node_slot_count(http_node(req->http));
     export->calls = arena_alloc(&req->arena, HTTP_LIST_SLOTS_AT_ONCE * sizeof(*export->calls));
-    export->reader.may_forward = true; /* another node reads a slot that this one cannot read */
-    export->reader.confirms = true;    /* that node must confirm the slot too */
+    export->slot_reader.may_forward = true; /* another node reads a slot that this one cannot read */
+    export->slot_reader.confirms = true;    /* that node must confirm the slot too */
 
     export->walk.query.selection = *selection;
     export->walk.query.wants = MSG_SELECTED_MESSAGES;
@@ -243,8 +246,8 @@ void selector_export_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct selection selection = {0};
-    const struct jvalue *body;
-    enum err err = selector_of_body(req, &body, &selection, &why);
+    const struct jvalue *unused_body;
+    enum err err = selector_of_body(req, &unused_body, &selection, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;

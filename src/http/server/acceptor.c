@@ -105,7 +105,7 @@ static bool handle_accept_error(struct loop *loop, int fault)
 
 /* Limits the unsent data of a socket. Otherwise the kernel buffers several MB of a stream for a client that does not
  * read. */
-static void limit_unsent(int fd)
+static void limit_unsent_bytes(int fd)
 {
     int bytes = HTTP_UNSENT_BYTES;
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof(bytes));
@@ -113,7 +113,7 @@ static void limit_unsent(int fd)
 
 /* Limits how long sent data may stay unacknowledged. Otherwise the kernel needs 15 minutes to close a stream whose
  * client has lost its network. */
-static void limit_unacknowledged(const struct http *http, int fd)
+static void set_tcp_ack_timeout(const struct http *http, int fd)
 {
     unsigned time_ms = (unsigned)http->shared.options.reply_timeout_ms;
     (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &time_ms, sizeof(time_ms));
@@ -134,8 +134,8 @@ static bool accept_one(struct loop *loop, int listener_index)
         return handle_accept_error(loop, fault);
     }
 
-    limit_unsent(accepted->fd);
-    limit_unacknowledged(http, accepted->fd);
+    limit_unsent_bytes(accepted->fd);
+    set_tcp_ack_timeout(http, accepted->fd);
 
     /* Count the connection before it is passed on, so that the next one already sees it in the limits. */
     struct address_key key = address_key_of((struct sockaddr *)&accepted->address);

@@ -63,8 +63,8 @@ static void stop_and_free(struct http *http)
     worker_stop(&http->worker);
     worker_stop(&http->read_threads);
 
-    /* Clear is_full before the loops close their connections. While it is set, closing a connection wakes the first
-     * loop through its mailbox, so that it accepts again. But the first loop and its mailbox are closed first. */
+    /* While is_full is set, closing a connection wakes the first loop, so that it accepts again. Clear it now, or the
+     * other loops would use the mailbox of the first one after it was closed. */
     for (int i = 0; i < LISTENERS; i++)
         atomic_store(&http->listeners[i].is_full, false);
     for (uint32_t i = 0; i < http->loops_count; i++)
@@ -106,9 +106,9 @@ static struct http *new_http(const struct http_options *options, struct node *no
     struct http *http = alloc_zero(sizeof(*http));
     http->magic = HTTP_MAGIC;
 
-    /* The server keeps a copy of the options, but the caller's strings do not live that long. So each string in the
-     * copy is pointed to a buffer of the server, or cleared. http_start fills the buffers `address` and `admin_address`
-     * when it opens the listeners. */
+    /* Copy the options. The caller's strings do not live as long as the server, so every assignment to shared.options
+     * below replaces such a string with a buffer of the server, or clears it. http_start fills the buffers `address`
+     * and `admin_address`. */
     http->shared.options = *options;
     memcpy(http->prefix, options->metrics_prefix, strlen(options->metrics_prefix) + 1);
     http->shared.options.metrics_prefix = http->prefix;
@@ -127,8 +127,10 @@ static struct http *new_http(const struct http_options *options, struct node *no
     mutex_init(&http->shared.restart_check.lock);
     http_show_config(http, options->config, options->config_count);
 
-    worker_init(&http->worker, suspend_run_on_worker, options->threads);
-    worker_init(&http->read_threads, suspend_run_on_read_thread, options->threads);
+    /* There are two pools of threads: one for CPU-bound work on large bodies, and one for reads that may wait for the
+     * disk. */
+    worker_init(&http->worker, suspend_run_on_worker, /* runnable_max */ options->threads);
+    worker_init(&http->read_threads, suspend_run_on_read_thread, /* runnable_max */ options->threads);
 
     cors_init(&http->cors, (const char *const *)options->cors_origins.items, options->cors_origins.count);
     http->shared.options.cors_origins = (struct config_list){0};
@@ -166,7 +168,9 @@ enum err http_start(const struct http_options *options, struct node *node, struc
         err = loop_open(http, &http->loops[i], why);
     }
 
-    /* The loops start last, because they need the node's notifications and the workers. */
+    /* Start the threads. options->threads is the number of event loops. Two loops share one worker for CPU-bound work,
+     * and each loop adds HTTP_READ_THREADS threads that read from the disk. The loops start last, because they need
+     * these threads and the node's notifications. */
     if (err == OK)
         node_set_listener(node, on_notification, http);
     if (err == OK)

@@ -20,7 +20,7 @@
 
 enum { LISTEN_BACKLOG = 4096 };
 
-/* Splits "host:port" or "[host]:port" into two strings of at most size bytes. */
+/* Splits "host:port" or "[host]:port" into two strings of at most size bytes. Returns false if text is invalid. */
 static bool split_address(const char *text, char *ret_host, char *ret_port, size_t size)
 {
     const char *colon = strrchr(text, ':');
@@ -64,9 +64,9 @@ static int try_listen(const struct addrinfo *info)
     if (bind_and_listen(fd, info))
         return fd;
 
-    int fault = errno;
+    int saved_errno = errno;
     close(fd);
-    errno = fault;
+    errno = saved_errno;
     return -1;
 }
 

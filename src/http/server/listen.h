@@ -13,7 +13,9 @@ enum { LISTEN_ADDRESS_SIZE = 300, LISTEN_REMOTE_SIZE = 64 };
 struct sockaddr;
 
 /* Listens on listen_text, "host:port" or "[host]:port". option is the option's name for errors. The
- * caller closes *ret_fd. ret_address is the address in use. Errors: as http_start */
+ * caller closes *ret_fd. ret_address is the address in use.
+ * Errors: ERR_BAD_CONFIG  the address is invalid, or cannot be resolved
+ *         ERR_IO          cannot listen on it */
 MUST_USE enum err listen_open(const char *option, const char *listen_text, int *ret_fd,
                               char ret_address[LISTEN_ADDRESS_SIZE], struct why *why);
 /* Writes a client's address, like "127.0.0.1:40312" or "[::1]:40312", or "-" if it is unknown. */

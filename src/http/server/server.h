@@ -235,7 +235,7 @@ bool request_can_drop_reply(const struct request *req);
 
 /* ---- acceptor.c: called by the first loop ---------------------------------------------------- */
 /* Resumes accepting once the lobby of a listener has room again. When the server stops, closes the listeners instead.
- * Call it once per turn. */
+ * The first loop calls it once per turn. */
 void acceptor_update(struct loop *loop);
 
 /* Accepts up to HTTP_ACCEPTS_PER_TURN connections. Call it when epoll reports the listener `source` as readable. */
