@@ -3,6 +3,7 @@
  * and decodes its value, depending on the codec (base/codec.h).
  *
  * An *admin call* is any call to a node except a command or a read: a request of an operator, or of another node.
+ * A *slot* is a shard of the data, and a *replica* is one node's copy of it.
  * The last argument of codec_u8 and similar functions is the largest value that decoding accepts. */
 #include "node/calls/admin_codec.h"
 
@@ -45,17 +46,18 @@ static void argument_fields(struct codec *codec, struct node_call *call)
     case NODE_CALL_MEMBER:
     case NODE_CALL_PLACEMENT:
     case NODE_CALL_ANNOUNCE:
-    case NODE_CALL_JOB: /* the request is sent to job.node, so that field is not encoded */
+    case NODE_CALL_JOB:
+        /* These have no arguments to encode. The `node` of a JOB is the receiver of the request. */
         break;
     case NODE_CALL_COMMAND:
     case NODE_CALL_READ:
     case NODE_CALL_KINDS:
-        codec_check(codec, false);
+        codec_check(codec, /* is_valid */ false);
     }
 }
 
-/* Encodes or decodes a whole request: the kind of the call, its arguments, and call->command. In an admin call, that
- * field is not a write, but an encoded body that some kinds carry (MEMBER, ANNOUNCE, JOB). */
+/* Encodes or decodes a whole request: the kind of the call, its arguments, and its body. Only MEMBER, ANNOUNCE and JOB
+ * calls have a body. They keep it in call->command, already encoded. */
 static void request_fields(struct codec *codec, struct node_call *call)
 {
     uint8_t kind = (uint8_t)call->kind;
@@ -96,8 +98,8 @@ static void replica_fields(struct codec *codec, struct node_replica *replica)
     codec_bool(codec, &replica->learner);
     codec_bool(codec, &replica->unheard);
     codec_bool(codec, &replica->is_needed);
-    codec_u8(codec, &replica->state, NODE_DOWN);
-    codec_u8(codec, &replica->checked, NODE_DIVERGED);
+    codec_u8(codec, &replica->state, /* max */ NODE_DOWN);
+    codec_u8(codec, &replica->checked, /* max */ NODE_DIVERGED);
     CODEC_NUMBERS(codec, &replica->node, &replica->checked_index, &replica->match_index, &replica->applied_index,
                   &replica->lag, &replica->transfer_bytes, &replica->transfer_rows, &replica->transfer_total_bytes,
                   &replica->transfer_eta_ms);
@@ -108,7 +110,7 @@ static void replica_fields(struct codec *codec, struct node_replica *replica)
 static void slot_fields(struct codec *codec, struct node_slot *slot)
 {
     codec_u32(codec, &slot->slot, SLOTS_MAX - 1);
-    codec_u8(codec, &slot->role, RAFT_LEADER);
+    codec_u8(codec, &slot->role, /* max */ RAFT_LEADER);
     codec_u8(codec, &slot->state, REPLICA_STATES - 1);
 
     codec_bool(codec, &slot->holds);
@@ -137,7 +139,7 @@ static void item_fields(struct codec *codec, struct node_admin_item *item)
                   &item->purged[PURGE_ERASURES]);
     codec_bool(codec, &item->is_silent);
     codec_bool(codec, &item->unheard);
-    codec_u8(codec, &item->checked, NODE_DIVERGED);
+    codec_u8(codec, &item->checked, /* max */ NODE_DIVERGED);
     codec_hash(codec, &item->digest);
     codec_string(codec, item->skipped_reason, sizeof(item->skipped_reason));
 }
@@ -146,6 +148,7 @@ static void item_fields(struct codec *codec, struct node_admin_item *item)
  * use. */
 static void admin_fields(struct codec *codec, struct node_admin *admin)
 {
+    /* The fields through held_by are the result of COLLECT, which removes old records of deletes. */
     CODEC_NUMBERS(codec, &admin->floor_before, &admin->floor_after, &admin->removed);
 
     codec_count(codec, &admin->held_by_count, ARRAY_LEN(admin->held_by));

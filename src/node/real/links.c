@@ -37,7 +37,8 @@ static enum err on_peer_learn(const struct net_identity *peer, struct why *why, 
 {
     struct real *real = arg;
 
-    /* src/net has checked the peer against its copy of the member table, but the node may have a newer table. */
+    /* src/net has checked the peer against its copy of the member table, but the node may have a newer table.
+     * has_identity says that the peer's data directory belongs to this cluster. */
     enum err err =
         node_admits(real->node, peer->id, peer->incarnation, peer->feature_level, /* has_identity */ true, why);
     if (err != OK)
@@ -56,8 +57,8 @@ static enum err on_peer_learn(const struct net_identity *peer, struct why *why, 
     return err;
 }
 
-/* Loads a peer's stored incarnation and start counter, if any, into *member. A damaged row is an error: treating the
- * peer as unknown would accept any node with its id. */
+/* Loads a peer's stored incarnation, start counter and nonce, if any, into *member. A damaged row is an error: treating
+ * the peer as unknown would accept any node with its id. */
 static enum err load_stored_peer(struct real *real, struct net_member *member, struct why *why)
 {
     struct row_peer row;
@@ -85,12 +86,12 @@ static void on_packet(const struct raft_packet *packet, void *arg)
 {
     struct real *real = arg;
     real_watch_step(&real->watch);
-        /* tells the watchdog that the loop makes progress */ /* tells the watchdog that the loop makes progress */
+    /* tells the watchdog that the loop makes progress */ /* tells the watchdog that the loop makes progress */
     node_receive(real->node, packet);
 }
 
-/* Called for each frame from a peer. Decodes forwarded calls and their responses; the node decodes all other kinds
- * itself. After an error, src/net closes the link. */
+/* Called for each frame from a peer. Decodes the requests that nodes forward to each other, and their responses. The
+ * node decodes all other kinds itself. After an error, src/net closes the link. */
 static enum err on_frame(node_id from, uint8_t kind, struct bytes body, struct why *why, void *arg)
 {
     struct real *real = arg;
@@ -299,8 +300,8 @@ void links_get_stats(void *arg, struct node_link_stats *ret)
 
 /* ---- the nodes to connect to ----------------------------------------------------------------- */
 
-/* Fills ret with the nodes of the member table, in the form that src/net needs. Their incarnations come from the
- * table and from this node's store. */
+/* Fills ret with the nodes of the member table, in the form that src/net needs. ret must have room for all of them.
+ * Their incarnations come from the table and from this node's store. */
 static enum err list_net_members(struct real *real, const struct members *table, struct net_member *ret,
                                  uint32_t *ret_count, struct why *why)
 {
@@ -358,7 +359,7 @@ enum err links_start(struct real *real, const struct node_options *options, stru
     /* A node that is alone and has no address for peers needs no network. */
     if (options->listen[0] == 0 && options->members_count < 2)
         return OK;
-    const struct store_identity *identity = store_identity(real->store);
+    const struct store_identity *directory = store_identity(real->store);
     struct net_member *members = alloc_array(MEMBERS_ROWS_MAX, sizeof(*members));
 
     /* Describe this node, for its handshakes. */
@@ -369,10 +370,10 @@ enum err links_start(struct real *real, const struct node_options *options, stru
     net.name = options->name;
     net.cluster_id = options->cluster_id;
     net.identity = *node_identity(real->node);
-    net.incarnation = identity->incarnation;
-    net.boot = identity->boot;
-    net.starts = identity->starts[0]; /* the nonces of this node's last starts, as one array of bytes */
-    net.starts_count = identity->starts_count;
+    net.incarnation = directory->incarnation;
+    net.boot = directory->boot;
+    net.starts = directory->starts[0]; /* the nonces of this node's last starts, as one array of bytes */
+    net.starts_count = directory->starts_count;
     net.slot_count = options->slot_count;
     net.listen = options->listen;
     net.peer_address = "";
@@ -381,7 +382,7 @@ enum err links_start(struct real *real, const struct node_options *options, stru
     net.software = LETHE_VERSION;
     net.zone = options->zone;
 
-    /* The send queue for log entries must have room for the largest packet. */
+    /* The send queue for log entries must have room for the largest command, with a margin of 50%. */
     net.bulk_max_bytes = MAX(options->buffer_bytes, (uint64_t)COMMAND_MAX_BYTES * 3 / 2);
 
     /* The address under which the other nodes reach this one is in its own entry of 'cluster.members'. */
