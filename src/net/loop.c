@@ -202,13 +202,14 @@ static void loop_wait(struct net_loop *loop, uint64_t deadline_ms)
     for (unsigned i = 1; i < POLLS_MAX && loop->polls_again; i++)
         loop_poll(loop, /* may_wait */ false);
 
-    /* The caller runs a turn next, which satisfies all calls of net_loop_wake so far. */
+    /* The caller runs a turn next, which satisfies all calls of net_loop_wake so far. Unlike a store, the exchange also
+     * makes the earlier writes of the waking threads visible to that turn. */
     (void)atomic_exchange(&loop->is_turn_wanted, false);
 }
 
 /* Blocks SIGPIPE in this thread, so that a write to a closed connection returns an error instead of killing the
  * process. */
-static void block_pipe_signal(void)
+static void block_sigpipe(void)
 {
     sigset_t set;
     sigemptyset(&set);
@@ -219,7 +220,7 @@ static void block_pipe_signal(void)
 void net_loop_run(struct net_loop *loop)
 {
     thread_claim(&loop->owner);
-    block_pipe_signal();
+    block_sigpipe();
 
     for (;;) {
         run_jobs(loop);
@@ -236,7 +237,7 @@ void net_loop_run(struct net_loop *loop)
 void net_loop_stand_in(struct net_loop *loop, const atomic_bool *is_back)
 {
     thread_claim(&loop->owner);
-    block_pipe_signal();
+    block_sigpipe();
     while (!atomic_load(is_back)) {
         run_jobs(loop);
         uint64_t deadline_ms = loop->on_turn(loop->arg);

@@ -27,7 +27,8 @@ MUST_USE enum err net_loop_new(net_on_turn *on_turn, void *arg, struct net_loop 
 /* Frees a loop that has stopped, after running the jobs that are still queued. loop may be NULL. */
 void net_loop_free(struct net_loop *loop);
 
-/* Runs the loop in the calling thread, until on_turn returns 0 or net_loop_stop is called. */
+/* Runs the loop in the calling thread, until net_loop_stop is called, or on_turn returns 0 instead of the time of its
+ * next turn. */
 void net_loop_run(struct net_loop *loop);
 /* Calls net_loop_run in a new thread. */
 MUST_USE enum err net_loop_start(struct net_loop *loop, const char *thread_name, struct why *why);

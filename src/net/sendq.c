@@ -17,7 +17,7 @@ static void lane_init(struct net_sendq_lane *lane, enum frame_kind packets_kind,
 {
     *lane = (struct net_sendq_lane){.packets_kind = packets_kind, .max_bytes = max_bytes};
     buf_init(&lane->buf);
-    lane->last = &lane->first;
+    lane->tail_link = &lane->first;
 }
 
 void net_sendq_init(struct net_sendq *sendq, size_t urgent_max_bytes, size_t bulk_max_bytes)
@@ -37,7 +37,7 @@ void net_sendq_clear(struct net_sendq *sendq)
             free(sealed);
         }
 
-        lane->last = &lane->first;
+        lane->tail_link = &lane->first;
         lane->sealed_bytes = 0;
         lane->is_open = false;
         buf_done(&lane->buf);
@@ -58,7 +58,7 @@ size_t net_sendq_bytes(const struct net_sendq *sendq, enum net_lane lane)
 static void lane_end_frame(struct net_sendq_lane *lane)
 {
     if (lane->is_open) {
-        packet_out_end(&lane->out);
+        packet_out_end(&lane->open_frame);
         lane->is_open = false;
     }
 }
@@ -76,11 +76,11 @@ static void lane_seal(struct net_sendq_lane *lane)
 
     /* If these frames have to wait behind others, and much of their buffer is unused, shrink it to save memory. */
     if (lane->first != NULL && capacity - sealed->len > sealed->len / 4)
-        sealed->data = alloc_resize(sealed->data, sealed->len, 1);
+        sealed->data = alloc_resize(sealed->data, sealed->len, sizeof(*sealed->data));
 
     lane->sealed_bytes += sealed->len;
-    *lane->last = sealed;
-    lane->last = &sealed->next;
+    *lane->tail_link = sealed;
+    lane->tail_link = &sealed->next;
 }
 
 /* Returns whether new_bytes more fit within the lane's limit. already_bytes have left the queue but are not sent
@@ -91,15 +91,15 @@ static bool lane_has_space(const struct net_sendq_lane *lane, size_t new_bytes, 
     return used < lane->max_bytes && new_bytes <= lane->max_bytes - used;
 }
 
-bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane which, const struct raft_packet *packet,
+bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane lane_index, const struct raft_packet *packet,
                           size_t already_bytes)
 {
-    struct net_sendq_lane *lane = &sendq->lanes[which];
+    struct net_sendq_lane *lane = &sendq->lanes[lane_index];
     if (!lane_has_space(lane, packet_max_bytes(packet) + FRAME_HEADER_BYTES, already_bytes))
         return false;
 
     /* Add the packet to the open frame, if it fits. A frame is sealed once it has reached NET_FRAME_SOFT_BYTES. */
-    if (lane->is_open && packet_out_add(&lane->out, packet)) {
+    if (lane->is_open && packet_out_add(&lane->open_frame, packet)) {
         if (lane->buf.len >= NET_FRAME_SOFT_BYTES)
             lane_seal(lane);
         return true;
@@ -108,8 +108,8 @@ bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane which, const st
     /* Otherwise begin a new frame. If the packet does not even fit into an empty one, it is too large. */
     lane_seal(lane);
     buf_reserve(&lane->buf, packet_max_bytes(packet) + FRAME_HEADER_BYTES);
-    packet_out_begin(&lane->out, &lane->buf, lane->packets_kind);
-    if (!packet_out_add(&lane->out, packet)) {
+    packet_out_begin(&lane->open_frame, &lane->buf, lane->packets_kind);
+    if (!packet_out_add(&lane->open_frame, packet)) {
         buf_clear(&lane->buf); /* discard the header of the empty frame */
         return false;
     }
@@ -120,10 +120,10 @@ bool net_sendq_add_packet(struct net_sendq *sendq, enum net_lane which, const st
     return true;
 }
 
-bool net_sendq_add_frame(struct net_sendq *sendq, enum net_lane which, uint8_t kind, struct bytes body,
+bool net_sendq_add_frame(struct net_sendq *sendq, enum net_lane lane_index, uint8_t kind, struct bytes body,
                          size_t already_bytes)
 {
-    struct net_sendq_lane *lane = &sendq->lanes[which];
+    struct net_sendq_lane *lane = &sendq->lanes[lane_index];
     if (!lane_has_space(lane, body.len + FRAME_HEADER_BYTES, already_bytes))
         return false;
 
@@ -159,7 +159,7 @@ static size_t lane_move_first(struct net_sendq_lane *lane, struct evbuffer *out)
     struct net_sealed *sealed = lane->first;
     lane->first = sealed->next;
     if (lane->first == NULL)
-        lane->last = &lane->first;
+        lane->tail_link = &lane->first;
     size_t len = sealed->len;
     lane->sealed_bytes -= len;
 
@@ -169,11 +169,11 @@ static size_t lane_move_first(struct net_sendq_lane *lane, struct evbuffer *out)
     return len;
 }
 
-size_t net_sendq_move(struct net_sendq *sendq, struct evbuffer *out, size_t ahead_bytes)
+size_t net_sendq_move(struct net_sendq *sendq, struct evbuffer *out, size_t target_bytes)
 {
     size_t moved_bytes = 0;
     size_t initial_bytes = evbuffer_get_length(out);
-    while (initial_bytes + moved_bytes < ahead_bytes) {
+    while (initial_bytes + moved_bytes < target_bytes) {
         struct net_sendq_lane *lane = &sendq->lanes[NET_URGENT];
         if (lane->first == NULL)
             lane = &sendq->lanes[NET_BULK];

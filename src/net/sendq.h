@@ -21,10 +21,10 @@ struct net_sealed {
 struct net_sendq_lane {
     enum frame_kind packets_kind; /* the kind of the frames into which this lane puts packets */
     size_t max_bytes;
-    struct buf buf;                   /* frames that are not sealed yet */
-    struct packet_out out;            /* incomplete frame at the end of buf */
-    bool is_open;                     /* there is an incomplete frame */
-    struct net_sealed *first, **last; /* owned */
+    struct buf buf;                        /* frames that are not sealed yet */
+    struct packet_out open_frame;          /* incomplete frame at the end of buf */
+    bool is_open;                          /* there is an incomplete frame */
+    struct net_sealed *first, **tail_link; /* owned */
     size_t sealed_bytes;
 };
 
@@ -50,8 +50,8 @@ MUST_USE bool net_sendq_add_frame(struct net_sendq *sendq, enum net_lane lane, u
 /* Seals all frames: completes them, so that no more packets are added to them and net_sendq_move can take them. */
 void net_sendq_seal(struct net_sendq *sendq);
 bool net_sendq_has_sealed(const struct net_sendq *sendq);
-/* Moves sealed frames to out without a copy, urgent ones first, until out has ahead_bytes or more. Returns the number
+/* Moves sealed frames to out without a copy, urgent ones first, until out has target_bytes or more. Returns the number
  * of bytes moved. */
-size_t net_sendq_move(struct net_sendq *sendq, struct evbuffer *out, size_t ahead_bytes);
+size_t net_sendq_move(struct net_sendq *sendq, struct evbuffer *out, size_t target_bytes);
 
 #endif
