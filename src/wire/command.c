@@ -465,10 +465,11 @@ static void forget_fields(struct codec *codec, struct command_forget *forget)
      * hash that is stored in place of the name. */
     CODEC_NUMBERS(codec, &forget->planned_at, &forget->name_key);
     CODEC_ARRAY(codec, forget->users, forget->users_count, FORGET_USERS_MAX, user_element_fields);
-    codec_bool(codec, &forget->has_more_users);
+    codec_bool(codec, &forget->has_more_users); /* the list is incomplete, so the channel stays for now */
 
-    /* These fields go into the record of the delete. That record lacks the channel's name, so the last two help to tell
-     * which consumers (registered readers of changes) it concerns. */
+    /* These fields go into the record of the delete. That record lacks the channel's name, but must tell which
+     * consumers (registered readers of changes) it concerns. token_prefix is a prefix of the name, to which the
+     * caller's access token was limited. foreign_consumers lists consumers that do not follow the channel. */
     fields_codec(codec, delete_origin_fields(&forget->origin));
     codec_block(codec, &forget->token_prefix, CHANNEL_ID_MAX_BYTES);
     codec_block(codec, &forget->foreign_consumers, FOREIGN_CONSUMERS_MAX_BYTES);
@@ -530,7 +531,7 @@ static void body_fields(struct codec *codec, struct command *command)
         append_fields(codec, &command->append);
         break;
     case COMMAND_DELETE:
-        delete_fields(codec, &command->delete_, (command->flags & COMMAND_PLANNED) != 0);
+        delete_fields(codec, &command->delete_, /* is_planned */ (command->flags & COMMAND_PLANNED) != 0);
         break;
     case COMMAND_DEDUP_GENERATION:
         CODEC_NUMBERS(codec, &command->dedup_generation.window_ms);
@@ -583,7 +584,7 @@ static void body_fields(struct codec *codec, struct command *command)
 /* ---- encode --------------------------------------------------------------------------------- */
 
 /* Appends space for the header, which the caller fills in, and then the body. */
-static void put_command(struct buf *buf, const struct command *command)
+static void put_blank_header_and_body(struct buf *buf, const struct command *command)
 {
     (void)buf_extend(buf, COMMAND_HEADER_BYTES);
     struct codec codec = codec_writer(buf);
@@ -593,7 +594,7 @@ static void put_command(struct buf *buf, const struct command *command)
 size_t command_size(const struct command *command)
 {
     struct buf buf = BUF_INIT;
-    put_command(&buf, command);
+    put_blank_header_and_body(&buf, command);
     size_t ret = buf.len;
     buf_done(&buf);
     return ret;
@@ -616,7 +617,7 @@ struct blob *command_encode(const struct command *command)
     assert(check_content(command, NULL) == OK);
 
     struct buf buf = BUF_INIT;
-    put_command(&buf, command);
+    put_blank_header_and_body(&buf, command);
     assert(buf.len <= COMMAND_MAX_BYTES);
 
     /* Set the checksum last, because it covers the rest of the header too. */
@@ -633,7 +634,7 @@ struct blob *command_encode(const struct command *command)
 
 void command_set_time(struct blob *encoded, uint64_t time_ms)
 {
-    assert(command_kind_of(blob_bytes(encoded)) != 0);
+    assert(command_kind_of(blob_bytes(encoded)) != 0); /* 0: not a command */
 
     struct header old_header = header_of(encoded->data);
     store_le(encoded->data + OFFSET_TIME, time_ms, 8);
