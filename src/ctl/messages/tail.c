@@ -97,7 +97,7 @@ static void show_page(struct tail_printer *tail, const struct jvalue *root)
         tail->shown_seq = last_seq;
 }
 
-static void add_consistency(const struct tail_printer *tail, struct buf *path)
+static void append_consistency_parameter(const struct tail_printer *tail, struct buf *path)
 {
     if (tail->ctl->flags.consistency != NULL)
         client_url_append_query(path, "consistency", tail->ctl->flags.consistency);
@@ -120,10 +120,11 @@ static int show_stored(struct tail_printer *tail)
         client_url_append_query_u64(&path, "limit", flags->has_limit ? flags->limit : default_limit);
         if (flags->has_after_seq)
             client_url_append_query_u64(&path, "after_seq", tail->shown_seq);
-        add_consistency(tail, &path);
+        append_consistency_parameter(tail, &path);
         code = ctl_get_messages(tail->ctl, buf_string(&path), &root);
 
-        /* --after-seq without --limit asks for all later messages, which can take many pages. Otherwise one is read. */
+        /* Normally one page is enough. But --after-seq without --limit asks for all later messages. After a failed
+         * request, root is NULL and `more` becomes false. */
         bool wants_all_pages = flags->has_after_seq && !flags->has_limit;
         more = wants_all_pages && client_json_bool(root, "more", false);
 
@@ -138,7 +139,7 @@ static int show_stored(struct tail_printer *tail)
     }
 
     buf_done(&path);
-    return code == CTL_OK ? tail->code : code;
+    return code == CTL_OK ? tail->code : code; /* `code` is from the requests, tail->code from the output */
 }
 
 /* ---- the stream ----------------------------------------------------------------------------------- */
@@ -161,12 +162,12 @@ static void handle_event(struct tail_printer *tail)
     struct jvalue *event = NULL;
     struct why why = {0};
     if (client_json_read(buf_bytes(&tail->line), &event, &why) != OK) {
-        tail->code = ctl_fail(CTL_REFUSED, "an event of the stream is %s", why.text);
+        tail->code = ctl_fail(CTL_REFUSED, "an event of the stream is %s", why.text /* "not JSON: ..." */);
         return;
     }
 
     const char *kind = client_json_text(event, "event", "");
-    const struct jvalue *data = client_json_find(event, "data");
+    const struct jvalue *data = client_json_find(event, "data"); /* may be NULL, which show_* accept */
     if (strcmp(kind, "message") == 0)
         show_unless_seen(tail, data);
     else if (strcmp(kind, "edit") == 0 && data != NULL)
@@ -211,7 +212,7 @@ static void read_stream(struct tail_printer *tail)
      * on, it is after the last event, whose id goes into the header Last-Event-ID. */
     if (tail->event_id[0] == '\0')
         client_url_append_query_u64(&path, "after_seq", tail->shown_seq);
-    add_consistency(tail, &path);
+    append_consistency_parameter(tail, &path);
 
     const struct client_request request = {.method = CLIENT_GET,
                                            .path = buf_string(&path),
@@ -245,7 +246,7 @@ int ctl_run_tail(struct ctl *ctl)
     struct why why = {0};
     if (ctl_parse_channel(ctl->words[0], &tail.channel, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
-    if (ctl->is_json && !ctl->is_ndjson)
+    if (ctl->is_json && !ctl->is_ndjson) /* -o json */
         return ctl_fail(CTL_USAGE, "tail writes messages as they come: use -o ndjson");
     if (ctl->flags.has_limit && ctl->flags.limit > LIMIT_MAX)
         return ctl_fail(CTL_USAGE, "--limit of tail is at most %d; use export for more", LIMIT_MAX);
