@@ -114,7 +114,7 @@ static void rebuild(struct map *map)
     size_t table_size = TABLE_MIN;
     while (table_size / 8 * 3 < map->count + 1)
         table_size *= 2;
-    assert(table_size <= (size_t)1 << 31);
+    assert(table_size <= (size_t)1 << 31); /* entry numbers have 32 bits */
 
     /* Close the gaps of removed entries. That changes the entry numbers, so the table is built anew. */
     size_t kept_count = 0;
@@ -127,7 +127,7 @@ static void rebuild(struct map *map)
     map->entries = alloc_resize(map->entries, map->capacity, sizeof(struct map_entry));
 
     free(map->table);
-    map->table = alloc_array(table_size, sizeof(uint32_t));
+    map->table = alloc_array(table_size, sizeof(uint32_t)); /* zeroed: all places are TABLE_EMPTY */
     map->mask = table_size - 1;
     for (size_t i = 0; i < map->len; i++)
         table_add(map, map->entries[i].hash, i);
