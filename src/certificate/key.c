@@ -39,7 +39,7 @@ static void append_key_file(EVP_PKEY *pair, struct buf *out)
     (void)written;
     long len = BIO_get_mem_data(text, &data);
 
-    certificate_key_public(&(struct certificate_key){pair}, public_key);
+    certificate_key_public(&(struct certificate_key){.pair = pair}, public_key);
     certificate_key_format(public_key, public_text);
     buf_printf(out, "%.*sPublic key: %s\n", (int)len, data, public_text);
     BIO_free(text);
@@ -140,7 +140,7 @@ bool certificate_key_parse(struct bytes text, uint8_t ret_public[CERTIFICATE_KEY
     struct bytes der;
     arena_init(&arena);
 
-    /* The decoded text must be der_prefix, followed by the key. */
+    /* The decoded text must be the DER form of an Ed25519 public key: a fixed prefix, followed by the key. */
     bool is_key = text.len == CERTIFICATE_KEY_TEXT_SIZE - 1 && base64_decode(text, &arena, &der) &&
                   bytes_has_prefix(der, bytes_of(der_prefix, DER_PREFIX_BYTES)) && der.len == DER_BYTES;
     if (is_key)
