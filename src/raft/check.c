@@ -98,11 +98,14 @@ static void check_roles(const struct raft *raft)
     /* A leader that must step down (`leaving`) does so at the end of a transfer of the leadership. */
     if (raft->leaving)
         assert(raft->transfer_to != 0);
+
+    /* A damaged log may lack entries that the node has acknowledged. */
     if (raft->suspect)
         assert(raft->amnesia);
 }
 
-/* Asserts that a leader has a valid progress record for each other voter, and none for a non-member. */
+/* Asserts that a leader has a valid progress record for each other voter, and none for a non-member. A node
+ * that does not lead has no records. */
 static void check_peers(const struct raft *raft)
 {
     const struct raft_config *config = member_config(raft);

@@ -117,7 +117,7 @@ void install_fail(struct raft *raft, struct progress *p)
 
     /* An ordered install must be repeated. Otherwise the next probe shows whether the peer still needs one. */
     if (p->ordered)
-        replicate_need_install(raft, p, /* ordered */ true);
+        replicate_need_install(raft, p, /* must_be_full */ true);
     else
         p->probe_sent = true; /* delays that probe until the peer answers a heartbeat */
 }
@@ -160,6 +160,6 @@ enum err raft_order_install(struct raft *raft, node_id peer)
     if (others_index == 0 || others_index < raft->commit) /* 0: there is no majority without the peer */
         return ERR_BUSY;
 
-    replicate_need_install(raft, p, /* ordered */ true);
+    replicate_need_install(raft, p, /* must_be_full */ true);
     return OK;
 }

@@ -191,8 +191,8 @@ void replicate_tick(struct raft *raft);
 bool replicate_advance_commit(struct raft *raft);
 /* Appends entries to the leader's log, and sets their terms and indexes. */
 void replicate_append(struct raft *raft, struct raft_entry *entries, uint32_t count);
-/* Stops sending entries to the peer, and asks the driver for an install. ordered: it must be a full install. */
-void replicate_need_install(struct raft *raft, struct progress *p, bool ordered);
+/* Stops sending entries to the peer, and asks the driver for an install. */
+void replicate_need_install(struct raft *raft, struct progress *p, bool must_be_full);
 /* Returns the index up to which a voter counts towards a commit: its last durable entry, or 0 if it has lost
  * entries. */
 uint64_t replicate_match(const struct raft *raft, node_id voter);

@@ -99,7 +99,7 @@ void raft_log_init(struct raft_log *log, const struct raft_boot *boot)
     log->floor = MAX(applied, log->base.index);
 
     /* Add the sizes of the entries above the floor. push_sum appends after log->last, so log->last is set back to
-     * the floor, and grows to its real value again. */
+     * the floor, and grows to its real value again. If `boot` gives no sizes, the entries count as empty. */
     log->last = log->floor;
     for (raft_index i = log->floor; i < boot->last; i++) {
         push_sum(log, boot->sizes == NULL ? 0 : boot->sizes[i - log->floor]);

@@ -39,10 +39,10 @@ void raft_log_done(struct raft_log *log);
 /* Term of an entry; 0 below base and above last. */
 raft_term raft_log_term(const struct raft_log *log, raft_index index);
 struct raft_pos raft_log_last(const struct raft_log *log);
-/* Helps a leader and a follower to find where their logs match, after an APPEND was refused (thesis 3.5). The other
+/* Helps a leader and a follower to find where their logs match, after an APPEND was refused. The other
  * node's log has an entry of `term` at `index`, so none of its earlier entries has a higher term. Returns the last
  * entry of this log that can still match: the last one up to `index` whose term is at most `term`. Returns the base if
- * there is none. */
+ * there is none. See section 3.5 of Ongaro's thesis on Raft. */
 struct raft_pos raft_log_find_hint(const struct raft_log *log, raft_index index, raft_term term);
 
 void raft_log_append(struct raft_log *log, raft_term term, uint32_t size_bytes);

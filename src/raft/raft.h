@@ -237,7 +237,8 @@ void raft_reachable(struct raft *raft, node_id peer);
  * Returns ERR_IGNORED if the packet is dropped. */
 enum err raft_receive(struct raft *raft, const struct raft_packet *packet);
 /* Appends DATA or EMPTY entries, and sets their terms and indexes. Payloads must stay valid until the next
- * raft_take_update. */
+ * raft_take_update. Sets *ret_first to the position of the first entry.
+ * Errors: ERR_NOT_LEADER, ERR_TRANSFERRING, ERR_TOO_LARGE, ERR_BUSY; ERR_IGNORED if count is 0 */
 enum err raft_propose(struct raft *raft, struct raft_entry *entries, uint32_t count, struct raft_pos *ret_first);
 /* Whether the committed but unapplied entries have reached unapplied_max_bytes. A leader that applies slowly keeps
  * committing as long as its followers are fast, so the driver must check this and refuse client commands.

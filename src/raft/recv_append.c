@@ -313,7 +313,7 @@ static void note_install(struct raft *raft, struct progress *p, const struct raf
     /* A late reply can still report the install that has just succeeded, whose id is p->settled. */
     bool is_settled = p->marker != 0 && p->marker == p->settled;
     if (!p->offered && !p->needs_install && !is_settled)
-        replicate_need_install(raft, p, /* ordered: a full install */ p->marker == 0);
+        replicate_need_install(raft, p, /* must_be_full */ p->marker == 0);
 }
 
 /* Records what the flags of a reply say about the peer's health and its install. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Replication on the leader (thesis 3.5, 10.2).
+/* Replication on the leader (Ongaro's thesis on Raft, 3.5 and 10.2).
  *
  * Events only set replicate_wanted. APPENDs are created when the driver takes the update, so that all events since
  * the last update share packets. An APPEND names a range of indexes, and the driver adds the entries. This module
@@ -109,7 +109,7 @@ uint64_t replicate_confirmed_tick(const struct raft *raft)
 /* ---- one peer ---------------------------------------------------------------------------------- */
 /* If the peer has lost entries that it had acknowledged, and does not know yet, tells it so in the packet. The hint
  * names the last entry that it had acknowledged. */
-static void add_forgot_flag(struct raft_packet *packet, const struct progress *p, raft_term term)
+static void flag_if_peer_forgot(struct raft_packet *packet, const struct progress *p, raft_term term)
 {
     if (!p->forgot)
         return;
@@ -123,12 +123,13 @@ static void send_append(struct raft *raft, struct progress *p, raft_index first,
 {
     struct raft_packet *packet = out_packet(raft, RAFT_APPEND, p->peer);
     packet->number = p->session;
-    packet->pos = (struct raft_pos){raft_log_term(&raft->log, first - 1), first - 1};
+    packet->pos =
+        (struct raft_pos){raft_log_term(&raft->log, first - 1), first - 1}; /* the peer must have this entry */
     packet->commit = raft->commit;
     packet->first = first;
     packet->last = last;
     packet->bytes_max = bytes_max;
-    add_forgot_flag(packet, p, raft->term);
+    flag_if_peer_forgot(packet, p, raft->term);
     p->sent_commit = raft->commit;
 }
 
@@ -146,7 +147,7 @@ static raft_index plan_append(const struct raft *raft, raft_index first, uint32_
     *ret_bytes = budget;
     if (*ret_known) {
         last = raft_log_fit(&raft->log, first, last, budget);
-        *ret_bytes = raft_log_bytes(&raft->log, first - 1, last);
+        *ret_bytes = raft_log_bytes(&raft->log, /* after */ first - 1, last);
     }
     return last;
 }
@@ -165,12 +166,12 @@ static void send_probe(struct raft *raft, struct progress *p)
         return;
     p->probe_sent = true;
 
-    uint64_t bytes;
-    bool is_size_known;
+    uint64_t unused_bytes;
+    bool unused_is_known;
     uint32_t budget = raft->options.append_max_bytes;
     raft_index last = raft->log.last;
     if (p->next <= last) /* otherwise the probe has no entries, and only tests the leader's last one */
-        last = plan_append(raft, p->next, budget, &bytes, &is_size_known);
+        last = plan_append(raft, p->next, budget, &unused_bytes, &unused_is_known);
     send_append(raft, p, p->next, last, budget);
 }
 
@@ -207,7 +208,7 @@ static void replicate_peer(struct raft *raft, struct progress *p)
     if (p->state != RAFT_PROBE && p->state != RAFT_REPLICATE)
         return;
     if (p->next - 1 < raft->log.base.index) {
-        replicate_need_install(raft, p, /* ordered */ false);
+        replicate_need_install(raft, p, /* must_be_full */ false);
         return;
     }
 
@@ -242,11 +243,11 @@ void raft_send_commit(struct raft *raft)
         raft->sends_commit = raft->replicate_wanted = true;
 }
 
-void replicate_need_install(struct raft *raft, struct progress *p, bool ordered)
+void replicate_need_install(struct raft *raft, struct progress *p, bool must_be_full)
 {
-    p->ordered |= ordered;
+    p->ordered |= must_be_full;
 
-    /* If the peer has been offered an install already, wait for its result. */
+    /* An install begins with an offer to the peer. If one has begun already, wait for its result. */
     if (p->offered)
         return;
 
@@ -276,13 +277,13 @@ void replicate_heartbeats(struct raft *raft)
         struct progress *p = &raft->peers[i];
         struct raft_packet *packet = out_packet(raft, RAFT_HEARTBEAT, p->peer);
         packet->number = raft->reads.round_number; /* reads wait for a majority to repeat this (read.c) */
-        packet->to_boot = p->boot;
-        packet->tick = raft->tick;
-        packet->echo = p->peer_tick; /* the peer's time in its last reply; tells it this packet's age */
+        packet->to_boot = p->boot;                 /* the peer's count of starts; after a restart it ignores `echo` */
+        packet->tick = raft->tick;                 /* the reply repeats this, and so confirms who led at that time */
+        packet->echo = p->peer_tick;               /* the peer's time in its last reply; tells it this packet's age */
         packet->commit = raft->commit;
         if (!is_confirmed)
             packet->flags |= RAFT_UNCONFIRMED;
-        add_forgot_flag(packet, p, raft->term);
+        flag_if_peer_forgot(packet, p, raft->term);
     }
 }
 
@@ -328,7 +329,7 @@ enum err raft_propose(struct raft *raft, struct raft_entry *entries, uint32_t co
         bytes += entries[i].size_bytes;
     }
     /* Refuse the proposal if too many bytes would be waiting for their commit. But accept it if none are waiting now.
-     * Otherwise a proposal larger than the limit could never succeed. */
+     * Otherwise a proposal larger than the limit could never succeed. Entries without a payload always pass. */
     uint64_t uncommitted_bytes = raft_log_bytes(&raft->log, raft->commit, raft->log.last);
     if (bytes > 0 && uncommitted_bytes > 0 && uncommitted_bytes + bytes > raft->options.uncommitted_max_bytes)
         return ERR_BUSY;
