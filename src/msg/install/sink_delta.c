@@ -18,7 +18,9 @@
  * - An install copies a slot (a shard of the channels) to a replica that cannot catch up from the Raft log. The source
  *   sends the rows, and the sink writes them on the receiver. A delta is an install that sends only what has changed
  *   since a log index, the base.
- * - The merge functions get a received row twice: decoded (`row`), and as it is stored (`raw`).
+ * - The merge functions get a received row twice: decoded (`row`), and as it is stored (`raw`). row->number is the
+ *   number in its key: a seq, the start of a deleted range, the log index of a delete record, or an id.
+ * - A chunk is the rows that the source sends in one piece.
  * - The tally is the counts and the digest (the sum of the hashes) of the rows that the receiver has so far.
  * - The open batch is the changes that the sink has collected, but not yet written. All reads pass NULL as the
  *   snapshot, and so see all that is written.
@@ -97,13 +99,14 @@ static enum err merge_floor(struct msg_sink *sink, struct bytes value, struct wh
     if (err == OK)
         err = jobs_find_expired((struct job_source){sink->store, NULL, sink->slot, &arena}, old.requested,
                                 floor.requested, &jobs, why);
-    struct hash128 proofs_hash = {0};
+    struct hash128 removed_proofs_hash = {0};
     if (err == OK)
-        err = proofs_remove_old(sink->store, sink->batch, sink->slot, floor.requested, &proofs_hash, why);
+        err = proofs_remove_old(sink->store, sink->batch, sink->slot, floor.requested, &removed_proofs_hash, why);
 
     if (err == OK) {
-        sink_digest_sub(sink, proofs_hash);
-        sink_digest_sub(sink, jobs_remove(sink->batch, sink->slot, &jobs.removed));
+        sink_digest_sub(sink, removed_proofs_hash);
+        struct hash128 removed_jobs_hash = jobs_remove(sink->batch, sink->slot, &jobs.removed);
+        sink_digest_sub(sink, removed_jobs_hash);
         sink->tally.state.floor = floor;
     }
     arena_done(&arena);
@@ -119,6 +122,7 @@ static enum err merge_generations(struct msg_sink *sink, struct bytes value, str
     if (err != OK)
         return err;
 
+    /* sink_find_generation now searches the new list. */
     for (uint32_t i = 0; i < old.generations_count; i++) {
         const struct generation *generation = &old.generations[i];
         if (sink_find_generation(sink, generation->id) == NULL && generation->rows != 0) {
@@ -473,7 +477,7 @@ static enum err check_deleted(struct msg_sink *sink, uint64_t seq, bool *ret, st
     assert(loaded_channel->is_loaded);
     assert(!sink->batch_has_ranges); /* the iterator cannot see deleted ranges in the open batch */
     while (loaded_channel->has_deleted_range && loaded_channel->deleted_range.end < seq) {
-        enum err err = next_deleted_range(sink, why);
+        enum err err = next_deleted_range(sink, why); /* updates *loaded_channel */
         if (err != OK)
             return err;
     }
@@ -559,7 +563,7 @@ static enum err merge_delete_job(struct msg_sink *sink, const struct store_row *
     if (is_known)
         sink_digest_sub(sink, row_delete_job_hash(sink->slot, &existing));
     sink_digest_add(sink, user_row_hash(row));
-    store_put_delete_job(sink->batch, sink->slot, is_known ? &existing : NULL, received);
+    store_put_delete_job(sink->batch, sink->slot, /* replaces */ is_known ? &existing : NULL, received);
     return has_removed ? sink_write_batch(sink, why) : OK; /* later reads must see the removal */
 }
 
@@ -585,7 +589,8 @@ static enum err merge_user_row(struct msg_sink *sink, const struct store_row *ro
  * when all nodes had purged from their files the messages deleted up to the log index `purged`. It never changes. */
 static enum err merge_proof(struct msg_sink *sink, const struct store_row *row, struct why *why)
 {
-    /* proofs_find returns the first proof whose `purged` is at least the given one, so test for equality. */
+    /* proofs_find returns the first proof for this scope (kind of purge) whose `purged` is at least the given one,
+     * so test for equality. */
     struct row_proof existing;
     enum err err = proofs_find(sink->store, NULL, sink->slot, row->proof.scope, row->proof.purged, &existing);
     if (err == OK && existing.purged == row->proof.purged)
@@ -615,7 +620,7 @@ enum err sink_merge(struct msg_sink *sink, const struct store_row *row, const st
         return merge_delete_record(sink, row, why);
     case STORE_DEDUP:
         return merge_dedup(sink, row, raw, why);
-    case STORE_USERS:
+    case STORE_USERS: /* this family also stores proofs and delete jobs */
         if (row->kind == STORE_USERS_PROOF)
             return merge_proof(sink, row, why);
         if (row->kind == STORE_USERS_JOB)
@@ -686,7 +691,7 @@ void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_
     struct reader reader = reader_of(rows->rows);
     struct chunk_row raw;
     struct store_value value;
-    struct buf extra = BUF_INIT;
+    struct buf decode_memory = BUF_INIT;
     struct channel previous_channel = {0}; /* the channel of the previous message */
 
     /* This thread handles the rows from `first` up to, but not including, `end`. */
@@ -695,17 +700,17 @@ void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_
 
     store_value_init(&value);
 
-    /* A row that the receiver lacks is normal. Any other error ends the prefetch. */
+    /* A row that the receiver lacks is normal. If another error is the last result for a row, the prefetch ends. */
     for (uint64_t i = 0; (err == OK || err == ERR_NOT_FOUND) && i < end && chunk_row_next(&reader, &raw); i++) {
         struct store_row row;
         if (i < first)
             continue;
-        err = store_row_decode((enum store_family)raw.family, raw.key, raw.value, &extra, &row);
+        err = store_row_decode((enum store_family)raw.family, raw.key, raw.value, &decode_memory, &row);
         if (err != OK || row.slot >= msg->slot_count)
             break;
 
         /* An edited message replaces its old version, and a deleted range removes the index rows of the edited messages
-         * inside it. The merge reads these rows too. */
+         * inside it. The merge reads these rows too. If this fails, the prefetch below is still tried. */
         bool is_edited = row.family == STORE_MESSAGES && row.message.edit.log_index != 0;
         if (row.family == STORE_DELETED || is_edited)
             err = prefetch_edits(msg->store, &row, &value);
@@ -721,5 +726,5 @@ void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_
     }
 
     store_value_done(&value);
-    buf_done(&extra);
+    buf_done(&decode_memory);
 }

@@ -35,16 +35,17 @@ struct selected_search {
     struct msg_selected *ret;
     struct msg_selected_channel *channels; /* in arena; has room for `capacity` items */
     uint32_t capacity;
-    struct msg_message *messages; /* of the current channel */
-    struct range *ranges;
+    struct msg_message *messages; /* the growing array to which the answer for the current channel points */
+    struct range *ranges;         /* likewise */
     uint32_t messages_capacity, ranges_capacity;
-    uint64_t rows, selected_count,
-        bytes;                /* so far: messages and channels examined, messages selected, and their size */
+    uint64_t rows; /* the messages and channels examined so far */
+    uint64_t selected_count;
+    uint64_t answer_bytes;    /* the size of the messages that were copied into the answer */
     bool lists_channels_only; /* list the selected channels only, without reading messages */
 };
 
 /* Makes a new iterator continue after damaged rows if the query asks for that. Returns iter; close it with end_iter. */
-static struct store_iter *skip_damage_if_allowed(const struct selected_search *walk, struct store_iter *iter)
+static struct store_iter *skip_damage_if_query_asks(const struct selected_search *walk, struct store_iter *iter)
 {
     if (walk->query->skips_damaged)
         store_iter_skip_damaged(iter);
@@ -68,7 +69,7 @@ static bool is_full(const struct selected_search *walk)
     uint64_t rows_max = query->rows_max == 0 ? ROWS_DEFAULT : query->rows_max;
     uint64_t max_bytes = query->max_bytes == 0 ? MSG_PAGE_MAX_BYTES : query->max_bytes;
     bool is_at_limit = query->limit != 0 && walk->selected_count >= query->limit;
-    return walk->rows >= rows_max || is_at_limit || walk->bytes >= max_bytes;
+    return walk->rows >= rows_max || is_at_limit || walk->answer_bytes >= max_bytes;
 }
 
 /* Whether a message is too new for the query. All later messages of its channel are then too new as well. */
@@ -117,7 +118,7 @@ static bool add_message(struct selected_search *walk, struct msg_selected_channe
         }
         message_copy(walk->arena, seq, row, &walk->messages[at]);
         channel->messages = walk->messages;
-        walk->bytes += message_bytes(row);
+        walk->answer_bytes += message_bytes(row);
     }
 
     walk->selected_count++;
@@ -145,13 +146,14 @@ static enum err open_deleted_ranges(const struct selected_search *walk, struct c
 {
     struct store_value value;
     struct row_channel row;
-    struct channel_rows rows = {walk->store, walk->snapshot, walk->query->slot, name, &row};
+    struct channel_rows rows = {
+        .store = walk->store, .snapshot = walk->snapshot, .slot = walk->query->slot, .channel = name, .row = &row};
     *ret = (struct deleted_ranges){0};
 
     store_value_init(&value);
     enum err err = store_get_channel(rows.store, rows.snapshot, rows.slot, name, &value, &row);
     if (err == OK)
-        deleted_ranges_open(ret, rows, (struct range){seq, MSG_SEQ_MAX});
+        deleted_ranges_open(ret, rows, (struct range){seq, MSG_SEQ_MAX}); /* keeps no pointer to `row` */
     store_value_done(&value);
     return err == ERR_NOT_FOUND || err == ERR_CORRUPT ? OK : err;
 }
@@ -175,8 +177,9 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
         return err;
 
     struct store_iter *iter =
-        skip_damage_if_allowed(walk, store_iter_messages(walk->store, walk->snapshot, walk->query->slot, name, seq,
-                                                         MSG_SEQ_MAX, /* descending */ false));
+        skip_damage_if_query_asks(walk, store_iter_messages(walk->store, walk->snapshot, walk->query->slot, name, seq,
+                                                            MSG_SEQ_MAX, /* descending */ false));
+    /* Each step moves iter to the next message that exists, and sets seq to the seq after it. */
     while (deleted_ranges_next_message(&deleted_ranges, iter, &seq)) {
         const struct row_message *row = store_iter_message(iter);
         if (is_too_new(walk->query, row))
@@ -199,7 +202,8 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
     if (channel.count > 0)
         add_channel(walk, channel);
 
-    /* The deleted ranges have only made the search faster, so damage in them is no error. */
+    /* An error in reading the messages comes first. The deleted ranges have only made the search faster, so their error
+     * is ignored if it is ERR_CORRUPT. */
     err = end_iter(walk, iter);
     enum err ranges_err = deleted_ranges_close(&deleted_ranges);
     return err == OK && ranges_err != ERR_CORRUPT ? ranges_err : err;
@@ -210,7 +214,7 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
 static enum err count_if_held_and_empty(struct selected_search *walk, struct channel name)
 {
     const struct msg_selection_query *query = walk->query;
-    if (query->wants != MSG_SELECTED_COUNTS || !query->selection.forget_channels)
+    if (query->wants != MSG_SELECTED_COUNTS || !query->selection.forget_channels) /* a dry run wants counts */
         return OK;
     if (holds_covering(&walk->rules.holds, name) == NULL)
         return OK;
@@ -261,10 +265,12 @@ static enum err walk_all_channels(struct selected_search *walk)
 {
     const struct msg_selection_query *query = walk->query;
     const struct selection *selection = &query->selection;
+
+    /* An exact id serves as a prefix too. visit_channel skips the longer ids that this finds. */
     struct bytes prefix = selection->channel_id.len > 0 ? selection->channel_id : selection->channel_prefix;
-    struct store_iter *iter = skip_damage_if_allowed(walk, store_iter_channels(walk->store, walk->snapshot, query->slot,
-                                                                               type_filter_get(selection->channel_type),
-                                                                               prefix, query->next));
+    struct store_iter *iter = skip_damage_if_query_asks(
+        walk, store_iter_channels(walk->store, walk->snapshot, query->slot, type_filter_get(selection->channel_type),
+                                  prefix, query->next));
 
     enum err err = OK;
     while (err == OK && !walk->ret->more && store_iter_next(iter))
@@ -283,9 +289,9 @@ struct user_rows {
 /* Moves to the user's next channel. After the last one, closes the iterator. */
 static enum err next_user_row(const struct selected_search *walk, struct user_rows *rows)
 {
-    struct bytes from_uid;
+    struct bytes unused_uid;
     if (store_iter_next(rows->iter)) {
-        const struct row_user_channel *row = store_iter_user_channel_row(rows->iter, &from_uid);
+        const struct row_user_channel *row = store_iter_user_channel_row(rows->iter, &unused_uid);
         rows->first_seq = row->first_seq;
         rows->channel = store_iter_channel(rows->iter);
         return OK;
@@ -326,9 +332,9 @@ static enum err walk_channels_of_users(struct selected_search *walk)
     uint32_t count = 0;
     enum err err = OK;
 
-    /* Open an iterator for each user who has a row left. */
+    /* Open an iterator for each user in the list from_uid. next_user_row closes it if the user has no row left. */
     for (struct bytes names = query->selection.from_uid, name; err == OK && selection_next_user(&names, &name);) {
-        users[count].iter = skip_damage_if_allowed(
+        users[count].iter = skip_damage_if_query_asks(
             walk, store_iter_user_channels(walk->store, walk->snapshot, query->slot, name, query->next));
         err = next_user_row(walk, &users[count]);
         if (users[count].iter != NULL)
@@ -431,7 +437,7 @@ enum err msg_get_selected(struct msg *msg, const struct msg_selection_query *que
     if (err == OK)
         err = rules_read(msg->store, snapshot, query->slot, arena, &walk.rules, /* why */ NULL);
     if (err == OK && query->wants == MSG_SELECTED_COUNTS)
-        err = read_is_blocked(&walk); /* the counts also say whether the user is blocked from sending */
+        err = read_is_blocked(&walk); /* the counts also say whether a single selected user is blocked */
     if (err == OK)
         err = walk_channels(&walk);
     store_snapshot_free(msg->store, snapshot);
