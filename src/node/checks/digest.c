@@ -46,7 +46,7 @@ struct answer {
     bool has_answered;         /* the member has sent a digest in this round */
     bool is_repair_ordered;    /* the member was quarantined in this round */
     struct hash128 digest;     /* valid if has_answered */
-    uint32_t silent;           /* rounds without an answer */
+    uint32_t silent_rounds;    /* rounds without an answer */
     enum node_checked checked; /* the member's last result */
     raft_index index;          /* log index of the last answer */
     bool was_behind;           /* the member was down or far behind, and has not caught up yet */
@@ -245,11 +245,11 @@ static void count_catchup_by_log(struct group *group, struct answer *member, con
 }
 
 /* Rebuilds the leader's records (comparison->answers) for a new round from the slot's current members. Keeps the
- * last result of each member, but clears its answer. */
+ * last result of each member, but clears its answer. Also updates the metric of catch-ups. */
 static void reset_answers(struct group *group, const struct raft_status *status)
 {
     struct comparison *comparison = comparison_of(group);
-    struct answer members[RAFT_MEMBERS_MAX * 2];
+    struct answer members[ARRAY_LEN(comparison->answers)];
     uint32_t count = 0;
     for (uint32_t i = 0; i < status->peers_count && count < ARRAY_LEN(members); i++) {
         const struct answer *known = find_answer(comparison, status->peers[i].peer);
@@ -263,8 +263,8 @@ static void reset_answers(struct group *group, const struct raft_status *status)
         /* The last result expires if the member is down, receives an install, or has not answered for several
          * rounds. */
         bool is_away = !status->peers[i].active || status->peers[i].install_session != 0;
-        answer->silent++; /* the rounds since its last answer */
-        if (answer->silent > NODE_DIGEST_ROUNDS || is_away)
+        answer->silent_rounds++;
+        if (answer->silent_rounds > NODE_DIGEST_ROUNDS || is_away)
             answer->checked = NODE_UNCHECKED;
     }
 
@@ -421,7 +421,8 @@ static void quarantine_local_replica(struct group *group)
     store_put_slot_value(disk_batch(group->node), group->slot, STORE_SLOT_QUARANTINE, bytes_of(&mark, 1));
     disk_want_sync(group->node);
 
-    /* Tell the Raft core, which gives up any leadership, and stop the reads. */
+    /* Tell the Raft core, which gives up any leadership, and stop the reads. A halted replica has stopped applying
+     * entries at a damaged row. It becomes REPLICA_DAMAGED, which means both halted and quarantined. */
     atomic_store(&group->is_diverged, true);
     raft_quarantine(group->raft, true);
     if (group->state == REPLICA_NORMAL)
@@ -431,6 +432,7 @@ static void quarantine_local_replica(struct group *group)
 
     /* End the installs that this replica sends, because they would copy wrong rows. */
     sender_check(group);
+
     group_dirty(group);
     group_touch(group);
 }
@@ -520,15 +522,15 @@ static struct hash128 inverse_of(struct hash128 digest)
  *
  * The member is known to be wrong, so no majority has to confirm that. Waiting for one could block the repair for
  * ever, if other members have left since the quarantine began. */
-static bool receive_quarantined(struct group *group, struct answer *answer, const struct wire_digest *digest)
+static bool receive_quarantined(struct group *group, struct answer *answer, const struct wire_digest *received)
 {
     const struct row_applied *sent = &comparison_of(group)->sent;
-    if (!hash128_is_equal(digest->digest, inverse_of(sent->digest)))
+    if (!hash128_is_equal(received->digest, inverse_of(sent->digest)))
         return false;
 
     STAT_ADD(group->node, digests_different_total, 1);
-    answer->index = digest->index;
-    answer->silent = 0;
+    answer->index = received->index;
+    answer->silent_rounds = 0;
     if (!answer->is_repair_ordered)
         quarantine_member(group, answer, sent->index, sent->digest);
     group_touch(group);
@@ -536,13 +538,13 @@ static bool receive_quarantined(struct group *group, struct answer *answer, cons
 }
 
 /* Records a follower's answer to the question of the current round, and judges the round again. */
-static void receive_answer(struct group *group, node_id from, const struct wire_digest *digest)
+static void receive_answer(struct group *group, node_id from, const struct wire_digest *received)
 {
     struct node *node = group->node;
     struct comparison *comparison = comparison_of(group);
     struct answer *answer = find_answer(comparison, from);
     bool still_leads = group->role == RAFT_LEADER && comparison->term == raft_current_term(group->raft);
-    if (!still_leads || digest->index != comparison->sent.index)
+    if (!still_leads || received->index != comparison->sent.index)
         return; /* it answers an earlier comparison */
 
     /* `answer` is the leader's record of the sender, or NULL if the sender is no member. Only a member's first answer
@@ -550,20 +552,20 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
     if (answer == NULL || answer->has_answered || answer->is_being_replaced)
         return;
 
-    if (digest->verdict == DIGEST_UNKNOWN) {
+    if (received->verdict == DIGEST_UNKNOWN) {
         STAT_ADD(node, digests_unknown_total, 1);
         return;
     }
-    if (receive_quarantined(group, answer, digest))
+    if (receive_quarantined(group, answer, received))
         return;
 
-    bool is_equal = hash128_is_equal(digest->digest, comparison->sent.digest);
+    bool is_equal = hash128_is_equal(received->digest, comparison->sent.digest);
     STAT_ADD(node, digests_equal_total, is_equal);
     STAT_ADD(node, digests_different_total, !is_equal);
     answer->has_answered = true;
-    answer->digest = digest->digest;
-    answer->index = digest->index;
-    answer->silent = 0;
+    answer->digest = received->digest;
+    answer->index = received->index;
+    answer->silent_rounds = 0;
     judge_round(group);
     group_touch(group);
 }
