@@ -60,7 +60,8 @@ static const char *describe_down_node(struct request *req, const struct node_ope
     if (down == NULL)
         return NULL;
 
-    /* If connections with the node are refused for a known reason, give that reason. Otherwise give its address. */
+    /* If connections with the node are refused for a known reason, give that reason. Otherwise give its address:
+     * "no connection to node 3: check that it is running and reachable at <address>". */
     bool is_refused = down->refusal[0] != '\0';
     char text[sizeof(down->refusal) + 128];
     snprintf(text, sizeof(text), "no connection to node %" PRIu64 "%s: %s%s", down->id,
@@ -84,7 +85,7 @@ static struct job_view view_of(struct request *req, const struct node_operation 
         .kind = kind_of(operation),
         .state = is_done ? NODE_JOB_DONE : NODE_JOB_CANCELLED,
         .slot = JOB_ALL_SLOTS,
-        .done = is_done,
+        .done = is_done ? 1 : 0,
         .total = 1,
         .created_ms = operation->started_ms,
         .started_ms = operation->started_ms,

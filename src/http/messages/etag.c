@@ -65,7 +65,7 @@ bool etag_matches_message(const struct request *req, const struct msg_message *m
         return if_match.last_seq == message->seq && message->body.edits == 0;
     }
 
-    /* Otherwise If-Match must be the message's own ETag, of either form. */
+    /* Otherwise If-Match must be the message's own ETag: that of its JSON form, or that of its raw payload. */
     char of_json[sizeof(req->etag)], of_raw[sizeof(req->etag)];
     format_message_etag(of_json, sizeof(of_json), message, /* is_raw */ false);
     format_message_etag(of_raw, sizeof(of_raw), message, /* is_raw */ true);
@@ -74,6 +74,7 @@ bool etag_matches_message(const struct request *req, const struct msg_message *m
 
 enum err etag_add_condition(const struct etag *etag, struct command_part *part, struct why *why)
 {
+    /* "If-Match: *" requires only that the channel has at least one message. */
     part->expects_message = etag->kind == ETAG_ANY;
     if (etag->kind != ETAG_EXACT)
         return OK;

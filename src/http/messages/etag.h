@@ -35,7 +35,8 @@ bool etag_matches_message(const struct request *req, const struct msg_message *m
  *
  * Errors: ERR_BAD_PARAMETER if the client also gave expected_last_seq, and the ETag has another last seq */
 MUST_USE enum err etag_add_condition(const struct etag *etag, struct command_part *part, struct why *why);
-/* Reads If-Match. Errors: ERR_BAD_PARAMETER  it is not a single ETag of a channel, nor "*" */
+/* Parses If-Match. Without that header, ret->kind is ETAG_NONE.
+ * Errors: ERR_BAD_PARAMETER  it is not a single ETag of a channel, nor "*" */
 MUST_USE enum err etag_read(const struct request *req, struct etag *ret, struct why *why);
 /* Compares the state of a channel with If-Match. Errors: ERR_SEQ_MISMATCH, ERR_CHANNEL_EMPTY */
 MUST_USE enum err etag_check(const struct etag *etag, const struct msg_channel *channel, struct why *why);

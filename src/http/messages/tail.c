@@ -87,7 +87,9 @@ static void write_change_events(struct request *req, struct tail_stream *tail, c
     /* The order is: edits, deleted ranges, delete records, new messages. A position cannot point into the middle of the
      * first two kinds. Their events get the id repeat_all, from which a client receives them all again. */
     struct msg_position repeat_all = msg_change_during(change, tail->reader.position);
+    /* change->start is the position of a client that has the edits and the ranges, but no record and no new message. */
     struct msg_position before_records = change->start;
+    /* msg_change_after gives the position after all deletes, and after the messages up to a seq: here, the old ones. */
     struct msg_position before_messages = msg_change_after(change, change->start.seq);
     bool has_deletes = change->deleted_count + change->records_count > 0;
 
@@ -99,7 +101,7 @@ static void write_change_events(struct request *req, struct tail_stream *tail, c
         event_end(req);
     }
 
-    /* Deletes: first the ranges that come without a record, and then the records. */
+    /* Deletes: first the deleted ranges that no record of this answer covers, and then the records. */
     for (uint32_t i = 0; i < change->deleted_count; i++) {
         bool is_last = i + 1 == change->deleted_count;
         write_range_event(req, change->deleted[i], is_last ? before_records : repeat_all);
@@ -169,8 +171,9 @@ static enum stream_next write_next_part(struct request *req)
         return events_fail(req, err, &why);
 
     const struct msg_changes *changes = &source->answers[CHANGES_QUERY].changes; /* has one item, for this channel */
+
+    /* The item fails only if a restore has made the position invalid. The client is told when it reconnects. */
     if (changes->items[0].err != OK)
-        /* The cluster was restored, so the position is no longer valid. The client is told when it reconnects. */
         return STREAM_ENDS;
 
     /* head_due_ms is 0 only in the stream's first part, which tells the client how soon to reconnect after a break. */
@@ -189,7 +192,8 @@ static enum stream_next write_next_part(struct request *req)
     if (changes->items[0].more)
         return STREAM_AGAIN;
 
-    /* The client has everything. Sleep until the channel changes or the next `head` event is due. */
+    /* The client has everything. Sleep until the channel changes or the next `head` event is due. A stream needs no
+     * next handler, because this function is called again. */
     request_wait_applied(req, changes->applied_index, tail->head_due_ms, /* next */ NULL);
     return STREAM_WAITS;
 }
@@ -275,7 +279,7 @@ void tail_run(struct request *req)
     tail->has_after = query_has(&req->query, "after_seq");
 
     enum err err = read_options_parse(req, &tail->options, &why);
-    tail->source.may_forward = tail->options.consistency != NODE_LOCAL;
+    tail->source.may_forward = tail->options.consistency != NODE_LOCAL; /* another node may run the reads */
     if (err == OK)
         err = query_number(&req->query, "after_seq", 0, HTTP_MAX_INTEGER - 1, &tail->after_seq, &why);
     if (err == OK)

@@ -6,7 +6,8 @@
  * Terms: A slot is a shard of the channels, with its own Raft log. A seq is the number of a message in its channel.
  * A sync is WuKongIM's request for a page of messages. The preview of a delete is a read that finds the ranges which
  * it would delete. A forgotten channel is an empty one that was removed together with its name. An undo is a restore
- * that takes back chosen deletes. */
+ * that takes back chosen deletes. The id of a conversation of two users depends on the acting user, so wukong_channel
+ * is told which JSON member names that user. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -25,7 +26,7 @@
 static void start_read(struct request *req, request_handler *next)
 {
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-    request_wait_calls(req, &req->call, 1, next);
+    request_wait_calls(req, &req->call, /* count */ 1, next);
 }
 
 /* ---- POST /message/send ---------------------------------------------------------------------------- */
@@ -42,7 +43,7 @@ static enum err read_header(const struct jvalue *object, struct message_body *me
 
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         uint64_t value = 0;
-        enum err err = json_fields_number(header, names[i], 0, UINT8_MAX, &value, NULL, why);
+        enum err err = json_fields_number(header, names[i], 0, UINT8_MAX, &value, /* ret_has */ NULL, why);
         if (err != OK)
             return err;
         message->header[i] = (uint8_t)value;
@@ -111,9 +112,9 @@ static enum err read_message(struct request *req, struct message_body *message, 
     if (err == OK)
         err = json_fields_string(object, "topic", MESSAGE_TOPIC_MAX_BYTES, &message->topic, why);
     if (err == OK)
-        err = json_fields_number(object, "expire", 0, UINT32_MAX, &expire, NULL, why);
+        err = json_fields_number(object, "expire", 0, UINT32_MAX, &expire, /* ret_has */ NULL, why);
     if (err == OK)
-        err = json_fields_number(object, "setting", 0, UINT8_MAX, &setting, NULL, why);
+        err = json_fields_number(object, "setting", 0, UINT8_MAX, &setting, /* ret_has */ NULL, why);
     if (err == OK)
         err = read_payload(req, object, message, why);
 
@@ -173,7 +174,7 @@ void wukong_send_run(struct request *req)
     }
 
     request_prepare_command(req, &req->call, req->slot, command_encode(&command));
-    request_wait_calls(req, &req->call, 1, reply_after_send);
+    request_wait_calls(req, &req->call, /* count */ 1, reply_after_send);
 }
 
 /* ---- POST /channel/messagesync ------------------------------------------------------------------------ */
@@ -186,7 +187,7 @@ struct sync_state {
 };
 
 /* Replies to a sync. The reply lists the messages in ascending order. reversed: the array `messages` is in
- * descending order. */
+ * descending order. start_seq and end_seq are the bounds of the request, which the reply repeats. */
 static void reply_sync(struct request *req, uint64_t start_seq, uint64_t end_seq, bool more,
                        const struct msg_message *messages, uint32_t count, bool reversed)
 {
@@ -263,13 +264,15 @@ void wukong_sync_run(struct request *req)
     if (err == OK)
         err = wukong_channel(req, object, "login_uid", &why);
     if (err == OK)
-        err = json_fields_number(object, "start_message_seq", 0, HTTP_MAX_INTEGER - 1, &state->start_seq, NULL, &why);
+        err = json_fields_number(object, "start_message_seq", 0, HTTP_MAX_INTEGER - 1, &state->start_seq,
+                                 /* ret_has */ NULL, &why);
     if (err == OK)
-        err = json_fields_number(object, "end_message_seq", 0, HTTP_MAX_INTEGER - 1, &state->end_seq, NULL, &why);
+        err = json_fields_number(object, "end_message_seq", 0, HTTP_MAX_INTEGER - 1, &state->end_seq,
+                                 /* ret_has */ NULL, &why);
     if (err == OK)
-        err = json_fields_number(object, "limit", 0, HTTP_MAX_INTEGER, &limit, NULL, &why);
+        err = json_fields_number(object, "limit", 0, HTTP_MAX_INTEGER, &limit, /* ret_has */ NULL, &why);
     if (err == OK)
-        err = json_fields_number(object, "pull_mode", PULL_DOWN, PULL_UP, &mode, NULL, &why);
+        err = json_fields_number(object, "pull_mode", PULL_DOWN, PULL_UP, &mode, /* ret_has */ NULL, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -327,7 +330,7 @@ void wukong_max_seq_run(struct request *req)
 /* ---- POST /messages/deleteRange ----------------------------------------------------------------------------- */
 struct range_state {
     struct range range;
-    struct delete_parts parts;
+    struct delete_parts deletion;
 };
 
 /* Replies that a delete of the seqs from start to end has succeeded, and has removed count messages. */
@@ -382,7 +385,7 @@ static void continue_after_preview(struct request *req)
         return;
 
     enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
-    struct msg_delete_result preview = answer.preview;
+    struct msg_delete_result preview = answer.preview; /* valid only if err is OK */
     if (err == OK && preview.err != OK)
         err = preview.err;
     if (err != OK) {
@@ -394,20 +397,20 @@ static void continue_after_preview(struct request *req)
      * has nothing to delete now, but an undo could bring its messages back. So send a delete without ranges, which
      * records the demand. An undo then leaves these seqs deleted. */
     if (preview.demand.last_seq != 0) {
-        state->parts.origin.demand = preview.demand;
-        delete_parts_send(req, &state->parts, reply_after_forgotten);
+        state->deletion.origin.demand = preview.demand;
+        delete_parts_send(req, &state->deletion, reply_after_forgotten);
         return;
     }
-    /* The delete would change nothing (`logged` is false, or there are no ranges), as when the whole range is after the
-     * last message. */
+    /* A delete that would change nothing would not be `logged` in a delete record, or has no ranges. That happens, for
+     * example, if the whole range is after the last message. */
     if (!preview.logged || preview.ranges_count == 0) {
         reply_deleted(req, /* count */ 0, state->range.start, state->range.end);
         return;
     }
 
-    state->parts.ranges = preview.ranges;
-    state->parts.ranges_count = preview.ranges_count;
-    delete_parts_send(req, &state->parts, reply_after_delete);
+    state->deletion.ranges = preview.ranges;
+    state->deletion.ranges_count = preview.ranges_count;
+    delete_parts_send(req, &state->deletion, reply_after_delete);
 }
 
 /* Reads the first or last seq of a range to delete. The JSON member has two spellings, `name` and `alias`. One is
@@ -416,9 +419,9 @@ static enum err read_bound(const struct jvalue *object, const char *name, const 
                            struct why *why)
 {
     uint64_t alias_value = 0;
-    enum err err = json_fields_number(object, name, 0, HTTP_MAX_INTEGER, ret, NULL, why);
+    enum err err = json_fields_number(object, name, 0, HTTP_MAX_INTEGER, ret, /* ret_has */ NULL, why);
     if (err == OK)
-        err = json_fields_number(object, alias, 0, HTTP_MAX_INTEGER, &alias_value, NULL, why);
+        err = json_fields_number(object, alias, 0, HTTP_MAX_INTEGER, &alias_value, /* ret_has */ NULL, why);
     if (err != OK)
         return err;
 
@@ -446,7 +449,7 @@ void wukong_delete_range_run(struct request *req)
 
     /* The record of the delete names the user login_uid as the one who asked for it. */
     if (err == OK)
-        err = json_fields_string(object, "login_uid", MESSAGE_FROM_UID_MAX_BYTES, &state->parts.origin.operator_name,
+        err = json_fields_string(object, "login_uid", MESSAGE_FROM_UID_MAX_BYTES, &state->deletion.origin.operator_name,
                                  &why);
     if (err == OK)
         err = read_bound(object, "start_msg_seq", "start_message_seq", &state->range.start, &why);
