@@ -156,7 +156,8 @@ static bool print_stopped_channels(const struct import *import)
 /* Says what to do about the lines that have failed. */
 static void print_advice(const struct import *import)
 {
-    if (print_stopped_channels(import))
+    bool has_channel_with_failed_line = print_stopped_channels(import);
+    if (has_channel_with_failed_line)
         fputs("to continue a channel, correct or remove the line at which it has stopped, and import again\n", stderr);
 
     for (uint32_t i = 0; i < import->strays.count; i++) {
@@ -164,8 +165,8 @@ static void print_advice(const struct import *import)
         const char *advice = "can still be added: correct or remove it";
 
         /* The server recognizes the lines of a repeated import by counting the messages of each channel that have the
-         * same timestamp. A corrected stray line would add one to the count of such lines below it. If they were sent
-         * already, the last of them would then look new, and be stored twice. */
+         * same timestamp. Suppose the stray line A and the next line B have the same channel and timestamp, and B was
+         * stored as the first such message. Once A is corrected, B is the second, and would be stored again. */
         if (line < import->last_sent_line)
             advice = "can no longer be added in its place: remove it, or correct it and move it to the end of the file";
         fprintf(stderr, "line %" PRIu64 " %s, and import again\n", line, advice);
@@ -183,7 +184,7 @@ int import_report(struct import *import, uint64_t started_ms)
         print_advice(import);
 
     if (import->has_stopped)
-        ctl_fail(import->code, "stopped; to continue, repeat the command");
+        ctl_fail(import->code, "stopped; to continue, repeat the command"); /* only prints */
     if (import->code != CTL_OK)
         return import->code;
 
