@@ -19,6 +19,7 @@ void store_put_ttl(struct store_batch *batch, uint32_t slot, struct channel chan
     const uint8_t value[] = {(uint8_t)ttl_s, (uint8_t)(ttl_s >> 8), (uint8_t)(ttl_s >> 16), (uint8_t)(ttl_s >> 24)};
 
     key_ttl(&key, slot, channel, message_expires_ms(&message->body, message->timestamp_ms), seq);
+    /* Build the stored value, with its checksum, in batch->value. store_batch_put takes it from there. */
     record_opaque_encode(&batch->value, STORE_INDEXES, key_bytes(&key), bytes_of(value, sizeof(value)));
     store_batch_put(batch, STORE_INDEXES, &key);
 }

@@ -21,12 +21,13 @@ void store_remove_ttl(struct store_batch *batch, uint32_t slot, struct channel c
                       uint64_t seq);
 /* Removes all of the channel's rows from the ttl index. */
 void store_remove_ttls(struct store_batch *batch, uint32_t slot, struct channel channel);
-/* Checks that a message with a ttl is in the index. Errors: ERR_NOT_FOUND; as the reads of store.h */
+/* Checks that a message with a ttl is in the index.
+ * Errors: ERR_NOT_FOUND, ERR_CORRUPT, ERR_DISK_FAILED, ERR_WOULD_WAIT */
 MUST_USE enum err store_find_ttl(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                  struct channel channel, uint64_t seq, const struct row_message *message);
 /* Finds the next channel after `after` that has rows in the index, or the slot's first such channel if after.id is
  * empty. ret->id is allocated in `arena`.
- * Errors: ERR_NOT_FOUND; as the reads of store.h */
+ * Errors: ERR_NOT_FOUND, ERR_CORRUPT, ERR_DISK_FAILED, ERR_WOULD_WAIT */
 MUST_USE enum err store_next_ttl_channel(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                          struct channel after, struct arena *arena, struct channel *ret);
 
