@@ -45,6 +45,7 @@ enum err retention_check_rule(const struct retention_rule *rule, struct why *why
 enum err retention_check_rules(const struct retention_rules *rules, struct why *why)
 {
     bool is_empty = rules->count == 0 && rules->holds.count == 0;
+    /* INT64_MAX is the largest integer of the HTTP API. */
     bool has_bad_revision = (rules->revision == 0 && !is_empty) || rules->revision > INT64_MAX;
     if (rules->count > RULES_MAX || has_bad_revision)
         return why_set(why, ERR_BAD_PARAMETER, "too many rules, or an invalid revision");
@@ -65,7 +66,7 @@ void retention_rule_fields(struct codec *codec, struct retention_rule *rule)
     codec_u32(codec, &rule->channel_type.encoded, TYPE_FILTER_ENCODED_MAX);
     codec_block(codec, &rule->channel_prefix, CHANNEL_ID_MAX_BYTES);
     CODEC_NUMBERS(codec, &limits->max_age_ms, &limits->max_messages, &limits->max_bytes, &limits->max_idle_ms);
-    codec_bool(codec, &rule->is_of_limited_token);
+    codec_bool(codec, &rule->is_of_limited_token); /* set with an access token for only some channels */
     codec_check(codec, retention_check_rule(rule, NULL) == OK);
 }
 

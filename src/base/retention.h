@@ -82,7 +82,7 @@ bool retention_rules_decode(struct bytes encoded, struct arena *arena, struct re
 /* Returns the rule's filter as a selection, which borrows from the rule. */
 struct selection retention_filter(const struct retention_rule *rule);
 /* Returns the limits that apply to a channel. `own` has the limits that were set on the channel itself. For each
- * kind of limit, the result is the lowest of that value and the values of the matching rules. */
+ * kind of limit, the result is the lowest of that value and the values of the matching rules. 0 means no limit. */
 struct retention retention_of(const struct retention_rules *rules, struct channel channel, struct retention own);
 
 #endif
