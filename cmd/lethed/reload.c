@@ -96,7 +96,7 @@ static uint64_t add_stamp(uint64_t stamp, const char *path)
 /* Returns the stamp of a set, as its files are on disk now. */
 static uint64_t stamp_of(const struct config *config, enum file_set set)
 {
-    enum { PATHS_MAX = 4 }; /* each list has one more item: the NULL that ends it */
+    enum { PATHS_MAX = 4 }; /* one more item, NULL, ends each list; an option that is not set is "" */
     const char *const paths[FILE_SETS][PATHS_MAX + 1] = {
         [FILES_TOKENS] = {config->tokens_file},
         [FILES_HTTP_TLS] = {config->tls_certificate, config->tls_key},
@@ -246,9 +246,9 @@ static enum err swap_in_and_apply(struct running *running, struct config *loaded
 void reload(struct running *running)
 {
     struct config loaded;
-    enum config_action action = CONFIG_RUN;
+    enum config_action unused_action = CONFIG_RUN;
     struct why why = {0};
-    enum err err = config_load(running->argc, running->argv, environ, &loaded, &action, &why);
+    enum err err = config_load(running->argc, running->argv, environ, &loaded, &unused_action, &why);
     if (err == OK)
         err = swap_in_and_apply(running, &loaded, &why);
     if (err != OK) {

@@ -44,7 +44,7 @@ enum err client_access_init(struct client_access *access, const struct flag_list
 
     access->token = flag_or_env(access->token, "LETHE_TOKEN");
     access->ca_file = flag_or_env(access->ca_file, "LETHE_CACERT");
-    if (err == OK && access->servers.count == 0)
+    if (err == OK && access->servers.count == 0) /* for example, LETHE_SERVER has only commas */
         err = why_set(why, ERR_BAD_PARAMETER, "no server given");
     if (err == OK && access->token != NULL && !client_is_plain(access->token))
         err = why_set(why, ERR_BAD_PARAMETER, "a token must be printable ASCII without spaces");
