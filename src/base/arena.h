@@ -14,7 +14,7 @@ struct arena {
 
 void arena_init(struct arena *arena);
 void arena_done(struct arena *arena);
-void arena_clear(struct arena *arena);               /* releases all allocations, keeps one chunk */
+void arena_clear(struct arena *arena);               /* releases all allocations, keeps at most one chunk */
 void *arena_alloc(struct arena *arena, size_t size); /* aligned to 16; not zeroed */
 void *arena_zero(struct arena *arena, size_t size);
 struct bytes arena_copy(struct arena *arena, struct bytes bytes);
