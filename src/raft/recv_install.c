@@ -150,7 +150,7 @@ enum err recv_install(struct raft *raft, const struct raft_packet *packet)
     }
 
     /* An offer is late if this node has already accepted it, or a newer one of the same leader. It must not start an
-     * install, even if it is marked as ordered. */
+     * install, even if it is marked as ordered. But the node still acknowledges it if the log has its target. */
     bool is_late = raft->install_last_term == raft->term && offer->session <= raft->install_last_session;
     bool is_ordered = (packet->flags & RAFT_ORDERED) && !is_late;
 
@@ -178,8 +178,8 @@ static void finish_install(struct raft *raft)
     struct outbox *out = &raft->out[raft->filling];
     struct raft_pos target = raft->install.target;
 
-    /* The log keeps its entries above the target only if they continue the installed state. Otherwise it is emptied,
-     * and the driver must not write the entries or the truncation that wait in the next update. */
+    /* The log keeps its entries above the target only if it has the target, and none of them was applied. Otherwise it
+     * is emptied, and the driver must not write the entries or the truncation that wait in the next update. */
     if (!raft_log_survives(&raft->log, target)) {
         out->entries_count = 0;
         out->truncate_from = 0;
@@ -219,10 +219,11 @@ void raft_install_received(struct raft *raft, uint64_t session, bool ok)
     /* Tell the leader the result. out_reply cannot build this reply, because the packet with the offer is gone. */
     struct raft_packet *reply = out_packet(raft, RAFT_INSTALL_REPLY, raft->leader);
     reply->install.session = session;
-    reply->to_boot = raft->leader_boot;
+    reply->to_boot = raft->leader_boot; /* the leader's start counter, which every reply repeats */
     reply->flags |= out_unfit_flags(raft);
 
     if (!ok) {
+        /* This attempt has failed (REFUSED), and the node still needs an install (INSTALLING). */
         reply->flags |= RAFT_REFUSED | RAFT_INSTALLING;
         reply->hint = raft->install.target; /* the target that was not reached */
         return;
