@@ -67,8 +67,8 @@ static enum err check_options(const struct store_options *options, struct why *w
 }
 
 /* ---- identity ----------------------------------------------------------------------------------- */
-static enum err read_newest_row(struct store *store, enum store_family family, const struct store_key *key,
-                                struct buf *raw)
+static enum err read_raw_row(struct store *store, enum store_family family, const struct store_key *key,
+                             struct buf *raw)
 {
     return store->engine->ops->get(store->engine, /* snapshot */ NULL, family, key_bytes(key), raw);
 }
@@ -104,7 +104,7 @@ static enum err read_identity(struct store *store, struct why *why)
     struct buf raw = BUF_INIT;
     key_identity(&key);
 
-    enum err err = read_newest_row(store, STORE_DEFAULT, &key, &raw);
+    enum err err = read_raw_row(store, STORE_DEFAULT, &key, &raw);
     if (err == OK)
         err = decode_identity(key_bytes(&key), buf_bytes(&raw), &store->identity, why);
     else if (err != ERR_NOT_FOUND)
@@ -142,7 +142,7 @@ static enum err read_boot(struct store *store, struct why *why)
     struct buf raw = BUF_INIT;
     key_boot(&key);
 
-    enum err err = read_newest_row(store, STORE_DEFAULT, &key, &raw);
+    enum err err = read_raw_row(store, STORE_DEFAULT, &key, &raw);
     if (err == OK)
         err = record_boot_decode(key_bytes(&key), buf_bytes(&raw), &store->identity);
     buf_done(&raw);
@@ -470,16 +470,16 @@ static enum err check_batches(struct engine *engine, struct promise *promise, ui
     return OK;
 }
 
-/* Opens the database read-only, and checks that its write-ahead log has all batches that were synced. The promise file
- * has the number of the last such batch.
+/* Checks that the write-ahead log has all batches that were synced, and then cuts off what follows a gap. The promise
+ * file has the number of the last synced batch. The check opens the database read-only.
  *
- * A power cut can leave a gap, because the disk stores unsynced pages in any order. Say the log has the batches 1-7
- * and 9. If only 1-7 were synced, the check passes, and rocks_accept_wal cuts the log after 7. If 8 was synced too,
- * the check fails, and no file changes.
+ * A power cut can leave a gap, because the disk stores unsynced pages in any order. Say the log has the batches 1-7 and
+ * 9. If only 1-7 were synced, the check passes, and rocks_accept_wal cuts the log after 7. If 8 was synced too, the
+ * check fails, and no file changes.
  *
  * If the check passes although the log was damaged or missing, *ret_is_intact is set to false. */
-static enum err check_wal(struct store *store, const struct store_options *options, bool *ret_is_intact,
-                          struct why *why)
+static enum err check_and_cut_wal(struct store *store, const struct store_options *options, bool *ret_is_intact,
+                                  struct why *why)
 {
     struct engine *engine = store->engine;
     struct store_options read_only = *options;
@@ -489,7 +489,8 @@ static enum err check_wal(struct store *store, const struct store_options *optio
     /* Without a promise file, a failure of this open is not reported (see below), so it must not set `why`. */
     enum err err = engine->ops->open(engine, &read_only, /* create */ false, has_promise ? why : NULL);
 
-    /* The batches after a gap may be dropped only if none of them was synced, and only the promise file can tell. */
+    /* The open sets has_gap if it finds a gap, even if it then fails. The batches after a gap may be dropped only if
+     * none of them was synced, and only the promise file can tell. */
     if (!has_promise && rocks_of(engine)->has_gap)
         return why_set(why, ERR_LOG_TOO_SHORT,
                        STORE_LOST_WAL "it has a gap, and the promise file is missing; " STORE_RESYNC);
@@ -502,7 +503,7 @@ static enum err check_wal(struct store *store, const struct store_options *optio
     /* promise_open uses the identity to check that the file belongs to this database. The identity can be unreadable
      * here, if it was in a lost part of the write-ahead log. Pass NULL then, so that check_batches can report that
      * loss. */
-    const struct store_identity *identity = read_identity(store, NULL) == OK ? &store->identity : NULL;
+    const struct store_identity *identity = read_identity(store, /* why */ NULL) == OK ? &store->identity : NULL;
     if (has_promise)
         err = promise_open(engine, identity, &store->promise, why);
 
@@ -512,9 +513,10 @@ static enum err check_wal(struct store *store, const struct store_options *optio
     return err == OK ? rocks_accept_wal(engine, last_batch, ret_is_intact, why) : err;
 }
 
-/* Runs check_wal, if there is a database. That must happen before the database is opened for writing: such an open
- * moves the rows of the write-ahead log to data files, and deletes the log. It would then be too late to put a
- * missing file back, or to cut the log at a gap. The caller presets *ret_is_intact to true. */
+/* Runs check_and_cut_wal, if there is a database. That must happen before the database is opened for writing: such an
+ * open moves the rows of the write-ahead log to data files, and deletes the log. It would then be too late to put a
+ * missing file back, or to cut the log at a gap. Clears *ret_is_intact, which the caller presets, if the log was
+ * damaged or missing but has lost no synced batch. */
 static enum err prepare_wal(const struct store_options *options, bool *ret_is_intact, struct why *why)
 {
     /* The files must not change during the check, so take the lock. Other errors are ignored, because a copy of a
@@ -523,9 +525,10 @@ static enum err prepare_wal(const struct store_options *options, bool *ret_is_in
     if (store_lock(options->dir, &lock_fd, why) == ERR_LOCKED)
         return ERR_LOCKED;
 
-    /* A temporary store, with only what check_wal needs. */
+    /* A temporary store, with only what check_and_cut_wal needs. */
     struct store store = {.engine = rocks_new(options->dir)};
-    enum err err = store.engine->ops->has_database(store.engine) ? check_wal(&store, options, ret_is_intact, why) : OK;
+    enum err err =
+        store.engine->ops->has_database(store.engine) ? check_and_cut_wal(&store, options, ret_is_intact, why) : OK;
 
     promise_close(store.promise);
     store.engine->ops->close(store.engine);
@@ -579,7 +582,7 @@ static enum err load_applied(struct store *store, struct why *why)
     return err == OK ? OK : explain_read_failure(why, err, "an applied position");
 }
 
-/* Used to recognize a database of another program. Returns true if there is a row of the kind STORE_DEFAULT, or if
+/* Used to recognize a database of another program. Returns true if the column family STORE_DEFAULT has a row, or if
  * reading fails. The first such row that Lethe writes is the identity, so a database of Lethe without an identity has
  * none. */
 static bool has_row_in_default_family(struct store *store)
@@ -591,7 +594,7 @@ static bool has_row_in_default_family(struct store *store)
 
     /* Skip the batch markers: the engine adds these rows itself, to number its writes. */
     ops->iter_first(iter);
-    while (iter->valid && key_batch_marker_parse(iter->key, &(uint64_t){0}))
+    while (iter->valid && key_batch_marker_parse(iter->key, /* batch number, unused */ &(uint64_t){0}))
         ops->iter_next(iter);
 
     bool has_row = iter->valid;
@@ -623,6 +626,7 @@ static enum err check_nothing_promised(struct engine *engine, struct why *why)
  * completely created. write_boot stores the identity later. */
 static enum err create_identity(struct store *store, const struct store_options *options, struct why *why)
 {
+    /* A caller that may not create a database has found one without an identity. An earlier start has left it so. */
     if (!options->create || options->read_only)
         return why_set(why, ERR_NOT_FOUND, "creating the database was interrupted");
     if (has_row_in_default_family(store))
@@ -663,10 +667,10 @@ static enum err open_identity(struct store *store, struct store_options *options
     if (err != OK)
         return err;
 
-    /* Lost data is acceptable only if other nodes have it too. The callback looks for such nodes in the stored list of
-     * members. If no list is stored, it returns its second argument. */
+    /* Lost data is acceptable only if other nodes have it too. So the stored list of members, which has_peers reads,
+     * overrides the caller's setting. Without such a list, the setting stays. */
     if (options->has_peers != NULL)
-        options->accept_short_log = options->has_peers(store, options->accept_short_log);
+        options->accept_short_log = options->has_peers(store, /* otherwise */ options->accept_short_log);
 
     /* The promise file is created before the identity, so a missing one was lost. If losses are acceptable,
      * record_start later marks all slots as suspect, and creates a new file. */
@@ -695,7 +699,7 @@ static enum err record_start(struct store *store, const struct store_options *op
 {
     enum err err = OK;
 
-    /* Slots are marked only if other nodes have their data too (accept_short_log). */
+    /* A marked slot is repaired from another node. So mark slots only if there are other nodes (accept_short_log). */
     if (options->accept_short_log && store->is_suspect)
         err = write_suspect(store, why);
 

@@ -98,8 +98,8 @@ struct store_identity {
 
 /* Sets the default sizes and the boot id, and zeroes the other options. */
 void store_options_init(struct store_options *options);
-/* Opens the database, or creates it if options->create is set. Unless read_only is set, it stores the
- * next number of starts and the nonce of this start. On success the caller owns *ret_store.
+/* Opens the database, or creates it if options->create is set. Unless read_only is set, it increments the
+ * start counter and stores the nonce of this start. On success the caller owns *ret_store.
  * Errors: ERR_NOT_FOUND       there is no database, and create is false
  *         ERR_WRONG_IDENTITY  it belongs to another cluster; nothing was changed
  *         ERR_WRONG_FORMAT    it has another format
@@ -500,7 +500,7 @@ struct store_stats {
     uint64_t writes_stopped, delayed_writes_bytes_per_s; /* writes_stopped 1: all writes wait; rate 0: no delay */
 };
 /* Fills *ret with the store's statistics. This is slow, because it lists all files of the database. So do not call it
- * on a thread that writes wait for. */
+ * on a thread where it would delay writes. */
 void store_stats(struct store *store, struct store_stats *ret);
 
 /* The members of struct store_stats that tell how full the disk is. store_get_sizes lists no files. */
