@@ -53,10 +53,10 @@ struct msg_awaited {
     uint64_t index; /* 0: there is none */
     bool is_proven;
 };
-/* Tells the collection of the delete log where to stop. Once the purge of an ended job, or of a delete or edit with
- * `erase`, is proven, a client can fetch a signed certificate for it. That needs the job's row or the delete record, so
- * these are "awaited" until some time after the proof. Sets *ret to the first awaited log entry in (query->floor,
- * query->max_index]. It may read all delete records in that range. Errors: those of the store */
+/* Finds where the removal of old delete records and ended jobs must stop. Once the purge of an ended job, or of a
+ * delete or edit with `erase`, is proven, a client can fetch a signed certificate for it. That needs the job's row or
+ * the delete record, so these are "awaited" until some time after the proof. Sets *ret to the first awaited log entry
+ * in (query->floor, query->max_index]. It may read all delete records in that range. Errors: those of the store */
 MUST_USE enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query, struct msg_awaited *ret);
 
 struct msg_kept_query {
@@ -86,7 +86,8 @@ struct msg_unproven {
     uint64_t job_ms;   /* since when the first job that has changed above proven.applied waits; 0: none */
 };
 /* Tells the leader of a slot what it still has to prove. Finds the first delete, or end of a job, that is not known to
- * be applied on all nodes, and the first that is not known to be purged on all. Errors: those of the store */
+ * be applied on all nodes, and the first that is not known to be purged on all. Also reports whether an erasure waits
+ * for its proof, and since when a job does. Errors: those of the store */
 MUST_USE enum err msg_find_unproven(struct msg *msg, uint32_t slot, struct msg_unproven *ret);
 
 #endif

@@ -170,7 +170,7 @@ static enum err remove_dedup_rows_of_lost(struct msg_merge *merge, const struct 
          * generation's rows. */
         struct generation *generation = merge_find_generation(merge, generation_id);
         struct hash128 hash = row_dedup_hash(slot, generation_id, channel->name, id, row);
-        assert_in_tests(generation != NULL); /* put_row writes no row of another generation */
+        assert_in_tests(generation != NULL); /* put_row writes only rows of known generations */
         assert_in_tests(generation->rows > 0);
         generation->rows--;
         generation->digest = hash128_sub(generation->digest, hash);
@@ -199,7 +199,7 @@ static struct bytes encode_skipped(const struct listed_channel *channel, struct 
             ranges_add(&skipped, range.start, range.end);
     }
 
-    /* The list is limited. Lost messages that do not fit count as deleted. */
+    /* Lost messages that do not fit in the list count as deleted. The margin is added even to a full list. */
     for (size_t i = 0; i < lost->count && skipped.count < SKIPPED_RANGES_MAX; i++)
         ranges_add(&skipped, lost->items[i].start, lost->items[i].end);
     bool is_full = skipped.count >= SKIPPED_RANGES_MAX;
@@ -261,9 +261,9 @@ static enum err finish_channel(struct msg_merge *merge, const struct store_snaps
                        "directory that has run apart from its cluster",
                        channel->name.type, (int)channel->name.id.len, (const char *)channel->name.id.data);
 
-    /* Another source may know of deletes and edits that the deciding source lacks. `revoked` has the seqs of both, and
-     * `replaced` those of the edits. A deleted message is not lost, because it should be gone. An edited message is
-     * lost: its old text must not be restored, and the merge has not taken its new text. */
+    /* Another source may know of deletes and edits that the deciding source lacks. `revoked` has the seqs of these
+     * deletes and edits, and `replaced` only those of the edits. A deleted message is not lost, because it should be
+     * gone. An edited message is lost: its old text must not be restored, and the merge has not taken its new text. */
     ranges_subtract(&merged->missing, &merged->revoked);
     ranges_add_all(&merged->missing, merged->replaced.items, merged->replaced.count);
     if (merged->missing.count > 0)
@@ -282,7 +282,7 @@ static enum err finish_channel(struct msg_merge *merge, const struct store_snaps
 
 enum err channels_finish(struct msg_merge *merge, struct why *why)
 {
-    assert(merge->undo != NULL || merge->result.returned == 0); /* only an undo brings deleted messages back */
+    assert(merge->undo != NULL || merge->result.returned == 0); /* messages return only if deletes are undone */
 
     struct store_snapshot *snapshot = store_snapshot_new(merge->options.store);
     bool has_lost = false;

@@ -37,7 +37,7 @@ enum { OTHERS_AFTER_CANCEL_MAX = 16 };
  * this adds the later ones from the delete log. It also raises item->last_index, the log index that consumers must
  * confirm. cancel_index is UINT64_MAX to read the whole rest of the log, or the log index at which the job was
  * cancelled, to stop soon after that. */
-static enum err count_deletes(struct job_source source, uint64_t cancel_index, struct msg_delete_job *item)
+static enum err add_latest_deletes(struct job_source source, uint64_t cancel_index, struct msg_delete_job *item)
 {
     uint64_t counted_index = job_counted_index(item->log_index, item->last_index);
     struct store_iter *iter = store_iter_delete_log(source.store, source.snapshot, source.slot, /* channel */ NULL,
@@ -58,8 +58,9 @@ static enum err count_deletes(struct job_source source, uint64_t cancel_index, s
             item->messages += record->deleted_count;
             item->last_index = record->log_index;
         } else if (item->state == DELETE_JOB_RUNNING) {
-            /* Another delete may have removed messages of the job's selection before the job reached them. A consumer
-             * learns only from this record that they are gone, so it must confirm this record too. */
+            /* This record is not a delete of the job. But it may have removed messages of the job's selection before
+             * the job reached them. A consumer learns only from this record that they are gone, so it must confirm this
+             * record too. */
             item->last_index = record->log_index;
         }
     }
@@ -106,7 +107,8 @@ enum { FIRST_DELETE_SEARCH_MAX = 64 };
  *
  * The id is needed to tell which consumers must confirm the job. But it can be personal data, so the row of an ended
  * job no longer has it; a bit in selection.withheld says that there was one. The job's delete records keep the id until
- * the channel is removed, so take it from the first of them. */
+ * the channel is removed, so take it from the first of them. They have the job's id as their request_id. If none is
+ * found, the field stays empty. */
 static enum err find_recorded_channel(struct job_source source, struct msg_delete_job *item)
 {
     if ((item->selection.withheld & SELECTION_CHANNEL_ID) == 0 || item->deletes == 0)
@@ -137,7 +139,7 @@ enum err msg_get_running_job(struct msg *msg, uint32_t slot, uint64_t log_index,
     if (err == OK) {
         *ret = item_from_row(slot, &row);
         if (counts_deletes)
-            err = count_deletes(source, /* cancel_index */ UINT64_MAX, ret);
+            err = add_latest_deletes(source, /* cancel_index: none */ UINT64_MAX, ret);
         if (err != OK)
             why_set(why, err, "cannot read the delete log of slot %u", slot);
     }
@@ -231,8 +233,8 @@ static struct msg_delete_job describe_job(struct job_page_search *listing, const
         item.is_applied_everywhere = row->ended_index <= listing->proven.applied;
         item.is_purged_everywhere = row->ended_index <= proven_purged(listing->proven, purge_scope_of(row->erases));
 
-        /* Ended jobs are normally removed when floor.requested passes them. A job that a block or a legal hold has kept
-         * beyond that is reported as old. */
+        /* Ended jobs are normally removed together with the records of requested deletes (up to floor.requested). A job
+         * that a block or a legal hold has kept beyond that is reported as old. */
         item.is_old = row->ended_index <= listing->floor.requested;
 
         /* is_confirmed needs the job's channel, to tell which consumers the job concerns. */
@@ -265,7 +267,7 @@ static enum err list_with_ids(struct job_page_search *listing)
         err = jobs_find_id(listing->source, query->ids[i], &found, /* why */ NULL);
         if (err != OK || found.count == 0)
             continue;
-        const struct row_delete_job *row = &found.rows[0];
+        const struct row_delete_job *row = &found.rows[0]; /* the only one */
         struct msg_delete_job *item = add_item(listing, row);
 
         /* The row of a running or cancelled job may lack its latest deletes, so count those in the delete log. For a
@@ -273,7 +275,7 @@ static enum err list_with_ids(struct job_page_search *listing)
          * query for several jobs stops soon after each cancellation. */
         bool stops_after_cancel = row->state == DELETE_JOB_CANCELLED && query->ids_count > 1;
         if (!delete_job_is_finished(row->state))
-            err = count_deletes(listing->source, stops_after_cancel ? row->ended_index : UINT64_MAX, item);
+            err = add_latest_deletes(listing->source, stops_after_cancel ? row->ended_index : UINT64_MAX, item);
     }
     return err;
 }
@@ -302,7 +304,7 @@ static bool is_listed(struct job_page_search *listing, const struct row_delete_j
     case MSG_JOBS_UNAPPLIED:
         return !item.is_applied_everywhere && (is_running || is_finished);
     case MSG_JOBS_OPEN:
-        /* A job is open while it runs, may be missing in another slot (is_partial), or waits to be settled. */
+        /* A job is open while it runs, may not have reached all slots (is_partial), or waits to be settled. */
         return is_running || row->is_partial || (is_finished && !is_settled);
     default: /* for the other lists, the search finds only jobs that belong to them */
         return true;
@@ -310,14 +312,14 @@ static bool is_listed(struct job_page_search *listing, const struct row_delete_j
 }
 
 /* Returns whether the page can examine another job. If not, sets `more` in the answer. */
-static bool check_room(struct job_page_search *listing)
+static bool check_page_has_room(struct job_page_search *listing)
 {
     listing->ret->more = listing->ret->count == MSG_JOBS_PAGE_MAX || listing->examined_count == EXAMINED_MAX;
     return !listing->ret->more;
 }
 
 /* Adds a job to the page if it belongs to the list. In any case, the next page continues below its place. */
-static void examine_job(struct job_page_search *listing, struct row_delete_job row, struct msg_job_place place)
+static void add_job_if_listed(struct job_page_search *listing, struct row_delete_job row, struct msg_job_place place)
 {
     listing->examined_count++;
     listing->ret->last = place;
@@ -334,9 +336,9 @@ static enum err list_newest(struct job_page_search *listing)
     struct job_source source = listing->source;
     struct store_iter *iter =
         store_iter_delete_jobs_before(source.store, source.snapshot, source.slot, listing->query->below.major);
-    while (store_iter_next(iter) && check_room(listing)) {
+    while (store_iter_next(iter) && check_page_has_room(listing)) {
         const struct row_delete_job *row = store_iter_delete_job(iter);
-        examine_job(listing, *row, (struct msg_job_place){row->log_index, 0});
+        add_job_if_listed(listing, *row, (struct msg_job_place){row->log_index, 0});
     }
     return store_iter_done(iter);
 }
@@ -409,8 +411,8 @@ static enum err find_candidates(struct job_page_search *listing)
     if (err != OK)
         return err;
 
-    /* Ended jobs matter only until they are settled, so begin after the index up to which all are. Erasures can be
-     * settled beyond that index, because they are purged sooner. The visitor leaves those out. */
+    /* Ended jobs matter only until they are settled, so begin after the log index up to which all are. Erasures can be
+     * settled beyond that point, because they are purged sooner. The visitor leaves those out. */
     struct job_source source = listing->source;
     struct job_range ended = jobs_changed_after(settled_index(listing, PURGE_ALL));
     return store_visit_jobs(source.store, source.snapshot, source.slot, ended, add_unless_settled_erasure, listing);
@@ -425,7 +427,7 @@ static int compare_highest_first(const void *a, const void *b)
 
 /* Answers the lists of jobs that still need something: UNAPPLIED, PARTIAL, OPEN and HELD. The cost grows with the
  * number of such jobs, not with that of the settled ones. */
-static enum err list_unfinished(struct job_page_search *listing)
+static enum err list_outstanding(struct job_page_search *listing)
 {
     struct job_source source = listing->source;
     struct store_value value;
@@ -439,12 +441,12 @@ static enum err list_unfinished(struct job_page_search *listing)
         struct row_delete_job row;
         if (i > 0 && candidate->log_index == candidate[-1].log_index)
             continue; /* two indexes have offered the job */
-        if (!check_room(listing))
+        if (!check_page_has_room(listing))
             break;
 
         err = store_get_delete_job(source.store, source.snapshot, source.slot, candidate->log_index, &value, &row);
         if (err == OK)
-            examine_job(listing, row, candidate->place);
+            add_job_if_listed(listing, row, candidate->place);
     }
 
     store_value_done(&value);
@@ -482,14 +484,15 @@ static enum err add_first_unpurged(struct job_page_search *listing, bool backwar
  * has just the newest and the oldest of them (the same job twice if there is only one). */
 static enum err list_awaited(struct job_page_search *listing)
 {
-    /* Look at all stored proofs, not only at those above the floor. The floor waits for the last change of a job, such
-     * as the unblocking of its user. So it can have passed the end of a job whose only proof is recent. */
     struct job_source source = listing->source;
 
-    /* Without the recent proofs in listing->proven, the awaited jobs are simply the unpurged ones. */
-    const struct msg_awaited_query proofs = {
+    /* Without the recent proofs in listing->proven, the awaited jobs are simply the unpurged ones.
+     *
+     * Proofs below the floor matter too, hence floor = 0. A job stays until the floor passes its last change, such as
+     * the unblocking of its user. So the end of a job that still exists, and its proof, can be below the floor. */
+    const struct msg_awaited_query whole_log = {
         .slot = source.slot, .floor = 0, .max_index = UINT64_MAX, .recent = listing->query->recent};
-    enum err err = ignore_recent_proofs(source.store, source.snapshot, &proofs, &listing->proven);
+    enum err err = ignore_recent_proofs(source.store, source.snapshot, &whole_log, &listing->proven);
     if (err == OK)
         err = find_candidates(listing);
     if (listing->candidates_count > 0)
@@ -516,7 +519,7 @@ static enum err list_jobs(struct job_page_search *listing)
     case MSG_JOBS_AWAITED:
         return list_awaited(listing);
     default:
-        return list_unfinished(listing);
+        return list_outstanding(listing);
     }
 }
 
@@ -746,20 +749,19 @@ enum err msg_find_awaited(struct msg *msg, const struct msg_awaited_query *query
     struct msg_proven proven = {0};
     enum err err = slot_read_proven(msg->store, /* snapshot */ NULL, query->slot, &proven, /* why */ NULL);
 
-    /* An entry stays awaited while its proof is recent. So search with long_proven, which leaves the recent proofs
-     * out. */
-    struct msg_proven long_proven = proven;
+    /* An entry stays awaited while its proof is recent. So the searches below leave the recent proofs out. */
+    struct msg_proven proven_long_ago = proven;
     if (err == OK)
-        err = ignore_recent_proofs(msg->store, /* snapshot */ NULL, query, &long_proven);
+        err = ignore_recent_proofs(msg->store, /* snapshot */ NULL, query, &proven_long_ago);
 
     /* Find the first awaited job. */
-    struct unpurged_job job = {long_proven, .max_index = query->max_index};
+    struct unpurged_job job = {proven_long_ago, .max_index = query->max_index};
     if (err == OK)
         err = find_unpurged_job(msg->store, query->slot, query->floor, &job);
 
-    /* Find the first awaited delete or edit, if there is one before that job. The delete log is empty up to
-     * query->front. */
-    uint64_t after_index = MAX(query->front, long_proven.erased);
+    /* Find the first awaited delete or edit, if there is one before that job. Skip the part of the delete log that is
+     * known to have no records (up to query->front). */
+    uint64_t after_index = MAX(query->front, proven_long_ago.erased);
     uint64_t through_index = job.found_index != 0 ? job.found_index : query->max_index;
     uint64_t record_index = 0;
     if (err == OK)
