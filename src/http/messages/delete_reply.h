@@ -8,7 +8,7 @@
 
 /* Writes a range of seqs in the form that all replies use: {"start_seq":1,"end_seq":2} */
 void delete_reply_write_range(struct buf *buf, struct range range);
-/* Writes a member with a list of ranges. */
+/* Writes the JSON member `name`, an array of ranges. */
 void delete_reply_write_ranges(struct buf *buf, const char *name, const struct range *ranges, uint32_t count);
 /* Writes the members "applied_nodes" and "pending_nodes": the nodes with a replica of the request's slot that
  * are known to have applied log_index, and the others. req->call must be the command that wrote log_index. */

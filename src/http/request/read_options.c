@@ -34,7 +34,7 @@ enum err read_options_parse(struct request *req, struct read_options *ret, struc
                            "'max_staleness' must be a duration like 500ms or 2s, at most one day");
     }
 
-    return query_number(&req->query, "min_index", 0, HTTP_MAX_INTEGER, &ret->min_index, why);
+    return query_number(&req->query, "min_index", /* min */ 0, HTTP_MAX_INTEGER, &ret->min_index, why);
 }
 
 static void slice_done(struct request *req);
@@ -51,7 +51,7 @@ static void start_slice(struct request *req, struct read_options *options)
 
     uint64_t end_ms = clock_mono_ms() + SLICE_MS;
     if (end_ms + SLICE_MS > call->deadline_ms)
-        options->is_last_call = true; /* no time for another slice */
+        options->is_last_call = true; /* no time for another slice after this one */
     if (!options->is_last_call)
         call->deadline_ms = end_ms;
 

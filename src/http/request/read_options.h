@@ -25,7 +25,7 @@ void read_options_start(struct request *req, struct read_options *options, reque
  * fresh the data is. If the read has failed, replies with the error and returns false. */
 bool read_options_channel(struct request *req, struct msg_channel *ret);
 /* Writes the member "read" of a JSON reply, which tells the client who served the READ in req->call, and how fresh
- * its data is. */
+ * its data is. applied_index is the last log entry that the data reflects. */
 void read_options_write(struct request *req, const struct read_options *options, uint64_t applied_index);
 
 #endif

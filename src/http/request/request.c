@@ -87,7 +87,7 @@ void request_wait_until(struct request *req, uint64_t wake_ms, request_handler *
     ex->waits = true;
     req->calls_count = 0;
     ex->wake_ms = wake_ms;
-    ex->watches = false;
+    ex->watches = false; /* no change of a channel or slot ends this wait early */
     ex->next = next;
 }
 

@@ -166,7 +166,7 @@ MUST_USE enum err request_answer(struct request *req, const struct node_call *ca
 void request_prepare_command(struct request *req, struct node_call *call, uint32_t slot, struct blob *command);
 
 /* ---- waiting: use one of these, then return from the handler --------------------------------- */
-/* Runs next when all calls have ended. calls must be in arena or &req->call. */
+/* Runs next when all calls have ended. `calls` must be &req->call, or an array in the request's arena. */
 void request_wait_calls(struct request *req, struct node_call *calls, uint32_t count, request_handler *next);
 /* Runs next in the event loop's next iteration, so that other requests can run first. Split long work into pieces,
  * and yield between two pieces if request_should_yield. Earlier answers stay valid, but req->calls_count becomes 0. */
