@@ -55,9 +55,8 @@ static void group_applied(struct group *group, raft_index index)
     assert(!replica_is_halted(group));
     assert(index > group->applied && index <= group->applying);
 
-    /* A node is ready only when it has applied the log that it found at its start (up to last_at_start). The threads
-     * that report readiness see only a copy of the loop's state. Setting view_due has that copy refreshed, so that they
-     * see the progress without delay. */
+    /* A node is ready only when it has applied the log that it found at its start (up to last_at_start). Until then,
+     * publish each step at once (view_due) to the threads that report readiness. */
     if (group->applied < group->last_at_start)
         group->node->view_due = true;
     group->applied = index;
@@ -156,7 +155,7 @@ static void process_applied_run(struct node *node, const struct disk_run *run, s
 }
 
 /* Removes the finished tasks from the list, and returns each to its owner. */
-static void return_tasks(struct list *tasks)
+static void return_tasks_to_owners(struct list *tasks)
 {
     for (struct list *item = list_first(tasks); item != NULL; item = list_first(tasks)) {
         struct disk_task *task = CONTAINER_OF(item, struct disk_task, link);
@@ -171,7 +170,7 @@ static void process_install_part(struct node *node, struct node_disk_job *job)
 {
     for (uint32_t i = 0; i < job->installed_count; i++)
         receiver_wrote_last(node_group(node, job->installed[i].slot));
-    return_tasks(&job->install_tasks);
+    return_tasks_to_owners(&job->install_tasks);
 }
 
 /* Sets aside (parks) the entries that the job could not apply without a disk read, and starts to prefetch their rows.
@@ -219,7 +218,7 @@ static void process_write_part(struct node *node, struct node_disk_job *job)
         group_log_compacted(node_group(node, write->compactions[i].slot), write->compactions[i].to);
     for (uint32_t i = 0; i < job->installed_count; i++)
         receiver_is_durable(node_group(node, job->installed[i].slot), job->installed[i].target);
-    return_tasks(&job->write_tasks);
+    return_tasks_to_owners(&job->write_tasks);
 
     /* A *renewal* rewrites the files of the Raft log, so that no removed entry stays on disk. It takes several jobs, so
      * request the next one, unless the node is stopping (was_drained). */

@@ -350,11 +350,11 @@ bool disk_is_parked(const struct group *group)
     return disk_parked(group)->runs_count > 0;
 }
 
-/* Moves the slot's entries from a disk job to the slot's parked entries, or back. Set only_unapplied if `from` is a
+/* Copies the slot's entries from a disk job to the slot's parked entries, or back. Set only_unapplied if `from` is a
  * finished job: the entries that it has applied then stay behind.
  *
- * The entries are copied to `to`, which takes over their payloads. The caller must remove the old runs from `from`. */
-static void move_runs(struct disk_apply *from, struct disk_apply *to, slot_id slot, bool only_unapplied)
+ * `to` takes over the payloads. The caller must remove the old runs from `from`. */
+static void copy_runs(struct disk_apply *from, struct disk_apply *to, slot_id slot, bool only_unapplied)
 {
     for (uint32_t r = 0; r < from->runs_count; r++) {
         struct disk_run *old = &from->runs[r];
@@ -381,9 +381,9 @@ void disk_park(struct group *group, struct disk_apply *from)
     assert(parked->runs_count == 0);
 
     /* Keep the log order: first what the finished job has left, then what is already in the next job. */
-    move_runs(from, parked, group->slot, /* only_unapplied */ true);
-    move_runs(&group->node->disk->filling->apply, parked, group->slot, /* only_unapplied */ false);
-    drop_runs(group);
+    copy_runs(from, parked, group->slot, /* only_unapplied */ true);
+    copy_runs(&group->node->disk->filling->apply, parked, group->slot, /* only_unapplied */ false);
+    drop_runs(group); /* removes the originals from the next job */
     assert(parked->entries[0].index == group->applied + 1);
 
     /* Count how often the first entry was parked for missing rows. If the cache keeps evicting them, that could go on
@@ -397,7 +397,7 @@ void disk_park(struct group *group, struct disk_apply *from)
 
 void disk_resume(struct group *group)
 {
-    move_runs(disk_parked(group), &group->node->disk->filling->apply, group->slot, /* only_unapplied */ false);
+    copy_runs(disk_parked(group), &group->node->disk->filling->apply, group->slot, /* only_unapplied */ false);
     apply_release(group->node, disk_parked(group));
 }
 

@@ -200,7 +200,7 @@ void disk_hand_over(struct node *node);
 bool disk_is_idle(const struct node *node); /* no job is running, and no work is due */
 /* Returns the job's first part at or after `part`, or NODE_DISK_PARTS if there is none. */
 uint8_t disk_part_from(const struct node_disk_job *job, unsigned part);
-/* These functions reset the parts of a finished job, so that the job can be filled again. */
+/* Each disk_*_clear function empties one part of a finished job, so that the job can be filled again. */
 void disk_apply_clear(struct node *node, struct disk_apply *apply);
 void disk_write_clear(struct disk_write *write);
 void disk_installed_clear(struct node_disk_job *job);

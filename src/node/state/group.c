@@ -139,8 +139,8 @@ void group_set_voters(struct group *group, const struct raft_config *config)
     bool has_learners = config->learners_count > 0 || config->learners_next_count > 0;
 
     /* If this node is the only voter and has learners, the result depends on whether a learner has a complete copy. The
-     * configuration does not show that, so keep what is known. members/reconfigure.c ends RELIANCE_ONLY_COPY when a
-     * learner has caught up. */
+     * configuration does not show that. So a node that had the only copy keeps that status, until members/reconfigure.c
+     * sees that a learner has caught up. */
     bool had_only_copy = group_has_only_copy(group);
     if (!is_only_voter)
         group->reliance = RELIANCE_SHARED;

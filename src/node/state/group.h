@@ -26,10 +26,10 @@ struct held {
 /* How much the slot depends on this node, by the current Raft configuration. ALONE implies ONLY_COPY, which implies
  * ONLY_VOTER. */
 enum reliance {
-    RELIANCE_ALONE,     /* this node is the only member */
-    RELIANCE_ONLY_COPY, /* there are learners, but none of them has a complete copy */
-    RELIANCE_ONLY_VOTER,
-    RELIANCE_SHARED /* other nodes vote */
+    RELIANCE_ALONE,      /* this node is the only member */
+    RELIANCE_ONLY_COPY,  /* there are learners, but none of them has a complete copy */
+    RELIANCE_ONLY_VOTER, /* no other node votes, but a learner has a complete copy */
+    RELIANCE_SHARED      /* other nodes vote */
 };
 
 struct group {
@@ -134,7 +134,7 @@ static inline bool group_is_only_voter(const struct group *group)
 }
 
 void group_init(struct group *group, struct node *node, slot_id slot);
-void group_done(struct group *group);
+void group_done(struct group *group); /* frees what the group owns, but not the struct itself */
 /* Schedules the core's update, if it has one, for ready_run. Call it after every event that was passed to the core. */
 void group_dirty(struct group *group);
 /* Sets group->reliance, which says how much the slot depends on this node, from the current Raft configuration. */
