@@ -157,7 +157,8 @@ static void put_job(struct buf *out, const struct certificate_statement *stateme
     jwrite_member_bool(out, "block", job->has_blocked); /* whether the job has barred its user from sending */
 
     /* The names of users and channels can be personal data, so a job drops them when it ends. `true` here means that
-     * the job had this condition, but the document does not show its value. */
+     * the job had this condition, but the document does not show its value. A job drops its prefix only with
+     * forget_channels; "channel_prefix" above is then empty. */
     jwrite_key(out, "withheld");
     buf_put_u8(out, '{');
     jwrite_member_bool(out, "from_uid", job->selection.withheld & SELECTION_FROM_UID);
@@ -443,8 +444,8 @@ static void append_signed_text(const struct certificate_statement *statement, st
     const struct jvalue *shared, *member;
     struct arena arena;
     arena_init(&arena);
-    if (canonical_parse(buf_bytes(&shared_json), &arena, &shared, NULL) == OK &&
-        canonical_parse(buf_bytes(&member_json), &arena, &member, NULL) == OK)
+    if (canonical_parse(buf_bytes(&shared_json), &arena, &shared, /* why */ NULL) == OK &&
+        canonical_parse(buf_bytes(&member_json), &arena, &member, /* why */ NULL) == OK)
         document_append_member_text(shared, member, out);
 
     arena_done(&arena);
