@@ -48,7 +48,8 @@ struct msg_cache_stats msg_cache_stats(const struct msg *msg); /* Thread: any */
  * Errors: ERR_BAD_FORMAT, ERR_WRONG_FORMAT  malformed or unknown command: stop the process.
  *         ERR_CORRUPT      a row that the entry needs fails its checksum. The entry has changed nothing, and other
  *                          slots can continue.
- *         ERR_WOULD_WAIT   see store_forbid_waiting. Likewise nothing has changed: apply the entry again later.
+ *         ERR_WOULD_WAIT   a row is not cached, and this thread must not wait for the disk (store_forbid_waiting).
+ *                          Nothing has changed: apply the entry again later.
  *         ERR_DISK_FAILED  stop the process. */
 MUST_USE enum err msg_apply(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term, struct bytes command,
                             struct msg_result **ret_result, struct why *why);

@@ -49,7 +49,7 @@ enum err hold_refuse(struct msg *msg, struct slot *slot, const struct entry *ent
                      struct why *why)
 {
     /* Bring the channel's head into the cache, as the command itself would have done. After the command, msg_apply
-     * looks there to learn whether the channel exists (names_absent_channel). */
+     * looks there to learn whether the channel exists (is_about_absent_channel). */
     struct head *head;
     enum err err = head_get(msg, slot, *channel_to_remove_from(entry->command), &head, why);
     if (err != OK)

@@ -15,6 +15,7 @@
  * - The *applied index* of a slot is the log index of its last applied entry.
  * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
  * - A *head* is the cached state of a channel: its row, its last seq and its size (head.c).
+ * - A *dedup row* lets a slot recognize a retried send. It is *fresh* while it is in the open batch.
  * - A *purge* removes deleted bytes from a node's files. A *purge marker* is a row that requests one:
  *   STORE_SLOT_REMAINS for bytes in the Raft log, another kind for bytes in RocksDB's tables.
  * - A *forgotten* channel was removed together with its name (forget.c). */
@@ -38,7 +39,8 @@ struct msg *msg_new(const struct msg_options *options)
     msg->store = options->store;
     msg->slot_count = options->slot_count;
 
-    /* Divide the memory between the caches: up to an eighth for user rows, and the rest for heads and dedup ids. */
+    /* Divide the memory between the caches: up to an eighth for the user filter (which users have written in which
+     * channels), and the rest for heads and dedup ids. */
     uint64_t memory_bytes = options->memory_bytes != 0 ? options->memory_bytes : DEFAULT_MEMORY_BYTES;
     uint64_t filter_bytes = MIN(memory_bytes / 8, (uint64_t)USER_FILTER_MAX_BYTES);
     msg->heads_max_bytes = memory_bytes - filter_bytes;
@@ -50,11 +52,12 @@ struct msg *msg_new(const struct msg_options *options)
     msg->batch_no = 1; /* not 0, which a head has if no batch has changed it */
 
     msg->recent = recent_new(msg->slot_count, options->recent_changes);
+
     /* Ids that clients choose are hashed with ids_key (dedup_ids.c), so clients must not be able to guess it. starts[0]
      * supplies random bytes: it is the id that the node has drawn for its current start. */
     memcpy(&msg->ids_key, store_identity(msg->store)->starts[0], sizeof(msg->ids_key));
-    msg->blocks = blocks_new(msg->slot_count);
 
+    msg->blocks = blocks_new(msg->slot_count);
     heads_init(msg);
     arena_init(&msg->fresh_arena);
     arena_init(&msg->arena);
@@ -119,8 +122,8 @@ enum err msg_apply_flush(struct msg *msg, struct why *why)
     msg->batch_no++;
     dedup_clear_fresh(msg);
 
-    /* Other threads must see the new heads no later than the new rows. The retention scheduler must get its
-     * notifications (expiry_publish) only after the rows are written. */
+    /* Readers on other threads combine heads with rows, so they must see the new heads no later than the new rows.
+     * expiry_publish tells the leader which channels to check for expired messages, so it follows the write. */
     heads_publish(msg);
     enum err err = store_write(msg->store, msg->batch, /* sync */ false, why);
     msg->finished_changes = 0;
@@ -142,7 +145,7 @@ static enum err finish_entry(struct msg *msg, struct slot *slot, uint64_t index,
     msg->finished_changes = store_batch_count(msg->batch);
     slot->applied.index = index;
     slot->applied.term = term;
-    recent_end_entry(msg->recent, slot->id, index);
+    recent_end_entry(msg->recent, slot->id, index); /* the cache of the latest changes now has this entry */
     slot_touch(msg, slot);
 
     if (store_batch_bytes(msg->batch) > msg->batch_max_bytes) {
@@ -197,11 +200,11 @@ static enum err run_command(struct msg *msg, struct slot *slot, const struct ent
     return why_set(why, ERR_WRONG_FORMAT, "unknown command kind %u", entry->command->kind);
 }
 
-/* Decides whether the Raft log needs a purge because a command names a channel that does not exist. The channel may
+/* Returns whether the command names a channel that does not exist, so that a purge is needed. The channel may
  * have been forgotten, and then its name must not stay in the log.
  *
  * Call it right after the command is applied. The heads of its channels are then cached, if the channels exist. */
-static bool names_absent_channel(const struct msg *msg, const struct slot *slot, const struct command *command)
+static bool is_about_absent_channel(const struct msg *msg, const struct slot *slot, const struct command *command)
 {
     switch ((enum command_kind)command->kind) {
     case COMMAND_DELETE:
@@ -209,7 +212,7 @@ static bool names_absent_channel(const struct msg *msg, const struct slot *slot,
     case COMMAND_SET_RETENTION:
         return !head_is_known(msg, slot, command->set_retention.channel);
     case COMMAND_FORGET:
-        /* Also true after a half-finished FORGET, which removes the head from the cache. */
+        /* A large channel takes several FORGET commands. Each drops the head from the cache, and so gets a purge. */
         return !head_is_known(msg, slot, command->forget.channel);
     case COMMAND_DROP_TTLS:
         for (uint32_t i = 0; i < command->drop_ttls.count; i++)
@@ -238,10 +241,10 @@ static bool names_absent_channel(const struct msg *msg, const struct slot *slot,
 /* Requests a purge if the entry has brought the name of a channel that does not exist into this node's files. The
  * channel may have been forgotten, and then nothing else would remove its name. The name is in the Raft log. After
  * DROP_TTLS it is also in the tables, as the key of a tombstone. */
-static void request_purge_of_absent_names(struct msg *msg, const struct slot *slot, const struct entry *entry)
+static void request_purge_if_channel_absent(struct msg *msg, const struct slot *slot, const struct entry *entry)
 {
     const struct command *command = entry->command;
-    if (names_absent_channel(msg, slot, command))
+    if (is_about_absent_channel(msg, slot, command))
         store_put_purge_marker(msg->batch, slot->id,
                                command->kind == COMMAND_DROP_TTLS ? STORE_SLOT_REPLACED : STORE_SLOT_REMAINS,
                                (struct row_purge_marker){entry->index, command->time_ms});
@@ -261,7 +264,7 @@ static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *
     const struct hash128 digest_before = slot->applied.digest;
     enum err err = run_command(msg, slot, entry, why);
     if (err == OK) {
-        request_purge_of_absent_names(msg, slot, entry);
+        request_purge_if_channel_absent(msg, slot, entry);
         err = finish_entry(msg, slot, entry->index, entry->term, why);
     } else { /* the entry may be applied again, so it must have changed nothing */
         assert_in_tests(store_batch_count(msg->batch) == msg->finished_changes);
@@ -286,7 +289,7 @@ static enum err apply_decoded(struct msg *msg, struct slot *slot, struct entry *
 enum err msg_apply(struct msg *msg, uint32_t slot_id, uint64_t index, uint64_t term, struct bytes command,
                    struct msg_result **ret_result, struct why *why)
 {
-    /* These two fields are set only during a dry run (needed.c, ahead.c), which must not apply anything. */
+    /* No dry run, which only reads the rows that an entry will need (needed.c, ahead.c), may be in progress. */
     assert(msg->snapshot == NULL);
     assert(!msg->is_ahead);
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Loads and stores the state of a slot that does not belong to a channel. It consists of these values:
+/* Loads and stores the state that belongs to a whole slot, and not to one channel. It consists of these values:
  *
  *   FLOOR        up to which log index delete records were removed (struct floor). Absent: 0.
  *   GENERATIONS  the live dedup generations. Absent: only generation 0, which exists before the first
@@ -285,7 +285,7 @@ enum err slot_read_state(struct store *store, const struct store_snapshot *snaps
         struct reader reader = reader_of(bytes);
         state.members_revision = reader_le64(&reader);
         state.members_hash = slot_value_hash(slot, STORE_SLOT_MEMBERS, bytes);
-        err = state.members_revision != 0 ? OK : bad_value(slot, "members", why);
+        err = state.members_revision != 0 ? OK : bad_value(slot, "members", why); /* 0 is reserved for "absent" */
     }
 
     store_value_done(&value);
@@ -303,11 +303,11 @@ enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *
     }
 
     struct slot_state state;
-    enum err err = slot_read_state(msg->store, NULL, id, &state, why);
+    enum err err = slot_read_state(msg->store, /* snapshot */ NULL, id, &state, why);
     if (err != OK)
         return err;
     struct row_applied applied;
-    err = store_get_applied(msg->store, NULL, id, &applied);
+    err = store_get_applied(msg->store, /* snapshot */ NULL, id, &applied);
     if (err != OK)
         return why_set(why, err, "cannot read the applied index of slot %u", id);
 
@@ -317,7 +317,7 @@ enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *
     slot->state = state;
     err = rules_load(msg, slot, why);
     if (err == OK)
-        err = jobs_load(msg, slot, why);
+        err = jobs_load(msg, slot, why); /* the running delete jobs */
     if (err != OK) {
         slot_free(msg, slot);
         return err;

@@ -216,9 +216,9 @@ struct hash128 slot_value_hash(uint32_t slot, enum store_slot_key key, struct by
 MUST_USE enum err slot_read_state(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                   struct slot_state *ret, struct why *why);
 /* Decodes the value of STORE_SLOT_GENERATIONS. An empty value means that only generation 0 exists. Does not set `rows`
- * and `digest` of the generations. */
+ * and `digest` of the generations. `slot` is for the error message. */
 MUST_USE enum err slot_decode_generations(uint32_t slot, struct bytes value, struct slot_state *ret, struct why *why);
-/* Reads the slot's floor: the log indexes up to which old delete records were removed. Cheaper than slot_read_state. */
+/* Reads the slot's floor, which says how far old delete records were removed. Cheaper than slot_read_state. */
 MUST_USE enum err slot_read_floor(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
                                   struct floor *ret, struct why *why);
 /* Reads how far all nodes are known to have come in this slot, as three log indexes: up to which they have applied the

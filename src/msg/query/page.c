@@ -70,7 +70,7 @@ static void next_deleted_range(struct pager *pager)
 }
 
 /* Appends a range to the page's list of deleted seqs, unless it is empty. */
-static void append_deleted(struct pager *pager, struct range range)
+static void list_unless_empty(struct pager *pager, struct range range)
 {
     if (range.start > range.end)
         return;
@@ -105,10 +105,10 @@ static void list_deleted_in_window(struct pager *pager, struct range deleted_ran
         struct range gap = skipped_at(skipped, i);
         if (gap.end < start || gap.start > end)
             continue;
-        append_deleted(pager, (struct range){start, gap.start - 1});
+        list_unless_empty(pager, (struct range){start, gap.start - 1});
         start = gap.end + 1;
     }
-    append_deleted(pager, (struct range){start, end});
+    list_unless_empty(pager, (struct range){start, end});
 
     /* These parts ascend, but a descending pager keeps its whole list in descending order. */
     if (pager->descending && pager->deleted_count > first_new + 1)
@@ -193,11 +193,13 @@ static enum err seek_message(struct pager *pager, struct why *why)
 static enum err take_message(struct pager *pager, bool *ret_is_full, struct why *why)
 {
     struct view *view = pager->view;
-    struct row_message single;
-    const struct row_message *row = &single;
+    struct row_message looked_up;
+    const struct row_message *row = &looked_up;
+
+    /* An iterator is slow backwards, so a descending walk looks up each message by its seq. */
     if (pager->descending) {
         enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, pager->at,
-                                         &view->scratch, &single);
+                                         &view->scratch, &looked_up);
         if (err != OK)
             return view_fault(view, err, "a message", pager->at, why);
     } else {
@@ -249,7 +251,7 @@ static enum err skip_damaged_seq(struct pager *pager)
     enum err err = store_iter_done(pager->rows);
     pager->rows = NULL;
     step_past(pager, seq);
-    return err == ERR_CORRUPT ? OK : err;
+    return err == ERR_CORRUPT ? OK : err; /* the page now reports that damage */
 }
 
 /* Visits the seqs of the window in page direction, until the window ends or the page is full. */
@@ -297,7 +299,7 @@ static void open_deleted_ranges(struct pager *pager)
 }
 
 /* Closes the pager's iterators. Returns err if it is an error, otherwise the first error of an iterator. */
-static enum err close_pager(struct pager *pager, enum err err, struct why *why)
+static enum err close_iterators(struct pager *pager, enum err err, struct why *why)
 {
     enum err rows_err = store_iter_done(pager->rows);
     enum err ranges_err = store_iter_done(pager->deleted_ranges);
@@ -316,7 +318,7 @@ static enum err close_pager(struct pager *pager, enum err err, struct why *why)
 static enum err run_pager(struct pager *pager, struct why *why)
 {
     open_deleted_ranges(pager);
-    return close_pager(pager, walk_window(pager, why), why);
+    return close_iterators(pager, walk_window(pager, why), why);
 }
 
 /* Finds the end of a descending page, by reading only deleted ranges. *ret_low is the lowest seq that the page covers.
@@ -353,7 +355,7 @@ static enum err find_descending_end(struct pager *pager, uint64_t *ret_low, uint
 
     *ret_low = high + 1;
     *ret_next = high >= pager->from ? high : 0;
-    return close_pager(pager, OK, why);
+    return close_iterators(pager, OK, why);
 }
 
 /* Fills a page with the newest messages of the window. Reading forwards is faster, so this finds the lowest seq of the
@@ -431,14 +433,15 @@ static enum err narrow_to_times(struct pager *pager, const struct msg_page_query
         return OK;
 
     if (query->since_ms != 0) {
-        uint64_t seq;
-        enum err err = view_last_before(pager->view, from, to, query->since_ms, &seq, why);
+        uint64_t last_too_old_seq; /* 0: none */
+        enum err err = view_last_before(pager->view, from, to, query->since_ms, &last_too_old_seq, why);
         if (err != OK)
             return err;
-        if (seq != 0)
-            from = seq + 1;
+        if (last_too_old_seq != 0)
+            from = last_too_old_seq + 1;
     }
 
+    /* Both 0 and UINT64_MAX mean that there is no upper limit. */
     if (query->until_ms != 0 && query->until_ms != UINT64_MAX) {
         enum err err = find_window_end(pager, query->until_ms, &to, why);
         if (err != OK)
@@ -483,6 +486,8 @@ static void fill_page(const struct pager *pager, bool descending, struct msg_pag
 static void list_damaged_tail(const struct msg_page_query *query, struct arena *arena, struct msg_page *page)
 {
     uint64_t seq = page->last_seq + 1;
+
+    /* to_seq == last_seq counts too: an export uses the last seq that it was told as its upper bound. */
     bool includes_readable_end = query->to_seq == 0 || query->to_seq >= page->last_seq; /* 0: no upper bound */
     bool is_in_window = includes_readable_end && query->from_seq <= seq;
 
@@ -490,8 +495,10 @@ static void list_damaged_tail(const struct msg_page_query *query, struct arena *
      * last page. With `descending` or `newest`, the page is taken from the top of the window, so it is this one. */
     bool has_end_of_window = !page->more || query->descending || query->newest;
     bool reaches_tail = is_in_window && has_end_of_window;
-    if (!reaches_tail || page->damaged_count == MSG_PAGE_MAX_DELETED)
+    if (!reaches_tail)
         return;
+    if (page->damaged_count == MSG_PAGE_MAX_DELETED)
+        return; /* the list is full; it has the same limit as that of deleted ranges */
 
     struct range *damaged = arena_alloc(arena, (page->damaged_count + 1) * sizeof(*damaged));
     if (page->damaged_count > 0)
@@ -533,7 +540,7 @@ static enum err move_to_channel(struct view *view, struct msg *msg, const struct
 {
     *ret_has_damaged_tail = false;
     if (view_move_cached(view, msg, query->channel))
-        return OK;
+        return OK; /* the cache had the bounds too */
 
     enum err err = view_move(view, query->channel, why);
     if (err != OK)
