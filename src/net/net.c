@@ -7,7 +7,8 @@
  * and an outlet is an outgoing link with its send queue. Each peer has two outlets (enum hello_lane): MAIN, and
  * INSTALL, which copies a slot's data to a replica that is far behind. Each send queue has an urgent and a bulk lane
  * (enum net_lane). A packet is a Raft message, and a frame is the unit on the wire. A HELLO is the frame in which a
- * node identifies itself when it connects. */
+ * node identifies itself when it connects. A node's `incarnation` is the id of its data directory, and `boot` counts
+ * its starts. */
 #include "net/net.h"
 
 #include <stdio.h>
@@ -99,7 +100,8 @@ static void check_newer_peers(struct net *net)
         if (!peer->is_newer)
             continue;
 
-        /* While a newer peer is connected, keep reminding the user of this module that the table may be outdated. */
+        /* While a newer peer is connected, keep reminding the user of this module that the table may be outdated.
+         * The peer belongs to this cluster, so its cluster identity is this node's. */
         bool is_connected = peer->in[index_of_lane(HELLO_LANE_MAIN)] != NULL;
         if (is_connected && net->events.on_called != NULL)
             net->events.on_called(peer->id, peer->name, &net->identity, net->events.arg);
@@ -117,7 +119,7 @@ static void check_newer_peers(struct net *net)
 static void on_check_timer(void *arg)
 {
     struct net *net = arg;
-    check_links(net);
+    check_links(net); /* sets net->checked_ms to the current time */
     check_newer_peers(net);
 
     for (uint32_t i = 0; i < net->peers_count; i++) {
@@ -184,6 +186,7 @@ static void copy_start_nonces(struct net *net, const struct net_options *options
     }
 }
 
+/* Allocates the state of the module from the options, with defaults for the limits that are 0. Opens no socket. */
 static struct net *net_new(const struct net_options *options)
 {
     struct net *net = alloc_zero(sizeof(*net));
@@ -441,8 +444,8 @@ void net_set_identity(struct net *net, const struct cluster_identity *identity, 
 
 /* ---- sending -------------------------------------------------------------------------------------- */
 
-/* Returns the outlet in which to queue data for the peer. Returns NULL if the peer is unknown, or if the outlet takes
- * no data now; in that case the data is counted as dropped. */
+/* Returns the outlet in which to queue data for the peer. Returns NULL if the peer is unknown. If the outlet takes no
+ * data now, counts the data as dropped, and returns NULL too. */
 static struct net_outlet *outlet_for_sending(struct net *net, node_id to, enum hello_lane lane)
 {
     assert(net_loop_is_here(net->loop));
@@ -470,7 +473,7 @@ static struct net_outlet *outlet_for_sending(struct net *net, node_id to, enum h
 /* Returns the bytes that have left the send queue but still wait in the link's output buffer. They count towards the
  * limit of the bulk lane. For the urgent lane the result is 0, so that bulk data cannot cause heartbeats to be
  * dropped. */
-static size_t bytes_beyond_queue(const struct net_outlet *outlet, enum net_lane lane)
+static size_t bulk_bytes_in_link(const struct net_outlet *outlet, enum net_lane lane)
 {
     bool counts = lane == NET_BULK && outlet->state == NET_OUTLET_OPEN;
     return counts ? net_link_waiting_bytes(outlet->link) : 0;
@@ -478,7 +481,7 @@ static size_t bytes_beyond_queue(const struct net_outlet *outlet, enum net_lane 
 
 /* Counts a packet or frame in the peer's statistics: as sent if the send queue took it (is_added), else as dropped.
  * Returns is_added. */
-static bool count_added(struct net_outlet *outlet, bool is_added)
+static bool record_sent_or_dropped(struct net_outlet *outlet, bool is_added)
 {
     if (is_added)
         COUNT(outlet->peer->sent_packets, 1);
@@ -492,7 +495,8 @@ bool net_send_packet(struct net *net, node_id to, enum net_lane lane, const stru
     struct net_outlet *outlet = outlet_for_sending(net, to, HELLO_LANE_MAIN);
     if (outlet == NULL)
         return false;
-    return count_added(outlet, net_sendq_add_packet(&outlet->sendq, lane, packet, bytes_beyond_queue(outlet, lane)));
+    return record_sent_or_dropped(outlet,
+                                  net_sendq_add_packet(&outlet->sendq, lane, packet, bulk_bytes_in_link(outlet, lane)));
 }
 
 bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body)
@@ -509,8 +513,8 @@ bool net_send_frame(struct net *net, node_id to, uint8_t kind, struct bytes body
 
     /* Choose the priority on that connection: only the frames with which nodes compare their clocks overtake others. */
     enum net_lane queue = kind == FRAME_CLOCK ? NET_URGENT : NET_BULK;
-    bool is_added = net_sendq_add_frame(&outlet->sendq, queue, kind, body, bytes_beyond_queue(outlet, queue));
-    return count_added(outlet, is_added);
+    bool is_added = net_sendq_add_frame(&outlet->sendq, queue, kind, body, bulk_bytes_in_link(outlet, queue));
+    return record_sent_or_dropped(outlet, is_added);
 }
 
 bool net_is_sending(const struct net *net, node_id to)

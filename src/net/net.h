@@ -138,7 +138,7 @@ void net_options_init(struct net_options *options);
 
 /* Listens, and connects to the members once the loop runs.
  * Errors: ERR_BAD_PARAMETER              invalid address or cluster id
- *         ERR_BAD_CONFIG, ERR_NOT_FOUND  a file of tls cannot be used
+ *         ERR_BAD_CONFIG, ERR_NOT_FOUND  a file named in options->tls cannot be used
  *         ERR_IO                         cannot listen on the address */
 MUST_USE enum err net_start(const struct net_options *options, struct net **ret_net, struct why *why);
 /* Closes all connections without callbacks. Unsent data is lost. Must not be called from a callback. net may be
@@ -151,7 +151,7 @@ uint16_t net_port(const struct net *net); /* port of the listener. Thread: any *
 
 /* Call this when the member table has changed. It connects to new members, and disconnects from nodes that are no
  * longer members. It reconnects to a member that has a new address or a new data directory (`incarnation`). If a
- * member's `incarnation` or `boot` is 0, the value known so far is kept.
+ * member's `incarnation` or `boot` (its count of starts) is 0, the value known so far is kept.
  * Must not be called from on_peer_up or on_peer_down: use net_post (loop.h). */
 void net_set_members(struct net *net, const struct net_member *members, uint32_t count);
 
