@@ -43,14 +43,14 @@ static bool is_well_formed(const struct node *node, const struct node_call *call
     return has_command(call->kind) == (call->command != NULL);
 }
 
-/* Returns OK if the call may start: it is well formed, and this node is neither stopping nor rejected by the cluster.
- * Otherwise frees call->command. Thread: any */
+/* Returns OK if the call may start: it is well formed, and this node is in a state to serve it. Otherwise frees
+ * call->command. Thread: any */
 static enum err check_call(const struct node *node, struct node_call *call, struct why *why)
 {
     if (!is_well_formed(node, call))
-        return refuse(call, ERR_BAD_PARAMETER, NULL, why);
+        return refuse(call, ERR_BAD_PARAMETER, /* text */ NULL, why);
     if (atomic_load_explicit(&node->draining, memory_order_relaxed))
-        return refuse(call, ERR_STOPPING, NULL, why);
+        return refuse(call, ERR_STOPPING, /* text */ NULL, why);
 
     /* A node that the cluster does not accept refuses all calls, with the two exceptions below. */
     enum err err = node_rejection(node);
@@ -60,12 +60,12 @@ static enum err check_call(const struct node *node, struct node_call *call, stru
     if (err == ERR_NEW_DIRECTORY && call->kind == NODE_CALL_ANNOUNCE)
         return OK;
 
-    /* A restore from a backup has made a second cluster, and this node has stopped serving. The operator needs JOB
-     * calls to list and clear the alarm about that. */
+    /* A restore from a backup has made a second cluster, and this node has stopped serving. The operator must still
+     * be able to list and clear the alarm about that. Requests about alarms are JOB calls. */
     if (err == ERR_REPLACED && call->kind == NODE_CALL_JOB)
         return OK;
     if (err != OK)
-        return refuse(call, err, NULL, why);
+        return refuse(call, err, /* text */ NULL, why);
 
     /* The nodes in the setting 'cluster.members' have data of different clusters. A write here might go to the wrong
      * cluster. */
@@ -96,8 +96,8 @@ enum err node_call_start(struct node *node, struct node_call *call, struct why *
     err = queue_push(node->calls->queue, call, bytes);
     if (err != OK) {
         admission_release(node, call);
-        STAT_ADD(node, proposals_refused_total, call->kind == NODE_CALL_COMMAND);
-        return refuse(call, err == ERR_CLOSED ? ERR_STOPPING : err, NULL, why);
+        STAT_ADD(node, proposals_refused_total, call->kind == NODE_CALL_COMMAND ? 1 : 0);
+        return refuse(call, err == ERR_CLOSED ? ERR_STOPPING : err, /* text */ NULL, why);
     }
     return OK;
 }
@@ -118,7 +118,7 @@ enum err node_submit(struct node *node, struct node_call *call, struct why *why)
     if (err != OK)
         return err;
 
-    /* The limit on commands in progress is only for this node's own clients. */
+    /* The call does not count towards the limit on commands in progress, which is for this node's own clients. */
     call->priv.is_admitted = false;
     call->priv.started_us = node_now_us(node);
     route_call(node, call);

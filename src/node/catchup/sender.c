@@ -22,6 +22,7 @@
  *   - target: the log position T of the sent rows.
  *   - source: the object that reads the rows from the snapshot (msg/install.h).
  *   - chunk: the rows that are sent in one piece. A *cursor* is a position between two chunks.
+ *   - END: the message after the last chunk. It has what the peer needs to verify the rows.
  *   - delete log: the stored record of the slot's deletes. Its *floor* is the log index up to which records were
  *     removed.
  *   - ordered: a full install that is demanded whatever the peer's state, by sender_order or by the core.
@@ -80,9 +81,9 @@ struct session {
     bool was_fetched;   /* a FETCH has arrived; last_fetched_chunk is the chunk number of the last one */
     uint64_t last_fetched_chunk;
     uint64_t chunk_limit; /* chunks before this number may be sent */
-    bool must_rewind;     /* restart at chunk rewind_chunk, which begins at rewind_cursor */
-    uint64_t rewind_chunk;
-    struct buf rewind_cursor;
+    bool must_seek;       /* restart at chunk seek_chunk, which begins at seek_cursor */
+    uint64_t seek_chunk;
+    struct buf seek_cursor;
     uint64_t bytes, rows, started_ms, heard_ms;
 };
 
@@ -117,7 +118,7 @@ static void session_free(struct session *session)
     buf_done(&session->cursor);
     buf_done(&session->next_cursor);
     buf_done(&session->frame);
-    buf_done(&session->rewind_cursor);
+    buf_done(&session->seek_cursor);
     free(session);
 }
 
@@ -330,7 +331,7 @@ static void open_run(struct node_background_job *job)
 
     choose_install_kind(session);
     bool is_delta = session->install.kind == RAFT_DELTA;
-    session->install.base = is_delta ? session->peer_applied_index : 0;
+    session->install.base = is_delta ? session->peer_applied_index : 0; /* a delta has the changes after it */
     session->err = msg_source_start(session->source, is_delta ? MSG_INSTALL_DELTA : MSG_INSTALL_FULL,
                                     session->install.base, &session->why);
 }
@@ -401,7 +402,7 @@ static bool session_offer(struct session *session)
 
 /* If the session's job has met a damaged row, reports that, so that the slot's replicas are checked. Also raises an
  * alarm if no other node has a copy of the slot. */
-static void session_note_damage(struct session *session)
+static void session_report_if_corrupt(struct session *session)
 {
     struct group *group = session->group;
     if (session->err != ERR_CORRUPT)
@@ -425,12 +426,13 @@ static void open_done(struct node_background_job *job)
     assert(session->is_job_running);
     session->is_job_running = false;
 
+    /* Report an error. The session is closed below, even if the whole node has failed. */
     if (session->err == ERR_DISK_FAILED)
         node_fail(node, session->err, session->why.text);
     if (session->err != OK) {
         log_error("node", "cannot read the state of a slot for a catch-up", "slot=%u detail=%s", group->slot,
                   LOG_QUOTED(session->why.text));
-        session_note_damage(session);
+        session_report_if_corrupt(session);
     }
 
     bool has_failed = session->err != OK || node->is_failed;
@@ -442,11 +444,11 @@ static void open_done(struct node_background_job *job)
     }
 
     session->state = SESSION_OFFERED;
-    node->catchup->on_offer(group, session->peer);
+    node->catchup->on_offer(group, session->peer); /* informs the code that compares replicas */
     session->heard_ms = node->now_ms;
 
-    /* For the log and the metrics, record who has demanded a full install. sender_order leaves the peer and its reason
-     * in `catchup`. If it has not named this peer, the demand comes from the core, as happens after a failed delta. */
+    /* For the log and the metrics, record why a full install was ordered. If sender_order was called for this peer,
+     * use the reason that it was given. Otherwise the core has ordered it, as happens after a failed delta. */
     if (session->is_ordered) {
         const struct slot_catchup *catchup = catchup_of(group);
         bool is_by_sender_order = catchup->ordered_peer == session->peer;
@@ -578,7 +580,7 @@ enum err sender_order(struct group *group, node_id peer, enum node_catchup_reaso
 /* ---- chunks ---------------------------------------------------------------------------------- */
 
 /* Reads and encodes the chunk with the number session->next_chunk into session->frame. After the last chunk, also
- * prepares session->end. Leaves the result in session->err. Thread: background */
+ * prepares the END in session->end. Leaves the result in session->err. Thread: background */
 static void chunk_run(struct node_background_job *job)
 {
     struct session *session = CONTAINER_OF(job, struct session, job);
@@ -625,13 +627,13 @@ static void chunk_done(struct node_background_job *job)
 
     /* While the job ran, the peer has asked to continue at another position. So the result of the job is not needed,
      * whether it is a chunk or an error. */
-    if (session->must_rewind) {
+    if (session->must_seek) {
         start_next_chunk(session);
         return;
     }
 
     if (session->err != OK) {
-        session_note_damage(session);
+        session_report_if_corrupt(session);
         session_fail(session, session->err, session->why.text);
         return;
     }
@@ -656,7 +658,7 @@ static void chunk_done(struct node_background_job *job)
     start_next_chunk(session);
 }
 
-/* Starts the job that reads the next chunk, after rewinding if the peer has asked for that. Does nothing while a job
+/* Starts the job that reads the next chunk, after a seek if the peer has asked for one. Does nothing while a job
  * is running, if no chunk is left, or if the peer or the rate limit allows no further chunk now. */
 static void start_next_chunk(struct session *session)
 {
@@ -664,12 +666,12 @@ static void start_next_chunk(struct session *session)
     if (session->is_job_running || session->state != SESSION_STREAMING)
         return;
 
-    if (session->must_rewind) {
-        session->must_rewind = false;
+    if (session->must_seek) {
+        session->must_seek = false;
         session->has_read_all = false;
-        session->next_chunk = session->rewind_chunk;
+        session->next_chunk = session->seek_chunk;
         buf_clear(&session->cursor);
-        buf_append_bytes(&session->cursor, buf_bytes(&session->rewind_cursor));
+        buf_append_bytes(&session->cursor, buf_bytes(&session->seek_cursor));
     }
 
     if (session->has_read_all || node->is_ending)
@@ -697,7 +699,7 @@ static bool link_is_sending(const struct session *session)
  * Normally the session just reads on. If a chunk was lost, it goes back to the peer's position. */
 static void session_fetch(struct session *session, const struct chunk_fetch *fetch)
 {
-    /* Normally each FETCH has a higher number than the one before: after writing chunk 4, the peer asks for 5. If it
+    /* A new FETCH has a higher number than the one before: after writing chunk 4, the peer asks for 5. If it
      * asks for 5 again, that chunk has not arrived. After a broken link, any FETCH counts as such a repeat, because the
      * chunks that were under way may be lost. */
     bool is_repeat = session->was_fetched && (fetch->number <= session->last_fetched_chunk || session->has_lost_link);
@@ -719,17 +721,15 @@ static void session_fetch(struct session *session, const struct chunk_fetch *fet
         return;
     }
 
-    /* Normally the requested chunk is already under way, and the session just reads on. After a lost chunk (is_repeat),
-     * it must go back to the peer's cursor. The same "rewind" moves it forward if the peer is further than the session:
-     * the peer asks for a later chunk (is_ahead), or already has a cursor while the session is at its first chunk
-     * (starts_at_cursor). */
+    /* Seek to the peer's cursor if the session is at the wrong place. After a lost chunk, the seek goes back. It goes
+     * forward if the peer is further than the session, as a peer that resumes from a stored cursor can be. */
     bool is_ahead = fetch->number > session->next_chunk;
     bool starts_at_cursor = session->next_chunk == 0 && fetch->cursor.len != 0;
     if (is_repeat || is_ahead || starts_at_cursor) {
-        session->must_rewind = true;
-        session->rewind_chunk = fetch->number;
-        buf_clear(&session->rewind_cursor);
-        buf_append_bytes(&session->rewind_cursor, fetch->cursor);
+        session->must_seek = true;
+        session->seek_chunk = fetch->number;
+        buf_clear(&session->seek_cursor);
+        buf_append_bytes(&session->seek_cursor, fetch->cursor);
     }
     start_next_chunk(session);
 }

@@ -92,7 +92,8 @@ static void world_background_submit(void *arg, struct node_background_job *job)
     /* The lanes below lanes_count have a thread. The others are lanes for disk reads, whose threads start on demand,
      * because most nodes need only a few. The node always picks the lowest free one, so they start in order. */
     assert(lane <= real->lanes_count);
-    if (lane == real->lanes_count && real_start_lane(real, lane, &why) != OK) {
+    bool needs_thread = lane == real->lanes_count;
+    if (needs_thread && real_start_lane(real, lane, &why) != OK) {
         real_fatal(real, why.err, why.text);
         node_background_abandon(real->node, job);
         return;
@@ -195,11 +196,12 @@ static bool real_advance_stop(struct real *real)
     uint64_t now_ms = clock_mono_ms();
     if (real->calls_ended_ms == 0 && (node_is_drained(real->node) || now_ms >= stop_at_ms)) {
         node_end_calls(real->node);
-        links_flush(real);
+        links_flush(real); /* sends the answers to calls from other nodes */
         real->calls_ended_ms = now_ms;
     }
 
-    /* Wait for the running jobs. Unless the node has failed, also wait for the writes that are still due. */
+    /* Wait until the calls, the disk job and the background jobs have ended. Unless the node has failed, also wait
+     * for the writes that are still due. */
     bool has_background_job = false;
     for (unsigned i = 0; i < real->lanes_count; i++)
         has_background_job |= real->background_jobs[i] != NULL;
@@ -227,7 +229,7 @@ static void report_finished_jobs(struct real *real)
         if (real_background_take_done(&real->background[i])) {
             struct node_background_job *done = real->background_jobs[i];
             real->background_jobs[i] = NULL; /* first, because the node may submit the lane's next job below */
-            real_watch_step(&real->watch);
+            real_watch_step(&real->watch);   /* shows progress to the watchdog */
             node_background_done(real->node, done);
         }
     }
@@ -275,7 +277,7 @@ static uint64_t real_turn(void *arg)
     bool did_job = real_disk_run_on_loop(&real->disk, real->node);
 
     bool has_stopped = real_advance_stop(real);
-    node_notify_listener(real->node);
+    node_notify_listener(real->node); /* reports ended calls and applied entries */
     if (has_stopped) {
         node_release_loop(real->node);
         return 0;
@@ -312,7 +314,7 @@ static enum err real_find_ballast(struct real *real, const struct node_options *
     boot->has_ballast = bytes != 0 && bytes == options->disk_ballast_bytes;
     if (boot->has_ballast)
         return OK;
-    return ballast_set(real->ballast_path, 0, why);
+    return ballast_set(real->ballast_path, /* bytes; 0 removes it */ 0, why);
 }
 
 /* Removes the ballast file, so that the store can be opened on a full disk, and records that in *boot. Returns
@@ -323,7 +325,7 @@ static bool real_remove_ballast(struct real *real, struct node_boot *boot)
     if (!boot->has_ballast)
         return false;
 
-    if (ballast_set(real->ballast_path, 0, &why) != OK) {
+    if (ballast_set(real->ballast_path, /* bytes; 0 removes it */ 0, &why) != OK) {
         log_error("node", "cannot remove the ballast file", "detail=%s", LOG_QUOTED(why.text));
         return false;
     }
@@ -394,27 +396,26 @@ static struct real_memory real_divide_memory(const struct node_options *options)
 static enum err real_open_store(struct real *real, const struct node_options *options, struct real_memory memory,
                                 struct node_boot *boot, struct why *why)
 {
-    struct store_options store;
-    store_options_init(&store);
-    store.dir = options->data_dir;
-    store.create = true;
-    store.test_purge = true; /* test at once that this RocksDB can purge deleted bytes from its files */
+    struct store_options open_options;
+    store_options_init(&open_options);
+    open_options.dir = options->data_dir;
+    open_options.create = true;
+    open_options.test_purge = true; /* test at once that this RocksDB can purge deleted bytes from its files */
 
-    /* The store may find that the Raft log has lost entries. It then opens only if other nodes can supply them. It
-     * asks has_peers, which reads the stored list of members. If no list is stored, it uses accept_short_log, which
-     * goes by the configured members. */
-    store.accept_short_log = options->members_count > 1;
-    store.has_peers = node_has_peers;
+    /* A store whose Raft log has lost entries may open only if other nodes can supply them. The stored list of
+     * members shows whether there are any (has_peers). Without such a list, the configured members decide. */
+    open_options.accept_short_log = options->members_count > 1;
+    open_options.has_peers = node_has_peers;
 
-    store.cluster_id = options->cluster_id;
+    open_options.cluster_id = options->cluster_id;
 
     /* Until the node joins a cluster, its id is provisional: its name if that is a number, and otherwise 1. */
-    store.node_id = MAX(name_number(options->name), 1u);
-    store.slot_count = options->slot_count;
-    store.new_incarnation = random_u64(); /* the id of the data directory, if the store is created now */
-    store.block_cache_bytes = memory.blocks;
-    store.memtable_bytes = memory.memtables;
-    store.max_background_jobs = options->store_threads;
+    open_options.node_id = MAX(name_number(options->name), 1u);
+    open_options.slot_count = options->slot_count;
+    open_options.new_incarnation = random_u64(); /* the id of the data directory, if the store is created now */
+    open_options.block_cache_bytes = memory.blocks;
+    open_options.memtable_bytes = memory.memtables;
+    open_options.max_background_jobs = options->store_threads;
 
     enum err err = file_make_dirs(options->data_dir, 0750, why);
     if (err != OK)
@@ -430,11 +431,11 @@ static enum err real_open_store(struct real *real, const struct node_options *op
     if (err != OK)
         return err;
 
-    err = store_open(&store, &real->store, why);
+    err = store_open(&open_options, &real->store, why);
 
     /* If the space was not enough after all, and the ballast is still there, remove it and try again. */
     if (err == ERR_DISK_FULL && real_remove_ballast(real, boot))
-        err = store_open(&store, &real->store, why);
+        err = store_open(&open_options, &real->store, why);
 
     if (err == OK && store_has_damaged_log(real->store))
         log_warn("node", "a part of the Raft log is damaged", "data_dir=%s", LOG_QUOTED(options->data_dir));
@@ -504,10 +505,10 @@ static enum err real_open_key(struct real *real, const struct node_options *opti
 enum err node_start(const struct node_options *options, struct node **ret_node, struct why *why)
 {
     struct real *real = alloc_zero(sizeof(*real));
-    struct node_boot boot = {0};
-    struct why step_why;
+    struct node_boot boot = {0}; /* tells the node what has become of the ballast */
+    struct why step_why;         /* `why` may be NULL, but the steps read the text */
     struct real_memory memory = real_divide_memory(options);
-    (void)process_raise_file_limit(); /* each SST file stays open */
+    (void)process_raise_file_limit(); /* RocksDB keeps each of its table files open */
 
     /* Open the store and the node's signing key, and create the event loop, which does not run yet. */
     enum err err = real_open_store(real, options, memory, &boot, &step_why);
@@ -542,7 +543,7 @@ enum err node_start(const struct node_options *options, struct node **ret_node, 
     if (err == OK)
         err = real_watch_start(&real->watch, &step_why);
     if (err == OK)
-        err = links_start(real, options, &step_why);
+        err = links_start(real, options, &step_why); /* the connections to other nodes */
     if (err == OK)
         err = net_loop_start(real->loop, "lethe-loop", &step_why);
 
