@@ -5,7 +5,7 @@
  * Terms: A channel is a named sequence of messages; its name is a type and an id. A grant is one role of a token,
  * for all channels or, if it is limited, for those of one type whose ids have a prefix. A selection is a set of
  * conditions on users, channels and time, by which a request chooses messages. The audit log records deletes and
- * admin requests; the access log records all requests. */
+ * admin requests; the access log records all requests. An exchange is the server's private state of a request. */
 #include "http/request/access.h"
 
 #include <inttypes.h>
@@ -106,11 +106,11 @@ unsigned access_token_roles(struct request *req)
     return roles;
 }
 
-/* Returns ERR_UNAUTHORIZED with the reason, and notes what the reply's WWW-Authenticate header must say. `access`
- * has the required roles; header is the Authorization header, or NULL. */
-static enum err refuse_unauthorized(struct request *req, unsigned access, const char *header, struct why *why)
+/* Returns ERR_UNAUTHORIZED with the reason, and notes what the reply's WWW-Authenticate header must say. `required`
+ * has the roles that the route needs; header is the Authorization header, or NULL. */
+static enum err refuse_unauthorized(struct request *req, unsigned required, const char *header, struct why *why)
 {
-    const char *roles = token_role_names(access & ROLES_ALL, &req->arena);
+    const char *roles = token_role_names(required & ROLES_ALL, &req->arena);
     exchange_of(req)->wants_token = true;
     if (header == NULL)
         return why_set(why, ERR_UNAUTHORIZED,
@@ -133,42 +133,42 @@ static bool has_channel_in_path(const struct route *route)
 
 /* Returns whether this grant allows the route, as far as that can be decided before the channel is known. A grant
  * that is limited to some channels is enough if the channel is checked later, or if no channel matters. */
-static bool grant_allows_route(const struct route *route, unsigned access, const struct token_grant *grant)
+static bool grant_allows_route(const struct route *route, unsigned required, const struct token_grant *grant)
 {
-    if ((grant->role & access) == 0)
+    if ((grant->role & required) == 0)
         return false;
-    return !grant->is_limited || has_channel_in_path(route) || (access & (ACCESS_NO_CHANNEL | ACCESS_IN_BODY)) != 0;
+    return !grant->is_limited || has_channel_in_path(route) || (required & (ACCESS_NO_CHANNEL | ACCESS_IN_BODY)) != 0;
 }
 
 /* Returns whether a route that only admins may use was requested at the main listener, although the node has a
  * separate one for admins (`http.admin_listen`). */
-static bool is_on_wrong_listener(const struct request *req, unsigned access)
+static bool is_on_wrong_listener(const struct request *req, unsigned required)
 {
     bool has_admin_listener = req->http->options.admin_listen[0] != '\0';
-    bool is_only_for_admins = (access & (ROLES_ALL | ACCESS_OPEN)) == ROLE_ADMIN;
+    bool is_only_for_admins = (required & (ROLES_ALL | ACCESS_OPEN)) == ROLE_ADMIN;
     return has_admin_listener && is_only_for_admins && exchange_of(req)->listener != LISTENER_ADMIN;
 }
 
-/* Decides whether the request may use its route, and sets req->caller from its token. `access` is a bit mask of what
+/* Decides whether the request may use its route, and sets req->caller from its token. `required` is a bit mask of what
  * the route requires: ROLE_ bits, of which the token needs any one, and ACCESS_ flags. */
-static enum err check_caller(struct request *req, unsigned access, struct why *why)
+static enum err check_caller(struct request *req, unsigned required, struct why *why)
 {
-    if (is_on_wrong_listener(req, access))
+    if (is_on_wrong_listener(req, required))
         return why_set(why, ERR_FORBIDDEN, "this route is served only at 'http.admin_listen'");
 
     /* Without a tokens file, and on an open route, anyone is allowed. */
     const char *header = req->headers.authorization;
-    if (req->http->access->path == NULL || (access & ACCESS_OPEN) != 0)
+    if (req->http->access->path == NULL || (required & ACCESS_OPEN) != 0)
         return OK;
     if (header == NULL || req->headers.has_two_authorizations || !find_caller(req, token_of_header(header)))
-        return refuse_unauthorized(req, access, header, why);
+        return refuse_unauthorized(req, required, header, why);
 
     /* One grant that allows the route is enough. has_role only chooses the error message. */
     bool has_role = false;
     for (uint32_t i = 0; i < req->caller.grants_count; i++) {
-        if (grant_allows_route(req->route, access, &req->caller.grants[i]))
+        if (grant_allows_route(req->route, required, &req->caller.grants[i]))
             return OK;
-        has_role = has_role || (req->caller.grants[i].role & access) != 0;
+        has_role = has_role || (req->caller.grants[i].role & required) != 0;
     }
 
     if (has_role)
@@ -176,7 +176,7 @@ static enum err check_caller(struct request *req, unsigned access, struct why *w
                        "the token '%s' is limited to some channels, but this route concerns all channels",
                        req->caller.name);
     return why_set(why, ERR_FORBIDDEN, "the token '%s' does not have the role %s", req->caller.name,
-                   token_role_names(access & ROLES_ALL, &req->arena));
+                   token_role_names(required & ROLES_ALL, &req->arena));
 }
 
 enum err access_check(struct request *req, struct why *why)

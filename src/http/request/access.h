@@ -40,7 +40,7 @@ struct access {
 /* Loads the tokens file; path may be NULL. Call access_done even after an error. */
 MUST_USE enum err access_init(struct access *access, const char *path, struct why *why);
 void access_done(struct access *access);
-/* Reads the file again. After an error, the tokens in use stay. Thread: any */
+/* Reads the tokens file again. After an error, the tokens in use stay. Thread: any */
 MUST_USE enum err access_reload(struct access *access, struct why *why);
 
 /* Identifies the caller and checks that it has a role for the route. Sets req->caller.
