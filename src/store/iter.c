@@ -38,7 +38,7 @@ enum kind {
     KIND_SLOT_DELETED,
     KIND_DELETE_LOG,
     KIND_DELETE_INDEX, /* delete records, found through the index by channel */
-    KIND_DELETE_BLOCKS,
+    KIND_DELETE_SEQ_INDEX,
     KIND_EDITS,
     KIND_DEDUP,
     KIND_USER_CHANNELS,
@@ -80,7 +80,7 @@ struct store_iter {
         struct row_user_channel user_channel;
         struct row_delete_job delete_job;
     } row;
-    struct buf raw, extra; /* owned; memory for the current row, if it is a log entry or a delete record */
+    struct buf encoded_row, decode_memory; /* owned; for the current row, if it is a log entry or a delete record */
 
     /* iter_new does not zero the members from here on. The keys are in [lower, upper). For KIND_CHANNELS, the ids
      * must begin with `prefix`. */
@@ -89,7 +89,7 @@ struct store_iter {
     uint8_t prefix_data[CHANNEL_ID_MAX_BYTES];
 };
 
-/* Allocates an iterator without bounds. The key buffers are large, so they are not zeroed. */
+/* Allocates an iterator without bounds. The key buffers, from `lower` on, are large, so they are not zeroed. */
 static struct store_iter *iter_new(struct store *store, enum kind kind)
 {
     struct store_iter *iter = alloc(sizeof(*iter));
@@ -224,7 +224,7 @@ struct store_iter *store_iter_deleted(struct store *store, const struct store_sn
     key_channel_seq(&iter->upper, slot, channel, to);
     key_just_after(&iter->upper);
 
-    /* The first store_iter_next seeks to the end of [from, to] at which the iteration begins. */
+    /* The first store_iter_next seeks to iter->at. */
     iter->has_pending_seek = true;
     iter->at = descending ? to : from;
     return open_engine_iter(iter, snapshot, STORE_DELETED);
@@ -278,7 +278,7 @@ struct store_iter *store_iter_delete_index(struct store *store, const struct sto
 
 struct store_iter *store_iter_delete_blocks(struct store *store, const struct store_snapshot *snapshot, uint32_t slot)
 {
-    struct store_iter *iter = iter_new(store, KIND_DELETE_BLOCKS);
+    struct store_iter *iter = iter_new(store, KIND_DELETE_SEQ_INDEX);
     key_delete_blocks(&iter->lower, slot);
     iter->upper = iter->lower;
     key_end_of_prefix(&iter->upper);
@@ -500,7 +500,7 @@ static void step_to_next_row(struct store_iter *iter)
 static void move_to_next_row(struct store_iter *iter)
 {
     const struct engine_ops *ops = iter->store->engine->ops;
-    if (iter->has_pending_seek)
+    if (iter->has_pending_seek) /* from store_iter_seek or store_iter_deleted */
         make_pending_seek(iter);
     else if (!iter->is_started && iter->descending)
         ops->iter_last(iter->engine_iter);
@@ -532,13 +532,13 @@ static enum err read_record_of_index_row(struct store_iter *iter, struct bytes k
 
     key_delete_record(&record_key, iter->slot, iter->seq);
     err = engine->ops->get(engine, store_engine_snapshot(iter->snapshot), STORE_DELETE_LOG, key_bytes(&record_key),
-                           &iter->raw);
+                           &iter->encoded_row);
     if (err == ERR_NOT_FOUND)
         return ERR_CORRUPT; /* a record and its index row are written and removed in one batch */
     if (err != OK)
         return err;
 
-    err = record_delete_record_decode(key_bytes(&record_key), buf_bytes(&iter->raw), &iter->extra,
+    err = record_delete_record_decode(key_bytes(&record_key), buf_bytes(&iter->encoded_row), &iter->decode_memory,
                                       &iter->row.delete_record);
     iter->channel = iter->row.delete_record.channel;
     return err;
@@ -574,19 +574,19 @@ static enum err decode_current_row(struct store_iter *iter)
         is_key_valid = key_channel_seq_parse(key, &iter->slot, &iter->channel, &iter->seq);
         break;
     case KIND_DELETE_LOG:
-        err = record_delete_record_decode(key, value, &iter->extra, &iter->row.delete_record);
+        err = record_delete_record_decode(key, value, &iter->decode_memory, &iter->row.delete_record);
         iter->seq = iter->row.delete_record.log_index;
         iter->channel = iter->row.delete_record.channel;
         break;
     case KIND_DELETE_INDEX:
         err = read_record_of_index_row(iter, key, value);
         break;
-    case KIND_DELETE_BLOCKS:
+    case KIND_DELETE_SEQ_INDEX:
         err = record_opaque_decode(STORE_DELETE_LOG, key, value, &iter->opaque);
         break;
     case KIND_EDITS:
         err = record_edit_decode(key, value, &iter->row.edit);
-        is_key_valid = key_edit_parse(key, &(struct channel){0}, &iter->seq);
+        is_key_valid = key_edit_parse(key, /* ret_channel, unused */ &(struct channel){0}, &iter->seq);
         break;
     case KIND_DEDUP:
         err = record_dedup_decode(key, value, &iter->row.dedup);
@@ -645,7 +645,7 @@ static bool next_entry(struct store_iter *iter)
         return false;
 
     iter->seq = iter->at++;
-    iter->err = raftlog_read(iter->store->log, iter->slot, iter->seq, &iter->raw, &iter->row.entry);
+    iter->err = raftlog_read(iter->store->log, iter->slot, iter->seq, &iter->encoded_row, &iter->row.entry);
     if (iter->err == ERR_NOT_FOUND) { /* the entry was removed after the iterator was opened */
         iter->err = OK;
         return false;
@@ -808,8 +808,8 @@ enum err store_iter_done(struct store_iter *iter)
         err = ERR_CORRUPT;
 
     store_snapshot_free(iter->store, iter->own_snapshot);
-    buf_done(&iter->raw);
-    buf_done(&iter->extra);
+    buf_done(&iter->encoded_row);
+    buf_done(&iter->decode_memory);
     atomic_fetch_sub(&iter->store->open_iters, 1);
     free(iter);
     return err;

@@ -53,7 +53,7 @@ static enum err decode_slot_value(struct bytes key, struct bytes value, struct s
     if (key.len != SLOT_VALUE_KEY_BYTES)
         return ERR_CORRUPT;
     ret->slot = (uint32_t)key.data[1] << 8 | key.data[2];
-    ret->number = key.data[3];
+    ret->number = key.data[3]; /* which slot value it is */
 
     /* The family has other kinds of rows too. To reject them, build the key of this slot value, and compare. */
     struct store_key built_key;
@@ -68,7 +68,8 @@ static enum err decode_slot_value(struct bytes key, struct bytes value, struct s
  * memory for the record's ranges. */
 static enum err decode_delete_record(struct bytes key, struct bytes value, struct buf *extra, struct store_row *ret)
 {
-    if (key.len < 2 || !key_delete_record_parse(key, &ret->number))
+    /* The key is: be16 slot, u8 kind of row, be64 log index. */
+    if (key.len < sizeof(uint16_t) || !key_delete_record_parse(key, &ret->number))
         return ERR_CORRUPT;
     ret->slot = slot_of_key(key);
 
@@ -86,12 +87,14 @@ static enum err decode_delete_record(struct bytes key, struct bytes value, struc
     return err == OK && !record_has_seqs(&ret->record) ? ERR_CORRUPT : err;
 }
 
-/* Decodes a row of the family STORE_USERS, whose key shows what it is: a proof, a delete job, or a user row. */
+/* Decodes a row of the family STORE_USERS, whose key shows what it is: a proof, a delete job, or a user row
+ * (STORE_USERS_CHANNEL). ret->number gets the log index up to which the proof holds, or that of the job. */
 static enum err decode_users_family_row(struct bytes key, struct bytes value, struct store_row *ret)
 {
     ret->slot = slot_of_key(key);
 
-    if (key_proof_parse(key, &(uint8_t){0}, &ret->number)) {
+    uint8_t unused_scope = 0;
+    if (key_proof_parse(key, &unused_scope, &ret->number)) {
         ret->kind = STORE_USERS_PROOF;
         return record_proof_decode(key, value, &ret->proof);
     }
@@ -209,7 +212,7 @@ static void make_key(const struct store_row *row, struct store_key *ret)
     case STORE_INDEXES:
     case STORE_FAMILIES:
     default:
-        assert(!"a family of a slot's state");
+        assert(!"a family of a slot's state"); /* store_row cannot hold rows of these families */
     }
 }
 
@@ -252,7 +255,7 @@ void store_row_encode(const struct store_row *row, struct buf *key, struct buf *
     case STORE_INDEXES:
     case STORE_FAMILIES:
     default:
-        assert(!"a family of a slot's state");
+        assert(!"a family of a slot's state"); /* store_row cannot hold rows of these families */
     }
 }
 
@@ -314,6 +317,7 @@ static void set_bounds(struct store_raw *raw, const struct store_raw_range *rang
         key_slot(&raw->lower, range->slot);
         key_job_index(&raw->upper, range->slot, 0); /* sorts before the first index of jobs */
     } else {
+        /* All rows of the slot. */
         key_slot(&raw->lower, range->slot);
         key_slot(&raw->upper, range->slot);
         key_end_of_prefix(&raw->upper);
@@ -341,7 +345,7 @@ struct store_raw *store_raw_open(struct store *store, const struct store_snapsho
     raw->family = range->family;
     set_bounds(raw, range);
 
-    atomic_fetch_add(&store->open_iters, 1);
+    atomic_fetch_add(&store->open_iters, 1); /* store_close asserts that none is left */
 
     /* For an empty range, raw->rows stays NULL, and store_raw_next returns false at once. */
     if (bytes_compare(key_bytes(&raw->lower), key_bytes(&raw->upper)) < 0) {
@@ -368,12 +372,12 @@ bool store_raw_next(struct store_raw *raw)
         return false;
 
     /* A damaged row must not be copied to another node, so record_open verifies its checksum. A valid key is shorter
-     * than KEY_MAX_BYTES, which leaves room for the byte that key_just_after appends. */
-    struct reader fields;
+     * than KEY_MAX_BYTES, because set_bounds must append a byte to it to resume after this row. */
+    struct reader unused_fields;
     if (raw->rows->key.len >= KEY_MAX_BYTES)
         raw->err = ERR_CORRUPT;
     else
-        raw->err = record_open(raw->family, raw->rows->key, raw->rows->value, &fields);
+        raw->err = record_open(raw->family, raw->rows->key, raw->rows->value, &unused_fields);
     return raw->err == OK;
 }
 
