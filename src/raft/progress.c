@@ -26,8 +26,9 @@
 
 enum { INFLIGHT_MIN = 8 };
 
-/* Creates the record of a peer. session is the id of the record, `last` is the last index of the leader's log, and
- * tick is the current time. The first probe assumes that the peer has the whole log. */
+/* Creates the record of a peer. session identifies the record, so that replies to an earlier one are ignored. `last`
+ * is the last index of the leader's log, and tick is the current time. The first probe assumes that the peer has the
+ * whole log. */
 void progress_init(struct progress *p, node_id peer, uint64_t session, raft_index last, uint64_t tick)
 {
     memset(p, 0, sizeof(*p));
@@ -135,8 +136,8 @@ bool progress_refuse(struct progress *p, raft_index refused_index, raft_index hi
      * with two limits: it begins at least one entry earlier than the refused probe, but never repeats entries that the
      * peer has acknowledged. */
     raft_index old_next = p->next;
-    raft_index before_refused = refused_index > 0 ? refused_index - 1 : 0;
-    raft_index next = MIN(hint, before_refused) + 1;
+    raft_index max_previous_index = refused_index > 0 ? refused_index - 1 : 0;
+    raft_index next = MIN(hint, max_previous_index) + 1;
     p->next = MAX(next, p->match + 1);
 
     /* If `next` has not moved, the same probe would be refused again at once. Count it as sent, which delays it until
@@ -155,7 +156,7 @@ void progress_sent(struct progress *p, raft_index first, raft_index last, uint64
 {
     assert(p->state == RAFT_REPLICATE && first == p->next && last >= first);
 
-    /* If the ring is full, move its elements to the start of one with twice the size. */
+    /* p->inflights is a ring buffer. If it is full, move its elements to the start of one with twice the size. */
     if (p->inflight_count == p->inflight_capacity) {
         uint32_t capacity = p->inflight_capacity == 0 ? INFLIGHT_MIN : p->inflight_capacity * 2;
         struct inflight *bigger = alloc_array(capacity, sizeof(*bigger));
@@ -182,9 +183,6 @@ static void drop_window_from(struct progress *p, uint32_t i)
     p->inflight_count = i;
 }
 
-/* Corrects the window after the driver has filled an APPEND. progress_sent has recorded the planned entries. The driver
- * has really sent `count` entries, which end at `last` and have `bytes` of payload. count is 0 if it could not read the
- * entries after `last`. */
 void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32_t bytes)
 {
     p->unfilled = false;
@@ -252,7 +250,6 @@ void progress_check(const struct progress *p, const struct raft_options *options
     }
     assert(bytes == p->inflight_bytes);
 
-    /* A peer that was offered an install is in one of the two states for installs. */
     if (p->offered)
         assert(p->state == RAFT_PROGRESS_DELTA || p->state == RAFT_PROGRESS_FULL);
 }

@@ -79,7 +79,9 @@ bool progress_refuse(struct progress *p, raft_index refused_index, raft_index hi
 bool progress_window_full(const struct progress *p, const struct raft_options *options);
 /* Records an APPEND with the entries from first to last. */
 void progress_sent(struct progress *p, raft_index first, raft_index last, uint64_t bytes);
-/* Records which entries the driver has put into an APPEND; see raft_filled. */
+/* Corrects the window after the driver has filled an APPEND. progress_sent has recorded the planned entries. The driver
+ * has really sent `count` entries, which end at `last` and have `bytes` of payload. count is 0 if it could not read the
+ * entries after `last`. */
 void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32_t bytes);
 
 /* Ends a catch-up round if the peer has all entries that existed at its start. */
