@@ -81,7 +81,8 @@ static bool decode(struct bytes text, const uint8_t values[256], struct arena *a
 
     /* Decode four characters at a time. NOT_A_DIGIT is a bit that no valid value has. So the values are ORed into
      * `seen`, and one test at the end finds out whether any character was invalid. */
-    uint8_t *out = arena_alloc(arena, text.len / 4 * 3 + 3), *to = out;
+    size_t max_bytes = text.len / 4 * 3 + 3; /* the whole groups of four, and a partial one */
+    uint8_t *out = arena_alloc(arena, max_bytes), *to = out;
     const uint8_t *at = text.data;
     uint8_t seen = 0;
     for (size_t i = 0; i < text.len / 4; i++, at += 4) {

@@ -19,9 +19,10 @@ void base64_append(struct buf *buf, struct bytes bytes);
 /* Decodes text into arena. Returns false, and leaves *ret unset, if text is not strict base64. */
 bool base64_decode(struct bytes text, struct arena *arena, struct bytes *ret);
 
-/* Like base64_append and base64_decode, but for text that must be safe in a URL: it has '-' and '_' in place of '+' and
+/* Like base64_append, but for text that must be safe in a URL: it has '-' and '_' in place of '+' and
  * '/', and no padding (RFC 4648, section 5). */
 void base64url_append(struct buf *buf, struct bytes bytes);
+/* Like base64_decode, but for the text that base64url_append writes. */
 bool base64url_decode(struct bytes text, struct arena *arena, struct bytes *ret);
 
 #endif
