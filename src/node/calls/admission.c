@@ -69,7 +69,7 @@ void admission_tick(struct node *node)
     bool are_many_late = calls->late * NODE_ADMIT_LATE_ONE_OF > calls->answered;
     bool are_most_late = calls->late * 2 > calls->answered;
     if (!are_many_late)
-        window += window / 8 + 1;
+        window += window / 8 + 1; /* at least by 1 */
     else if (are_most_late)
         window -= window / 2;
     else

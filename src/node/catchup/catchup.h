@@ -37,7 +37,8 @@ void sender_check(struct group *group);
 void sender_lost(struct node *node, node_id peer);
 /* Forces a full install on a member of the slot, even if it is up to date. Errors: as raft_order_install */
 enum err sender_order(struct group *group, node_id peer, enum node_catchup_reason reason);
-void full_sync_call(struct group *group, struct node_call *call); /* NODE_CALL_FULL_SYNC */
+/* Handles NODE_CALL_FULL_SYNC: has the leader send a full copy of the slot to the node call->full_sync.node. */
+void full_sync_call(struct group *group, struct node_call *call);
 /* Returns the index after which the log must be kept for installs, or UINT64_MAX if installs need no entries. */
 raft_index sender_pin(const struct group *group);
 /* Ends all sessions of the slot, so that its log can be compacted. `text` is the reason, for the log message. */

@@ -22,7 +22,8 @@ void full_sync_call(struct group *group, struct node_call *call)
     struct raft_status status;
     raft_status(group->raft, &status);
     enum err err = ERR_NOT_FOUND;
-    if (group_find_progress(&status, call->full_sync.node) != NULL)
+    bool is_member = group_find_progress(&status, call->full_sync.node) != NULL;
+    if (is_member)
         err = sender_order(group, call->full_sync.node, NODE_WHY_OPERATOR);
     if (err == OK) {
         group_touch(group);

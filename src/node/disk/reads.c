@@ -27,7 +27,7 @@ enum { NOT_IN_LOG = 0 }; /* the log index of a prefetch that is not for a log en
 
 struct prefetch {
     struct group *group;
-    struct list link;     /* in its slot's list in reads.prefetches, until the prefetch ends */
+    struct list link;     /* in its slot's list in reads.by_slot, until the prefetch ends */
     struct list due_link; /* in reads.due while it waits for step 1 */
     struct blob *command; /* owned; NULL: the entry has no command, or `read` is set */
     raft_index index;     /* log index of the command, or NOT_IN_LOG */
@@ -52,7 +52,7 @@ struct read_job {
 };
 
 struct prefetcher {
-    struct list *prefetches; /* owned array, by slot */
+    struct list *by_slot; /* owned array: the running prefetches of each slot */
     uint32_t prefetches_count;
     struct list due;
     /* A lookup has recently needed the disk. So until this time, the rows of all new log entries are prefetched. */
@@ -61,8 +61,8 @@ struct prefetcher {
 
 /* ---- one prefetch ---------------------------------------------------------------------------- */
 
-/* Creates a prefetch, and lists it for its slot. Takes its own reference to command. The caller starts the first
- * step. */
+/* Creates a prefetch, and lists it for its slot. The caller must start it. `index` is the log index of `command`, or
+ * NOT_IN_LOG. Takes its own reference to `command`, which is NULL for reads_fetch. */
 static struct prefetch *prefetch_new(struct group *group, raft_index index, struct blob *command)
 {
     struct prefetcher *reads = group->node->reads;
@@ -73,7 +73,7 @@ static struct prefetch *prefetch_new(struct group *group, raft_index index, stru
 
     list_init(&prefetch->due_link);
     list_init(&prefetch->jobs);
-    list_append(&reads->prefetches[group->slot], &prefetch->link);
+    list_append(&reads->by_slot[group->slot], &prefetch->link);
     reads->prefetches_count++;
     return prefetch;
 }
@@ -137,7 +137,7 @@ void prefetch_release(struct prefetch *prefetch)
             read_job_free(read);
     }
     if (list_is_empty(&prefetch->jobs))
-        prefetch_end(prefetch);
+        prefetch_end(prefetch); /* also frees it */
 }
 
 static struct bytes command_bytes(const struct blob *command)
@@ -263,7 +263,7 @@ static void prefetch_continue(struct prefetch *prefetch)
     struct why why = {0};
 
     /* The rows are needed if a caller waits for the result, or if the command is a log entry that is still to be
-     * applied. If neither is true any more, end the prefetch without further lookups. */
+     * applied. (Other commands have the index 0.) If they are not needed, end the prefetch without lookups. */
     bool is_needed = prefetch->is_held || prefetch->index > prefetch->group->applied;
     enum err err = is_needed ? try_lookups(prefetch->group, prefetch->command, &prefetch->missing, &why) : OK;
     if (err == ERR_WOULD_WAIT) {
@@ -337,6 +337,7 @@ struct prefetch *reads_fetch(struct group *group, reads_function *read, uint64_t
 
 struct prefetch *reads_withhold(struct group *group, struct blob *command, struct blob **ret)
 {
+    /* Try with the rows in memory: a read that needs the disk fails instead of blocking the loop. */
     store_forbid_waiting(true);
     *ret = msg_withhold(group->node->msg, group->slot, blob_bytes(command));
     bool would_wait = store_would_have_waited();
@@ -376,7 +377,7 @@ void reads_expect(struct group *group, raft_index index, struct blob *command)
 static struct prefetch *find_or_start_prefetch(struct group *group, const struct disk_entry *entry)
 {
     struct blob *command = entry->kind == RAFT_ENTRY_DATA ? entry->payload : NULL;
-    LIST_EACH (item, &group->node->reads->prefetches[group->slot]) {
+    LIST_EACH (item, &group->node->reads->by_slot[group->slot]) {
         struct prefetch *prefetch = CONTAINER_OF(item, struct prefetch, link);
         if (prefetch->index == entry->index && prefetch->command == command)
             return prefetch;
@@ -395,7 +396,8 @@ void reads_for_parked(struct group *group)
     /* The entries resume as soon as the first one has its rows. */
     find_or_start_prefetch(group, &parked->entries[0])->resumes_parked = true;
 
-    /* Read the rows of the following entries in parallel, so that they need not be parked one after the other. */
+    /* Read the rows of the following entries in parallel, so that they need not be parked one after the other. Only
+     * data entries have a command. An earlier call may have prefetched some of them. */
     for (uint32_t i = 1; i < MIN(parked->entries_count, (uint32_t)NODE_PREFETCH_ENTRIES); i++) {
         struct disk_entry *entry = &parked->entries[i];
         if (entry->kind == RAFT_ENTRY_DATA && !entry->was_prefetched) {
@@ -456,17 +458,17 @@ void reads_new(struct node *node)
 {
     struct prefetcher *reads = alloc_zero(sizeof(*reads));
     node->reads = reads;
-    reads->prefetches = alloc_array(node->groups_count, sizeof(*reads->prefetches));
+    reads->by_slot = alloc_array(node->groups_count, sizeof(*reads->by_slot));
     for (uint32_t i = 0; i < node->groups_count; i++)
-        list_init(&reads->prefetches[i]);
+        list_init(&reads->by_slot[i]);
     list_init(&reads->due);
 }
 
 void reads_free(struct node *node)
 {
     for (uint32_t i = 0; i < node->groups_count; i++)
-        LIST_EACH (item, &node->reads->prefetches[i])
+        LIST_EACH (item, &node->reads->by_slot[i])
             prefetch_free(CONTAINER_OF(item, struct prefetch, link));
-    free(node->reads->prefetches);
+    free(node->reads->by_slot);
     free(node->reads);
 }

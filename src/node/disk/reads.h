@@ -29,19 +29,22 @@ void reads_expect(struct group *group, raft_index index, struct blob *command);
 void reads_for_parked(struct group *group);
 
 /* Checks that the rows that a command needs are not damaged. Returns NULL if the result is known at once; *ret_err and
- * why then have it. Otherwise returns a prefetch, which the caller owns until prefetch_release.
+ * why then have it. Otherwise returns a prefetch, and prefetch_result gives the result later. The caller owns the
+ * prefetch until prefetch_release.
  * Errors: ERR_CORRUPT       a row is damaged
  *         ERR_DISK_FAILED   the node will stop */
 struct prefetch *reads_check(struct group *group, struct blob *command, enum err *ret_err, struct why *why);
 /* Prefetches the rows that the function `read` looks up, so that the loop can then read them without blocking. arg is
  * passed on to `read`.
  *
- * Returns NULL if the rows are in memory already. Otherwise a read thread calls `read`, and the caller owns the
- * returned prefetch until prefetch_release. */
+ * First calls `read` without blocking, and returns NULL if its rows are in memory. Otherwise a read thread calls it
+ * again, and the caller owns the returned prefetch until prefetch_release. */
 struct prefetch *reads_fetch(struct group *group, reads_function *read, uint64_t arg);
-/* Removes from a command the payloads that must not reach the log (msg_withhold). If the rows that this needs are in
- * memory, sets *ret to the result of msg_withhold, and returns NULL. Otherwise a read thread reads them, and the
- * caller owns the returned prefetch until prefetch_release. */
+/* Removes from a command the payloads that must not reach the log (msg_withhold). Sets *ret to a copy without them,
+ * which the caller owns, or to NULL if there is nothing to remove. Normally returns NULL.
+ *
+ * If the decision needs rows from the disk, *ret is NULL, and the function returns a prefetch that reads them. The
+ * caller owns it until prefetch_release, and must withhold again when it has ended. */
 struct prefetch *reads_withhold(struct group *group, struct blob *command, struct blob **ret);
 /* Returns the result of a prefetch.
  * Errors: ERR_WOULD_WAIT (the prefetch has not ended), and those of reads_check */

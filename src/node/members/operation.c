@@ -32,7 +32,7 @@ static void record_rows(const struct members *from, struct members *next)
             *was = (struct members_was){.id = row->id};
         else if (old->state != row->state)
             *was = (struct members_was){.id = row->id, .state = old->state};
-        else
+        else /* unchanged */
             continue;
         operation->rows_count++;
     }
@@ -78,7 +78,7 @@ void operation_start(const struct members *from, struct members *next, const str
     assert(change->what != NODE_MEMBER_CANCEL);
 
     archive_last_operation(from, next);
-    members_operation_clear(&next->operation);
+    members_operation_clear(&next->operation); /* frees its old values */
 
     next->operation = (struct members_operation){.state = MEMBERS_OPERATION_RUNNING,
                                                  .what = (uint8_t)change->what,

@@ -43,7 +43,8 @@ struct blob *placement_encode(const struct members *from, const struct members *
                               const struct placement_progress *progress);
 
 /* ---- operation.c: the last operation, which the table records -------------------------------- */
-/* Starts an operation in next, and records how next differs from `from`, so that the operation can be cancelled. */
+/* Starts an operation in next, and records how next differs from `from`, so that the operation can be cancelled.
+ * `change` is the operator's request, and wall_ms the current time. */
 void operation_start(const struct members *from, struct members *next, const struct node_member_change *change,
                      uint64_t wall_ms);
 /* Marks all running operations as done. Returns false if none was running. */

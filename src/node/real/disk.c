@@ -27,7 +27,7 @@ enum {
 
 /* Called by the idle disk thread. If the loop's own thread hangs in a disk job, runs the event loop in its place
  * until that thread is back (take_loop_back). Call it under disk->lock, which it releases while it runs the loop. */
-static void stand_in(struct real_disk *disk)
+static void take_loop_if_hanging(struct real_disk *disk)
 {
     struct real *real = disk->arg;
 
@@ -61,7 +61,7 @@ static struct node_disk_job *wait_for_job(struct real_disk *disk)
     mutex_lock(&disk->lock);
     while (disk->job == NULL && !disk->is_stopped) {
         cond_wait_for(&disk->has_job, &disk->lock, CHECK_MS);
-        stand_in(disk);
+        take_loop_if_hanging(disk);
     }
 
     struct node_disk_job *job = disk->job;
@@ -92,7 +92,7 @@ static void disk_thread_main(void *arg)
 }
 
 /* Returns the event loop to its own thread. That thread calls this function after a disk job that took so long that
- * the disk thread has begun to run the loop in its place (stand_in). */
+ * the disk thread has begun to run the loop in its place (take_loop_if_hanging). */
 static void take_loop_back(struct real_disk *disk)
 {
     struct real *real = disk->arg;
@@ -156,7 +156,8 @@ void real_disk_submit(struct real_disk *disk, struct node_disk_job *job)
 
 /* One slightly slow part should not move the jobs to the disk thread, but many should, and so should a very slow one.
  * So for each kind of part, excess_us sums up the time above SHORT_US (3 ms): a part of 10 ms adds 7 ms, and a part of
- * 1 ms takes 2 ms off. The jobs move when the sum exceeds EXCESS_MAX_US. */
+ * 1 ms takes 2 ms off. The jobs move when the sum exceeds EXCESS_MAX_US. They stay away longer if the part has
+ * stalled. */
 void real_disk_took(struct real_disk *disk, enum node_disk_part part, uint64_t took_us, uint64_t now_ms)
 {
     uint64_t *excess_us = &disk->excess_us[part];
@@ -189,14 +190,14 @@ bool real_disk_run_on_loop(struct real_disk *disk, struct node *node)
             node_notify_listener(node);
 
         /* Run the part, and publish its start time meanwhile. If the part takes too long, the disk thread sets that
-         * time to 0 and takes over the event loop (stand_in). So this thread must not touch the loop's state until
-         * the exchange below has shown that this has not happened. */
+         * time to 0 and takes over the event loop (take_loop_if_hanging). So this thread may touch the loop's state
+         * again only if the time is still set afterwards. */
         uint64_t began_us = clock_mono_us();
         atomic_store(&disk->loop_part_since_ms, began_us / 1000);
         has_more = node_disk_run(job);
         bool is_taken_over = atomic_exchange(&disk->loop_part_since_ms, 0) == 0;
         if (is_taken_over) {
-            /* The disk thread runs the loop now. Finish the job in its place, and then swap back. */
+            /* The threads have swapped roles. Run the remaining parts as the disk thread would, and then swap back. */
             finish_job(disk, job, has_more);
             take_loop_back(disk);
             return true;
@@ -205,7 +206,7 @@ bool real_disk_run_on_loop(struct real_disk *disk, struct node *node)
         uint64_t now_us = clock_mono_us();
         real_disk_took(disk, part, now_us - began_us, now_us / 1000);
         if (node_disk_done(node, job))
-            real->job = NULL; /* that was the last part */
+            real->job = NULL; /* that was the last part, so no job is in progress */
         if (has_more)
             links_flush(real); /* send replies to other nodes now, because the next part may sync */
     }
