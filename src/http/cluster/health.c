@@ -59,7 +59,7 @@ static enum err parse_excluded(struct request *req, struct ready_check *checks, 
             end++;
 
         size_t i = find_check(bytes_of(text.data + start, end - start));
-        if (i == NODE_READY_CHECKS)
+        if (i == NODE_READY_CHECKS) /* no check has this name */
             return why_set(why, ERR_BAD_PARAMETER,
                            "'exclude' must be a list of 'store', 'cluster', 'leaders', 'replicas' and 'stopping'");
 
@@ -219,8 +219,8 @@ static void await_restart_check(struct request *req)
 
     uint64_t now_ms = clock_mono_ms();
     if (has_ended && why.err == OK) {
-        /* Ask whether each slot keeps its majority without this node. This comes last, because the answer is the first
-         * to go out of date. */
+        /* Ask whether each slot keeps its majority without this node. This comes last, because that can change at any
+         * moment. */
         slots_check_stop(req, readyz_when_safe);
     } else if (has_ended) {
         reply_cannot_restart(req, &why);

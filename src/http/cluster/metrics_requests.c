@@ -39,7 +39,7 @@ static void write_latency(const struct stats_latency *latency, const char *opera
 {
     uint64_t count = 0;
 
-    /* Prometheus buckets are cumulative. The last one has no upper bound. */
+    /* Prometheus buckets are cumulative. There are STATS_BUCKETS with an upper bound, and one more without. */
     for (int i = 0; i < STATS_BUCKETS; i++) {
         count += load_counter(&latency->buckets[i]);
         buf_printf(buf, "%shttp_request_seconds_bucket{operation=\"%s\",le=\"%g\"} %" PRIu64 "\n", prefix, operation,
@@ -78,7 +78,7 @@ void metrics_write_requests(struct request *req, const char *prefix)
         buf, prefix, "http_requests_total", "counter",
         "HTTP requests by route and class of status. The operation of a route is send, read, delete or other.");
     for (uint32_t i = 0; i < STATS_ROUTES_MAX; i++)
-        if (req->http->labels[i].route != NULL)
+        if (req->http->labels[i].route != NULL) /* the entry is in use */
             write_route(&stats->routes[i], req->http->labels[i], prefix, buf);
     write_errors(stats, prefix, buf);
 

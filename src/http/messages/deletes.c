@@ -111,7 +111,7 @@ static enum err read_seq_list(struct request *req, const struct jvalue *list, bo
         struct range range = {0, 0};
         if (!are_ranges)
             err = read_whole_number(item, name, /* min */ 1, &range.start, why);
-        else if (item->kind == JVALUE_OBJECT && item->count == 2)
+        else if (item->kind == JVALUE_OBJECT && item->count == 2) /* start_seq and end_seq */
             err = read_range(item, &range, why);
         else
             err = why_set(why, ERR_BAD_PARAMETER, "'ranges' must be a list like [{\"start_seq\":1,\"end_seq\":2}]");
@@ -199,7 +199,7 @@ static enum err read_form(struct request *req, const struct jvalue *body, struct
     if (is_one_range) {
         struct range range = {0, 0};
         enum err err = read_range(body, &range, why);
-        set_range(req, state, range.start, range.end);
+        set_range(req, state, range.start, range.end); /* not used after an error */
         return err;
     }
     if (is_range_list)
@@ -239,7 +239,7 @@ static enum err read_body(struct request *req, struct delete_state *state, struc
 
 /* ---- replies --------------------------------------------------------------------------------- */
 /* Writes the member `delete_ids`: the id "<slot>-<log index>" of each part that was applied. */
-static void write_delete_ids(struct request *req, const struct delete_parts *parts)
+static void write_ids_of_parts(struct request *req, const struct delete_parts *parts)
 {
     jwrite_key(&req->out, "delete_ids");
     buf_put_u8(&req->out, '[');
@@ -259,7 +259,7 @@ static void reply_deleted(struct request *req, const struct delete_state *state,
         buf_append_string(out, "null");
     else
         buf_printf(out, "\"%u-%" PRIu64 "\"", req->slot, log_index);
-    write_delete_ids(req, &state->parts);
+    write_ids_of_parts(req, &state->parts);
 
     jwrite_member_u64(out, "channel_type", req->channel.type);
     jwrite_member_string(out, "channel_id", req->channel.id);
@@ -309,7 +309,8 @@ static void reply_unfinished(struct request *req, const struct delete_state *sta
     reply_problem_end(req);
 }
 
-/* Replies that the channel's state forbids the delete. */
+/* Replies that the channel's state forbids the delete, with the error `err`. `result` is the preview or the result of
+ * the command, and supplies the details. `why` has the error's text, if any; this function may replace it. */
 static void reply_refusal(struct request *req, enum err err, struct why *why, const struct msg_delete_result *result)
 {
     const struct delete_state *state = req->state;
@@ -354,13 +355,13 @@ static void reply_after_commands(struct request *req)
     assert(result != NULL);
 
     /* A command writes no delete record (`logged` is false) if the channel has refused it, or had nothing to delete.
-     * The body of the reply then has no log index. Put the command's index in the header Lethe-Applied-Index, so that
-     * the client still knows which state the reply describes. */
+     * The body of the reply then has no log index. Change the header Lethe-Applied-Index to the command's index, so
+     * that the client still knows which state the reply describes. */
     if (!result->deleted.logged)
         reply_set_applied(req, result->log_index);
 
     if (result->deleted.err != OK)
-        reply_refusal(req, result->deleted.err, &(struct why){.err = OK}, &result->deleted);
+        reply_refusal(req, result->deleted.err, /* no text */ &(struct why){.err = OK}, &result->deleted);
     else
         reply_deleted(req, state, &result->deleted, result->deleted.logged ? result->log_index : 0);
     msg_result_free(result);
@@ -422,9 +423,9 @@ static void delete_resolved(struct request *req)
     if (has_demand)
         state->parts.origin.demand = preview->demand;
 
-    /* This error comes with a demand if the channel was forgotten. The channel has no seqs now, so every range ends
-     * beyond its last seq, but an undo could bring its messages back. So first send a command that only records the
-     * demand. refuse_beyond_last then replies with the error. */
+    /* ERR_END_BEYOND_LAST comes with a demand if the channel was forgotten. The channel has no seqs now, so every range
+     * ends beyond its last seq, but an undo could bring its messages back. So first send a command that only records
+     * the demand. refuse_beyond_last then replies with the error. */
     if (err == ERR_END_BEYOND_LAST && has_demand) {
         delete_parts_send(req, &state->parts, refuse_beyond_last);
         return;
@@ -459,7 +460,7 @@ static bool needs_read(const struct delete_state *state)
 
 /* Starts a delete after a route has parsed it into `state`. err and why are the result of that parsing, so that all
  * routes report their errors here. */
-static void start_delete(struct request *req, struct delete_state *state, enum err err, struct why *why)
+static void start_or_reject_delete(struct request *req, struct delete_state *state, enum err err, struct why *why)
 {
     if (err == OK)
         err = etag_read(req, &state->if_match, why);
@@ -477,7 +478,7 @@ static void start_delete(struct request *req, struct delete_state *state, enum e
 
     /* Read the preview first. Each request_ask adds a query to that read; If-Match also needs the channel's state. */
     state->request.channel = req->channel;
-    req->is_long = delete_parts_is_long(&state->request); /* if so, continue on a disk-read thread */
+    req->is_long = delete_parts_is_long(&state->request); /* keeps long work off the event loop */
     request_ask(req, MSG_QUERY_PREVIEW)->preview = state->request;
     if (state->if_match.kind != ETAG_NONE)
         request_ask(req, MSG_QUERY_CHANNEL);
@@ -509,7 +510,7 @@ void delete_range_run(struct request *req)
 
     if (err == OK)
         set_range(req, state, start_seq, end_seq);
-    start_delete(req, state, err, &why);
+    start_or_reject_delete(req, state, err, &why);
 }
 
 /* Handles DELETE .../messages/{seq}. req->number is that seq. */
@@ -518,7 +519,7 @@ void delete_one_run(struct request *req)
     struct why why = {.err = OK};
     struct delete_state *state = new_state(req);
     set_range(req, state, req->number, req->number);
-    start_delete(req, state, read_query_options(req, state, &why), &why);
+    start_or_reject_delete(req, state, read_query_options(req, state, &why), &why);
 }
 
 /* Handles POST .../deletes, whose body selects the messages. */
@@ -526,7 +527,7 @@ void delete_run(struct request *req)
 {
     struct why why = {.err = OK};
     struct delete_state *state = new_state(req);
-    start_delete(req, state, read_body(req, state, &why), &why);
+    start_or_reject_delete(req, state, read_body(req, state, &why), &why);
 }
 
 /* Handles the DELETE of a channel, which deletes all its messages. */
@@ -536,5 +537,5 @@ void clear_channel_run(struct request *req)
     struct delete_state *state = new_state(req);
     state->request.form = MSG_DELETE_ALL;
     enum err err = read_query_options(req, state, &why);
-    start_delete(req, state, err, &why);
+    start_or_reject_delete(req, state, err, &why);
 }

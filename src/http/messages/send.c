@@ -94,6 +94,7 @@ static enum err read_item(struct request *req, struct message_input *item, struc
                            (int)name.len, (const char *)name.data);
     }
 
+    /* Only the members of the outermost object are needed as parsed values. */
     const struct jvalue *value = NULL;
     enum err err = jvalue_parse(req->body, /* node_depth */ 1, &req->arena, &value, why);
     if (err == OK && value->kind == JVALUE_ARRAY)
@@ -137,6 +138,8 @@ static enum err read_idempotency_key(const struct request *req, struct bytes *cl
 static enum err start_append(struct request *req, struct send *send, struct why *why)
 {
     struct message_input *item = &send->item;
+
+    /* `original` has the timestamp, seq or import position, if the client has given one. */
     struct command_part part = {.channel = item->channel,
                                 .has_expected_last_seq = item->has_expected_last_seq,
                                 .expected_last_seq = item->expected_last_seq,

@@ -94,8 +94,9 @@ static enum err write_certificate(struct request *req, struct arena *arena, stru
     if (err != OK)
         return err;
 
-    /* The verification also checks that enough nodes have signed. */
-    return certificate_verify(buf_bytes(&req->out), arena, &(struct certificate){0}, why);
+    /* The verification also checks that enough nodes have signed. The parsed certificate that it returns is not
+     * needed. */
+    return certificate_verify(buf_bytes(&req->out), arena, /* ret */ &(struct certificate){0}, why);
 }
 
 static void ask_nodes(struct request *req);
@@ -105,10 +106,10 @@ static void ask_nodes(struct request *req);
 static void nodes_answered(struct request *req)
 {
     const struct issuing *issuing = req->state;
-    struct why fault = {.err = OK}, why;
+    struct why cause = {.err = OK}, why;
     struct arena arena;
     arena_init(&arena);
-    enum err err = write_certificate(req, &arena, &fault);
+    enum err err = write_certificate(req, &arena, &cause);
     arena_done(&arena);
 
     uint64_t now_ms = clock_mono_ms();
@@ -118,11 +119,11 @@ static void nodes_answered(struct request *req)
         request_wait_until(req, now_ms + PAUSE_MS, ask_nodes);
     } else {
         buf_clear(&req->out);
-        reply_problem(req, why_set(&why, ERR_BUSY, "too few replicas can sign now: %s", fault.text), &why);
+        reply_problem(req, why_set(&why, ERR_BUSY, "too few replicas can sign now: %s", cause.text), &why);
     }
 }
 
-/* Asks every node for its signed statement. */
+/* Asks every node, including this one, for its signed statement. */
 static void ask_nodes(struct request *req)
 {
     struct issuing *issuing = req->state;

@@ -184,7 +184,7 @@ const char *reply_detail(enum err err, const struct why *why)
 
 void reply_problem_members(struct buf *buf, enum err err, const struct why *why)
 {
-    enum err shown = reply_public_error(err);
+    enum err shown = reply_public_error(err); /* hides the kind of an internal error */
     jwrite_key(buf, "type");
     buf_append_string(buf, "\"urn:lethe:problem:");
     buf_append_string(buf, err_slug(shown));
@@ -206,7 +206,7 @@ json_t *reply_add_problem(json_t *object, enum err err, const struct why *why)
 
     enum err parsed = jtree_parse(buf_bytes(&text), &problem, NULL);
     assert(parsed == OK);
-    json_object_update_new(object, problem);
+    json_object_update_new(object, problem); /* frees problem */
     buf_done(&text);
     return object;
 }
@@ -223,9 +223,9 @@ void reply_problem_begin(struct request *req, enum err err, const struct why *wh
 
     /* The client gets only a general text for an internal error, so the cause must go into the log. */
     if (err_kind(err) == ERR_KIND_BROKEN)
-        log_every(100, LOG_LEVEL_ERROR, "http", "internal error in a request", "route=%s code=%s why=%s " ORIGIN_FIELDS,
-                  req->route == NULL ? "-" : req->route->name, err_slug(err), LOG_QUOTED(why == NULL ? "" : why->text),
-                  ORIGIN_ARGS(req->id, req->trace));
+        log_every(/* ms */ 100, LOG_LEVEL_ERROR, "http", "internal error in a request",
+                  "route=%s code=%s why=%s " ORIGIN_FIELDS, req->route == NULL ? "-" : req->route->name, err_slug(err),
+                  LOG_QUOTED(why == NULL ? "" : why->text), ORIGIN_ARGS(req->id, req->trace));
 
     buf_clear(&req->out);
     buf_put_u8(&req->out, '{');
@@ -265,10 +265,13 @@ void reply_instead(struct request *req, enum err err, const struct why *why)
 {
     buf_done(&req->out);
     req->status = 0;
+
+    /* Drop the headers. */
     req->location = NULL;
     req->etag[0] = '\0';
     req->has_applied_index = false;
     req->extra_count = 0;
+
     reply_problem(req, err, why);
 }
 
