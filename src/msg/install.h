@@ -115,9 +115,9 @@ MUST_USE enum err msg_sink_rows(struct msg_sink *sink, const struct chunk_rows *
  * because msg_sink_rows will get them too.
  * Thread: any */
 void msg_sink_read_ahead(struct msg *msg, const struct chunk_rows *rows, uint32_t share, uint32_t shares);
-/* Checks that the install is complete and correct. Then adds the applied index, term and digest to batch, and the
- * removal of the marker and the progress. The caller writes and syncs batch, together with its Raft state. After
- * that, entries can be applied to the slot again. Only msg_sink_free may follow.
+/* Checks that the install is complete, and matches `end`, the source's totals. Then adds the applied index, term and
+ * digest to batch, and the removal of the install marker and the progress. The caller writes and syncs batch, together
+ * with its Raft state. After that, entries can be applied to the slot again. Only msg_sink_free may follow.
  * Errors: ERR_CORRUPT  the rows are incomplete or differ from those of the source. batch is unchanged. */
 MUST_USE enum err msg_sink_finish(struct msg_sink *sink, const struct chunk_end *end, struct store_batch *batch,
                                   struct why *why);

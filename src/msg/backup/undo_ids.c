@@ -12,7 +12,8 @@
  * newest, the decider, says what exists. "Named" means that the operator has given its id. A record is an item of
  * the delete log; the log is complete above its floor. A job deletes messages in many channels, and its records have
  * its id as their request id. An erasure is a delete whose bytes are purged from the files at once. A forgotten
- * channel was removed together with its name, so its records have only its number (record->trace). */
+ * channel was removed together with its name, so its records have only its number (record->trace). The digest is the
+ * sum of the hashes of a slot's rows. */
 #include "msg/backup/undoing.h"
 
 /* Returns where jobs_find_id is to read: the slot in the new store. What it finds is allocated in `arena`. */
@@ -37,7 +38,7 @@ static enum err check_named_job(struct msg_merge *merge, struct bytes id, struct
     if (err != OK || found.count == 0)
         return merge_fault(merge, err, why);
 
-    const struct row_delete_job *job = &found.rows[0];
+    const struct row_delete_job *job = &found.rows[0]; /* an id finds at most one job */
     if (job->erases)
         return why_set(why, ERR_CONFLICT, "the job %.*s is an erasure, which cannot be undone", (int)id.len,
                        (const char *)id.data);
@@ -71,6 +72,7 @@ static enum err remove_job(struct msg_merge *merge, struct bytes id, struct aren
         return why_set(why, ERR_NOT_FOUND, "no source knows the job %.*s: check the id, and add a backup from after it",
                        (int)id.len, (const char *)id.data);
 
+    /* jobs_remove returns the hash of the removed row. */
     merge_sub_hash(merge, jobs_remove(merge->batch, slot, &found));
     return OK;
 }
@@ -181,6 +183,7 @@ static struct undone_channel *find_or_add_channel(struct msg_merge *merge, const
     uint64_t number = listed == NULL ? record->trace.number : listed->row.number;
     struct undone_channel *channel = map_find_u64(undo->by_number, number);
     if (channel == NULL) {
+        /* Append a new entry to the undo's list. Its own list, `kept`, starts empty. */
         channel = arena_alloc(&undo->arena, sizeof(*channel));
         *channel = (struct undone_channel){.number = number, .last_kept = &channel->kept};
         *undo->last_channel = channel;
@@ -248,7 +251,7 @@ enum err undo_survey(struct msg_merge *merge, struct why *why)
     /* One request can have several records, and naming one of them undoes all. So the log is read twice. The first pass
      * collects the named requests, each as the log index of its first record. The second pass finds all records of
      * these requests and of the named jobs. */
-    struct split_requests split = {.first_of = map_new()};
+    struct split_requests split = {.first_of = map_new()}; /* the requests with several records */
     struct ranges requests = {0};
     arena_init(&split.arena);
 
@@ -301,6 +304,7 @@ static enum err remove_records(struct msg_merge *merge, struct why *why)
     if (undo->records.count == 0)
         return OK;
 
+    /* The loop changes the delete log, so it reads from a snapshot. */
     struct store_snapshot *snapshot = store_snapshot_new(merge->options.store);
     struct store_iter *iter =
         store_iter_delete_log(merge->options.store, snapshot, slot, /* channel */ NULL, undo->first_index, UINT64_MAX);

@@ -116,7 +116,7 @@ struct undo {
 /* ---- undo_ids.c ------------------------------------------------------------------------------------ */
 /* A "survey": searches the delete log of the new store, as far as the sources have supplied it, for the undone records.
  * Adds them to undo->records, and their channels to undo->channels.
- * Errors: ERR_CONFLICT  as msg_merge_end_source */
+ * Errors: ERR_CONFLICT  the operator has named a delete or job that cannot be undone */
 MUST_USE enum err undo_survey(struct msg_merge *merge, struct why *why);
 /* Removes the undone records and jobs. Errors: ERR_NOT_FOUND  one that was named is not there */
 MUST_USE enum err undo_remove(struct msg_merge *merge, struct why *why);

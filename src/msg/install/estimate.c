@@ -48,7 +48,7 @@ static void add_rows(uint64_t *bytes, uint64_t *rows, uint64_t count, uint64_t b
     *rows += count;
 }
 
-/* Counts the visible messages from seq first on, and their payload bytes. */
+/* Counts the visible messages of the channel in estimate->view from seq `first` on, and their payload bytes. */
 static enum err measure_messages_from(struct estimate *estimate, uint64_t first, uint64_t *ret_count,
                                       uint64_t *ret_bytes, struct why *why)
 {
@@ -98,7 +98,7 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
      * stored. Assume one for each delete (delete_version counts the deletes), but not more than there are deleted
      * messages. Assume also that a range is as large as the channel row. */
     uint64_t ranges_count = MIN(row->delete_version, row->deleted_count);
-    add_rows(&ret->full_bytes, &ret->full_rows, view->last_seq - row->deleted_count,
+    add_rows(&ret->full_bytes, &ret->full_rows, /* visible messages */ view->last_seq - row->deleted_count,
              MESSAGE_OVERHEAD_BYTES + channel.id.len);
     ret->full_bytes += view->totals.bytes - row->deleted_bytes;
     add_rows(&ret->full_bytes, &ret->full_rows, 1 + ranges_count, CHANNEL_ROW_BYTES + channel.id.len);
@@ -107,9 +107,9 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
 
     /* A delta sends the messages that were stored after the base. They begin at first_new_seq, which is 0 if there are
      * none. */
-    uint64_t first_new_seq, unused_seq, count = 0, bytes = 0;
+    uint64_t first_new_seq, unused_last_old_seq, count = 0, bytes = 0;
     err = source_find_suffix(estimate->source, view_rows(view), estimate->base, MSG_SEQ_MAX, &first_new_seq,
-                             &unused_seq, why);
+                             &unused_last_old_seq, why);
     if (err == OK && first_new_seq != 0)
         err = measure_messages_from(estimate, first_new_seq, &count, &bytes, why);
     if (err != OK)
@@ -135,7 +135,7 @@ static enum err add_channels(struct estimate *estimate, struct why *why)
     enum err err = OK;
     do {
         struct store_iter *iter = store_iter_channels(source->store, source->snapshot, source->slot, CHANNEL_TYPE_ANY,
-                                                      BYTES_NONE, cursor_channel(&after));
+                                                      /* prefix */ BYTES_NONE, cursor_channel(&after));
         channels_read = 0;
         while (err == OK && channels_read < CHANNELS_PER_ITERATOR && store_iter_next(iter)) {
             struct channel channel = store_iter_channel(iter);
@@ -151,8 +151,8 @@ static enum err add_channels(struct estimate *estimate, struct why *why)
     return err;
 }
 
-/* Adds the delete records: all for a full install. For a delta, adds those since the base, and a deleted range for
- * each range that they list. */
+/* Adds the delete records, each of which describes one delete: all for a full install. For a delta, adds those since
+ * the base, and a deleted range for each range that they list. */
 static enum err add_records(struct estimate *estimate, struct why *why)
 {
     struct msg_source *source = estimate->source;
@@ -215,7 +215,7 @@ enum err msg_source_estimate(struct msg_source *source, uint64_t base, struct ms
 
     add_dedup(&estimate, delta_messages_max);
     if (!result.delta_possible)
-        result.delta_bytes = result.delta_rows = UINT64_MAX;
+        result.delta_bytes = result.delta_rows = UINT64_MAX; /* larger than any full install */
     *ret = result;
     return OK;
 }

@@ -54,7 +54,7 @@ enum err sink_write_batch(struct msg_sink *sink, struct why *why)
 
     /* has_changed is a part of the progress: it tells a later install that this one has touched the rows. */
     sink->has_changed = sink->has_changed || store_batch_count(sink->batch) > 0;
-    sink->batch_has_ranges = false;
+    sink->batch_has_ranges = false; /* the write below empties the batch */
 
     sink_put_progress(sink, sink->batch);
     enum err err = store_write(sink->store, sink->batch, /* sync */ false, why);
@@ -172,6 +172,7 @@ static enum err add_full_row(struct msg_sink *sink, const struct store_row *row,
     assert(sink->kind == MSG_INSTALL_FULL);
     assert(row->slot == sink->slot);
 
+    /* Most rows are only tallied here, and copied unchanged after the switch. */
     enum err err = OK;
     switch (row->family) {
     case STORE_SLOTS:
