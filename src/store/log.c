@@ -123,7 +123,7 @@ enum err store_log_last(struct store *store, uint32_t slot, uint64_t *ret_index,
     struct store_value value;
     struct raftlog_entry entry;
     uint64_t base;
-    enum err err = store_log_bounds(store, slot, &base, ret_term, ret_index);
+    enum err err = store_log_bounds(store, slot, &base, /* ret_base_term */ ret_term, /* ret_last */ ret_index);
     if (err != OK || *ret_index == base)
         return err;
 
@@ -174,7 +174,7 @@ enum fit { FIT_OK, FIT_NEEDS_TRIM, FIT_NEEDS_RESET };
 
 /* Compares the slot's log with its applied position, and sets *ret to the repair that the log needs, if any. The
  * applied entry is known to be committed, so if the two disagree, the log is wrong. The applied position must not be
- * before the base. */
+ * before the base. After an error, *ret has no meaning. */
 static enum err compare_with_applied(struct store *store, uint32_t slot, const struct raftlog_bounds *bounds,
                                      enum fit *ret)
 {
@@ -245,7 +245,8 @@ static enum err fit_slot(struct store *store, uint32_t slot, bool accepts_loss, 
     return OK;
 }
 
-/* Runs fit_slot for all slots, and makes the changes: on disk, or only in memory if the store is read-only. */
+/* Runs fit_slot for all slots, and makes the changes: on disk, or only in memory if the store is read-only. With
+ * accepts_loss, a lost entry that is still to be applied is no error. */
 static enum err fit_slots(struct store *store, bool accepts_loss, bool is_read_only, struct why *why)
 {
     struct store_batch *batch = store_batch_new(store);

@@ -6,13 +6,14 @@
  *
  *   for writes   A large base level, and few levels. New rows are rewritten least often.
  *   for purges   A base level of a few megabytes. RocksDB adds levels above the existing ones to get there. Each new
- *                table overlaps little of the next level. A bulk load would write twice as much with these sizes.
+ *                table may overlap only overlap_bytes of the next level. A bulk load would write twice as much with
+ *                these sizes.
  *
- * A purge that takes steps compacts long ranges. RocksDB divides that work by the same limit of overlap, and the table
+ * A purge that takes steps compacts long ranges. RocksDB divides that work by overlap_bytes too, and the table
  * at each border is written twice. So such a purge gets a higher limit.
  *
  * The sizes for purges are in use while purges follow each other with few writes between them. All this concerns
- * the column family `default`; the delete log always has a small base level.
+ * the column family `default`; that of the delete records always has a small base level.
  *
  * Terms: A *purge* removes the bytes of deleted rows from the files. A *table* is one of RocksDB's data files.
  * RocksDB keeps its tables in *levels*: new ones enter level 0, and compactions merge them into the levels below. A
