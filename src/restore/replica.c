@@ -81,7 +81,7 @@ static enum err read_positions(struct store *store, struct replica *replica, str
     struct marker marker = {0};
 
     enum err err = store_get_hard_state(store, slot, &hard);
-    if (err == OK || err == ERR_NOT_FOUND)
+    if (err == OK || err == ERR_NOT_FOUND) /* without a stored Raft state, hard.commit stays 0 */
         err = store_get_applied(store, /* snapshot */ NULL, slot, &applied);
     if (err == OK)
         err = store_get_current(store, slot, &current);
@@ -114,7 +114,9 @@ static enum err read_positions(struct store *store, struct replica *replica, str
         return err;
     }
 
-    /* Every write that was acknowledged before current.time_ms has an index up to current.log_index. So the replica has
+    /* Set known_ms, the time up to which the replica has all acknowledged writes.
+     *
+     * Every write that was acknowledged before current.time_ms has an index up to current.log_index. So the replica has
      * all these writes if it is usable up to that index. If it lacks rows, its log cannot be applied and does not
      * count. */
     raft_index usable_to = lacks_rows ? applied.index : replica->last.index;
@@ -174,7 +176,8 @@ static struct msg *new_state_machine(struct store *store)
     return msg_new(&(struct msg_options){.store = store, .slot_count = store_identity(store)->slot_count});
 }
 
-/* Calls `take` with all rows of the slot, in the format of a backup. msg has applied the log up to `through`. */
+/* Calls `take` with all rows of the slot, in the format of a full backup, and sets *ret_counts to their totals. msg has
+ * applied the log up to `through`. */
 static enum err pass_rows(struct msg *msg, uint32_t slot, uint64_t through, rows_taker *take, void *arg,
                           struct backup_counts *ret_counts, struct why *why)
 {
@@ -200,7 +203,7 @@ static enum err pass_rows(struct msg *msg, uint32_t slot, uint64_t through, rows
 static enum err copy_chunks(struct msg_source *source, struct msg_sink *sink, struct chunk_end *ret_end,
                             struct why *why)
 {
-    struct buf cursor = BUF_INIT; /* the position after the chunk that was just read */
+    struct buf next_cursor = BUF_INIT; /* the position after the chunk that was just read */
     struct msg_sink_info info;
     enum err err = OK;
     msg_sink_info(sink, &info);
@@ -209,9 +212,9 @@ static enum err copy_chunks(struct msg_source *source, struct msg_sink *sink, st
     for (bool is_last = false; err == OK && !is_last;) {
         struct chunk_out chunk = {0};
         err = msg_source_next(source, info.cursor, /* max_rows: default */ 0, /* max_bytes: default */ 0, &chunk,
-                              &cursor, &is_last, why);
+                              &next_cursor, &is_last, why);
         const struct chunk_rows rows = {.number = info.next_number,
-                                        .cursor = buf_bytes(&cursor),
+                                        .cursor = buf_bytes(&next_cursor),
                                         .count = chunk.head.rows.count,
                                         .rows = buf_bytes(&chunk.rows)};
         if (err == OK)
@@ -220,7 +223,7 @@ static enum err copy_chunks(struct msg_source *source, struct msg_sink *sink, st
         msg_sink_info(sink, &info);
     }
 
-    buf_done(&cursor);
+    buf_done(&next_cursor);
     ret_end->number = info.next_number;
     return err == OK ? msg_source_end(source, info.cursor, ret_end, why) : err;
 }
@@ -230,7 +233,10 @@ static enum err copy_chunks(struct msg_source *source, struct msg_sink *sink, st
 static enum err copy_rows(const struct replica *replica, struct msg *from, struct msg *to, struct store *scratch,
                           struct why *why)
 {
-    const struct msg_sink_options options = {replica->slot, MSG_INSTALL_FULL, .target = replica->applied,
+    /* A sink needs a marker that is not empty. Its text does not matter here. */
+    const struct msg_sink_options options = {.slot = replica->slot,
+                                             .kind = MSG_INSTALL_FULL,
+                                             .target = replica->applied,
                                              .marker = bytes_of_string("restore")};
     struct store_batch *batch = store_batch_new(scratch);
     struct msg_source *source = NULL;
@@ -316,6 +322,8 @@ enum err replica_read(const struct replica *replica, uint64_t through, const str
         err = scratch->open(scratch->arg, &store, why);
         if (err == OK) {
             err = apply_and_pass_rows(replica, source_msg, through, store, take, arg, ret_counts, why);
+
+            /* An error in closing must not replace an earlier error or its text. */
             enum err close_err = scratch->close(scratch->arg, store, err == OK ? why : NULL);
             err = err == OK ? close_err : err;
         }

@@ -34,8 +34,8 @@ typedef enum err rows_taker(void *arg, struct bytes rows, struct why *why);
 MUST_USE enum err replica_survey(const struct restore_source *source, uint32_t slot, struct replica *ret,
                                  struct why *why);
 /* Calls `take` with the rows that the replica has once its log is applied up to `through`, and checks them against
- * their digest. scratch is needed only if `through` is above replica->applied.index. *ret_counts is what the
- * rows add up to. Errors: those of take, msg_apply and msg_backup_next. */
+ * their digest. scratch is needed only if `through` is above replica->applied.index. *ret_counts gets the numbers
+ * of messages and channels, and the hash of the rows. Errors: those of take, msg_apply and msg_backup_next. */
 MUST_USE enum err replica_read(const struct replica *replica, uint64_t through, const struct restore_stores *scratch,
                                rows_taker *take, void *arg, struct backup_counts *ret_counts, struct why *why);
 
