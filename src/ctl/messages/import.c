@@ -12,7 +12,8 @@
  *
  * It follows that once a line is stored, an earlier line of its channel that has failed can never be stored. So
  * after a line has failed, no more lines of its channel are sent. If the channel of the failed line is unknown, the
- * import goes on, but keeps back the lines that a correction would make new again (track_stray_line in import_input.c).
+ * import goes on, but keeps back the lines that would be stored twice if the user corrected that line and imported
+ * again (track_stray_line in import_input.c).
  *
  * In a dry run, the server only checks the form of the lines, and the workers predict the results.
  *
@@ -41,6 +42,8 @@ static void start_workers(struct import *import, size_t count)
         struct import_worker *worker = &import->workers[import->workers_count++];
         worker->import = import;
         worker->client = client_access_connect(&import->ctl->access);
+
+        /* There are two batches, so that the main thread can fill one while the worker sends the other. */
         worker->filling = alloc_zero(sizeof(struct import_batch));
         worker->spare = alloc_zero(sizeof(struct import_batch));
         worker->sent_max = BATCH_MAX_MESSAGES;
@@ -107,6 +110,7 @@ static int open_input(struct ctl *ctl, struct import *import)
             return ctl_fail(CTL_LOCAL, "cannot read '%s': %s", name, strerror(errno));
     }
 
+    /* The size of standard input is unknown, so its progress is counted in lines. */
     client_progress_start(&import->progress, "import", size != 0 ? "bytes" : "lines", size, ctl->flags.is_quiet);
     return CTL_OK;
 }
