@@ -14,7 +14,7 @@ struct why {
     char text[256];
 };
 
-/* Sets why and returns err. */
+/* Stores err and the formatted text in why, unless why is NULL. Returns err. */
 enum err why_set(struct why *why, enum err err, const char *format, ...) PRINTF_LIKE(3, 4);
 /* Prepends context and ": " to the text. Returns why->err, or ERR_INTERNAL if why is NULL. A caller whose why can be
  * NULL must therefore return its own error code, not this result. */

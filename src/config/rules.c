@@ -84,15 +84,16 @@ static enum err check_addresses(const struct config *config, struct why *why)
     return err;
 }
 
-/* Parses an item of cluster.members: "NAME@HOST:PORT" or "HOST:PORT". The caller frees ret_member->address. */
+/* Parses an item of cluster.members: "NAME@HOST:PORT" or "HOST:PORT". NAME defaults to HOST up to its first dot. The
+ * caller frees ret_member->address. */
 static enum err parse_member(const char *text, struct config_member *ret_member, struct why *why)
 {
     const char *address = NULL;
     struct why fault = {0};
-    struct bytes host;
+    struct bytes unused_host;
     if (name_split_member(text, ret_member->name, &address, &fault) != OK)
         return why_set(why, ERR_BAD_CONFIG, "member %s", fault.text);
-    enum err err = split_address(address, &host, why);
+    enum err err = split_address(address, &unused_host, why);
     if (err != OK) {
         why_wrap(why, "member '%s'", text);
         return err;

@@ -68,6 +68,7 @@ static void hello_fields(struct codec *codec, struct hello *hello)
     codec_u16(codec, &hello->version_max, UINT16_MAX);
     codec_u8(codec, &hello->lane, HELLO_LANES - 1);
 
+    /* `incarnation` identifies the sender's data directory, and `boot` counts its starts. */
     CODEC_NUMBERS(codec, &hello->node, &hello->to, &hello->incarnation, &hello->boot);
     codec_fixed(codec, hello->nonce, sizeof(hello->nonce));
     codec_u32(codec, &hello->feature_level, UINT32_MAX);
