@@ -191,8 +191,8 @@ static enum err parse_grant(struct token_line *line, struct bytes text, struct t
     *grant = (struct token_grant){0};
     for (unsigned i = 0; i < ROLES_COUNT; i++)
         if (bytes_is_equal(role, bytes_of_string(role_names[i])))
-            grant->role = (uint8_t)(1u << i);           /* its ROLE_* bit */
-    if (grant->role == 0 && role.len > TOKEN_MIN_BYTES) /* may be a misplaced secret, so do not print it */
+            grant->role = (uint8_t)(1u << i);            /* its ROLE_* bit */
+    if (grant->role == 0 && role.len >= TOKEN_MIN_BYTES) /* may be a misplaced secret, so do not print it */
         return refuse_line(line, "the second word must be a list of roles: read, write, delete, admin, metrics");
     if (grant->role == 0)
         return refuse_line(line, "unknown role '%s'; use read, write, delete, admin or metrics",

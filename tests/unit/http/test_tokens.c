@@ -63,6 +63,7 @@ START_TEST(errors_name_the_line)
         {"ops admin sha256:", "0 hexadecimal digits"},
         {"ops admin " HASH_EMPTY "\n", "empty token"},
         {"ops root " HASH_A "\n", "unknown role 'root'"},
+        {"ops 0123456789abcdef " HASH_A "\n", "the second word must be a list of roles"},
         {"ops read, " HASH_A "\n", "must not end with a comma"},
         {"ops ,read " HASH_A "\n", "unknown role ''"},
         {"ops admin@2/a " HASH_A "\n", "'admin' cannot be limited"},
