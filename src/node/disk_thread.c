@@ -7,7 +7,9 @@
  * rows. The *open batch* has the changes of entries that are applied, but not yet written to the store. A *digest*
  * is a hash of a slot's rows, by which replicas are compared. A *ticket* stands for one write of a Raft core. The
  * *promise file* records what this node has acknowledged, so that lost writes are noticed. An *install* replaces the
- * rows of a replica with those of the leader. A FAILPOINT is a place at which tests can inject a fault. */
+ * rows of a replica with those of the leader. A FAILPOINT is a place at which tests can inject a fault.
+ *
+ * node->msg is the state machine. `reads` has the buffer for a job's reads from the Raft log, and the time spent. */
 #include "base/alloc.h"
 #include "node/disk/disk.h"
 #include "node/disk/space.h"
@@ -32,7 +34,7 @@ struct log_reads {
 };
 
 /* Returns whether the entry is in memory already, or the job still has time to read it from the log. */
-static bool can_load(const struct log_reads *reads, const struct disk_entry *entry)
+static bool has_time_to_load(const struct log_reads *reads, const struct disk_entry *entry)
 {
     return entry->kind != DISK_ENTRY_NOT_LOADED || reads->spent_us < LOG_READS_US;
 }
@@ -128,22 +130,23 @@ static enum err try_apply_entry(struct node *node, slot_id slot, struct disk_ent
     bool would_wait = store_would_have_waited();
     store_forbid_waiting(false);
 
-    /* The state machine reports a read that was not allowed to wait as ERR_CORRUPT, although nothing is damaged. */
     assert(err != OK || !would_wait); /* no command ignores a failed read */
+
+    /* The state machine reports a read that was not allowed to wait as ERR_CORRUPT, although nothing is damaged. */
     return would_wait && err == ERR_CORRUPT ? ERR_WOULD_WAIT : err;
 }
 
 /* Stops the run before entries[at], so that the loop parks the rest. Also loads the first few of those from the
  * log, because the loop needs their commands to prefetch their rows. */
-static enum err pause_run(struct node *node, struct disk_entry *entries, struct disk_run *run, uint32_t at,
-                          struct log_reads *reads, struct why *why)
+static enum err stop_run_for_parking(struct node *node, struct disk_entry *entries, struct disk_run *run, uint32_t at,
+                                     struct log_reads *reads, struct why *why)
 {
     enum err err = OK;
     run->unapplied_count = run->count - at;
     run->count = at;
 
     uint32_t end = at + MIN(run->unapplied_count, (uint32_t)NODE_PREFETCH_ENTRIES);
-    for (uint32_t i = at; err == OK && i < end && can_load(reads, &entries[i]); i++)
+    for (uint32_t i = at; err == OK && i < end && has_time_to_load(reads, &entries[i]); i++)
         err = load_entry(node, run->slot, &entries[i], reads, why);
     return err;
 }
@@ -157,15 +160,15 @@ static enum err apply_run(struct node *node, struct disk_apply *apply, struct di
     for (uint32_t i = 0; i < run->count; i++) {
         /* An entry that is not in memory must be read from the Raft log. A job has limited time for such reads. When
          * that is used up, the rest of the run waits for a later job. */
-        if (!can_load(reads, &entries[i]))
-            return pause_run(node, entries, run, i, reads, why);
+        if (!has_time_to_load(reads, &entries[i]))
+            return stop_run_for_parking(node, entries, run, i, reads, why);
         enum err err = load_entry(node, run->slot, &entries[i], reads, why);
         if (err != OK)
             return err;
 
         err = try_apply_entry(node, run->slot, &entries[i], why);
         if (err == ERR_WOULD_WAIT)
-            return pause_run(node, entries, run, i, reads, why);
+            return stop_run_for_parking(node, entries, run, i, reads, why);
         if (err == ERR_CORRUPT) {
             run->damage = alloc_string(why->text);
             run->count = i;
@@ -219,7 +222,7 @@ static enum err lower_promises(const struct node_disk_job *job, struct why *why)
 
 /* Runs the tasks that other parts of the node have added to the job, in order, until one fails. batch: where the
  * tasks of the part WRITE add their rows; NULL in the part INSTALL. */
-static enum err run_tasks(struct list *tasks, struct store_batch *batch, struct why *why)
+static enum err run_queued_tasks(struct list *tasks, struct store_batch *batch, struct why *why)
 {
     enum err err = OK;
     for (struct list *item = tasks->next; item != tasks && err == OK; item = item->next) {
@@ -233,14 +236,15 @@ static enum err run_tasks(struct list *tasks, struct store_batch *batch, struct 
  * Nothing is synced before the part WRITE. */
 static enum err run_install_part(struct node_disk_job *job, struct why *why)
 {
-    /* A finished install also replaces the slot's log, which may then end before the position in the promise file. */
+    /* A finished install also replaces the slot's log, which may then end before the position in the promise file. The
+     * next start would take that for lost data, so lower the position first. */
     enum err err = job->installed_count > 0 ? lower_promises(job, why) : OK;
     for (uint32_t i = 0; i < job->installed_count && err == OK; i++) {
         FAILPOINT("install.last");
         err = store_write(job->node->store, job->installed[i].batch, /* sync */ false, why);
         FAILPOINT("install.written");
     }
-    return err == OK ? run_tasks(&job->install_tasks, /* batch */ NULL, why) : err;
+    return err == OK ? run_queued_tasks(&job->install_tasks, /* batch */ NULL, why) : err;
 }
 
 /* Leaves all entries of a run unapplied, because an earlier run of its slot has stopped. They share the fate of the
@@ -283,7 +287,8 @@ static enum err apply_runs(struct node_disk_job *job, struct why *why)
             run->wants_digest = false;
 
         /* Replicas compare their digests at the ends of runs. The caller normally records the digests after all runs.
-         * But if the next run is of the same slot, it changes the digest, so record this one now. */
+         * But if the next run is of the same slot, it changes the digest, so record this one now. The loop ignores it
+         * unless the run has wants_digest. */
         bool has_next_run_of_slot = r + 1 < job->apply.runs_count && job->apply.runs[r + 1].slot == run->slot;
         if (err == OK && has_next_run_of_slot && !is_stopped)
             err = record_digest(node, run, why);
@@ -318,7 +323,7 @@ static enum err run_apply_part(struct node_disk_job *job, struct why *why)
 
 /* Triggers the failpoints that apply only to some writes: those with tasks (such as storing an install marker), log
  * compactions or finished installs. Called once before the batch is written, and once after it is synced. */
-static void write_failpoints(const struct node_disk_job *job, bool is_synced)
+static void trigger_write_failpoints(const struct node_disk_job *job, bool is_synced)
 {
     const struct disk_write *write = &job->write;
     if (!list_is_empty(&job->write_tasks) && !is_synced)
@@ -355,21 +360,22 @@ static enum err write_batch(struct node *node, struct disk_write *write, bool ha
     return err;
 }
 
-/* Runs the part WRITE: writes and syncs the batch of all groups, and then updates the promise file. */
+/* Runs the part WRITE: writes and syncs the batch of all slots, and then updates the promise file. Only a promised log
+ * position that goes back is written before the batch. */
 static enum err run_write_part(struct node_disk_job *job, struct why *why)
 {
     struct node *node = job->node;
     uint64_t began_us = node_now_us(node);
-    enum err err = run_tasks(&job->write_tasks, job->write.batch, why);
+    enum err err = run_queued_tasks(&job->write_tasks, job->write.batch, why);
     if (err == OK)
         err = lower_promises(job, why);
 
     if (err == OK) {
-        write_failpoints(job, /* is_synced */ false);
+        trigger_write_failpoints(job, /* is_synced */ false);
         FAILPOINT("write.begin");
-        err = write_batch(node, &job->write, job->installed_count > 0, why);
+        err = write_batch(node, &job->write, /* has_installed */ job->installed_count > 0, why);
         FAILPOINT("write.synced");
-        write_failpoints(job, /* is_synced */ true);
+        trigger_write_failpoints(job, /* is_synced */ true);
     }
     if (err == OK && FAILPOINT_FAILS("write.failed"))
         err = why_set(why, ERR_DISK_FAILED, "failed by a failpoint after the write");

@@ -120,9 +120,8 @@ enum { NODE_DISK_STUCK_MS = 30000 }; /* if a disk job takes longer, the process 
 bool node_disk_is_short(const struct node_disk_job *job);
 
 /* ---- the disk thread ------------------------------------------------------------------------- */
-/* Runs the next part of the job. Returns true if there are more: call it again. After each call,
- * the world calls node_disk_done(node, job) on the loop, in the same order. Thread: disk, or any
- * single one */
+/* Runs the next part of the job. Returns true if there are more: call it again. After each call, have the event loop
+ * call node_disk_done(node, job), in the same order. Thread: disk, or one other thread that takes its place */
 bool node_disk_run(struct node_disk_job *job);
 /* Processes the result of the next part of the job. Returns true after the last part; the job then belongs to the
  * node again. */

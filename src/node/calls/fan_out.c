@@ -3,10 +3,10 @@
  * gets its own call (a *part*), and the original call ends when all parts have ended. A call that asks whether a delete
  * is purged also goes to the nodes that may have held the slot before.
  *
- * Terms: a *call* is a request that the node's event loop carries out. A *slot* is a shard with its own Raft group;
- * its *members* are the nodes in that group, and a *former replica* is a node that was in it. A *fan* is the state
- * of one original call, whose result has one *item* for each node. A delete is *purged* on a node when the bytes of
- * the deleted messages have left its files. */
+ * Terms: a *call* is a request that the node's event loop carries out. A *slot* is a shard with its own Raft group; its
+ * *members* are the nodes in that group, and a *former replica* is a node that was in it. A *fan* is the state of one
+ * original call, whose result has one *item* for each node (struct node_admin). The waiter_* functions keep track of
+ * unfinished calls. A delete is *purged* on a node when the bytes of the deleted messages have left its files. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -34,7 +34,7 @@ struct fan_part {
 
 /* Drops one reference to the fan. Each unfinished part has one, and so has fan_out while it starts the parts. After the
  * last, ends the original call (or lets on_all do so), and frees the fan. */
-static void fan_release(struct fan *fan)
+static void finish_fan_if_last(struct fan *fan)
 {
     assert(fan->unfinished > 0);
     if (--fan->unfinished > 0)
@@ -56,7 +56,8 @@ static void add_item(struct fan *fan, const struct node_admin_item *item)
 }
 
 /* A client has asked whether a delete is purged everywhere, and `item` is the answer of a former replica. Adds the item
- * to the result if that node's files may still have the deleted messages, and the result has room. */
+ * to the result if that node's files may still have the deleted messages. The result may lack room for all such nodes.
+ * But it has room for at least one, which is enough to show that the purge is not complete. */
 static void add_former_item(struct fan *fan, struct node_admin_item item)
 {
     raft_index delete_index = fan->call->replicas.delete_index;
@@ -67,7 +68,8 @@ static void add_former_item(struct fan *fan, struct node_admin_item item)
 
     /* The client takes item.applied < delete_index to mean that the node can still return the deleted messages. But a
      * node that has left the slot serves no reads of it, and will never apply the delete. So report the delete as
-     * applied if the node confirms that it has left, or has not answered (unheard). */
+     * applied if the node confirms that it has left, or has not answered (unheard): this node knows that it is no
+     * member. The item still shows the delete as not purged. */
     if (item.unheard || strcmp(item.skipped_reason, NODE_FORMER_REPLICA) == 0)
         item.applied = delete_index;
 
@@ -106,7 +108,7 @@ static void part_done(struct node_call *call, void *arg)
         add_former_item(fan, item);
 
     free(call->admin);
-    fan_release(fan);
+    finish_fan_if_last(fan);
     free(part);
 }
 
@@ -122,7 +124,7 @@ static bool may_be_up(const struct group *group, node_id id)
     return !peer->lost;
 }
 
-/* Starts the part of the call for the node `to`, which may be this node. */
+/* Starts the part of the call for the node `to`, which may be this node. is_member is false for a former replica. */
 static void start_part(struct group *group, struct fan *fan, node_id to, bool is_member)
 {
     struct node *node = group->node;
@@ -160,13 +162,13 @@ static void start_part(struct group *group, struct fan *fan, node_id to, bool is
 
     call->on_done = part_done;
     call->arg = part;
-    waiter_open(node, call);
+    waiter_open(node, call); /* registers the deadline */
 
     /* This node runs its own part directly. A part that cannot be sent ends at once, as if the link had closed. */
     if (to == node->options.id)
         route_again(group, call);
     else if (!may_be_up(group, to) || !forward_call(group, call, to))
-        waiter_finish(node, call, ERR_CLOSED, NULL);
+        waiter_finish(node, call, ERR_CLOSED, /* text */ NULL);
 }
 
 void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all)
@@ -176,13 +178,13 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all)
     fan->group = group;
     fan->on_all = on_all;
     fan->admin = alloc_zero(sizeof(*fan->admin));
-    fan->unfinished = 1; /* so that parts that end at once cannot free the fan before all have started */
-    waiter_pend(group->node, call);
+    fan->unfinished = 1;            /* so that parts that end at once cannot free the fan before all have started */
+    waiter_pend(group->node, call); /* the original call waits for its parts */
 
     node_id members[GROUP_NODES_MAX];
     uint8_t count = group_list_nodes(group, members);
 
-    /* Each member gets an item of the result. The rest are free for former replicas. */
+    /* Each member gets an item of the result. The remaining items are free for former replicas. */
     fan->free_items = ARRAY_LEN(fan->admin->items) - count;
     for (uint32_t i = 0; i < count; i++)
         start_part(group, fan, members[i], /* is_member */ true);
@@ -195,5 +197,5 @@ void fan_out(struct group *group, struct node_call *call, fan_out_done *on_all)
             start_part(group, fan, id, /* is_member */ false);
     }
 
-    fan_release(fan); /* all parts have started */
+    finish_fan_if_last(fan); /* all parts have started */
 }

@@ -35,7 +35,7 @@ struct slot_checker {
     bool has_slot; /* the slot is call.slot */
     bool is_call_pending;
     uint32_t tries;
-    uint64_t retry_ms; /* 0: no retry is due */
+    uint64_t retry_at_ms; /* 0: no retry is due */
 };
 
 struct check_job {
@@ -47,12 +47,12 @@ struct check_job {
 };
 
 struct check_jobs {
-    struct check_job *job;     /* owned: the running job; NULL: none */
-    atomic_bool may_be_queued; /* a job may be queued: the loop must look in the table of jobs. Thread: any */
-    bool is_periodic;          /* the queued job is the periodic one */
-    bool has_work;             /* the running job may have something to do */
-    uint64_t interval_ms;      /* the value of check_interval_ms that due_ms was computed from */
-    uint64_t due_ms;           /* no periodic job begins before this time */
+    struct check_job *job;       /* owned: the running job; NULL: none */
+    atomic_bool must_poll_queue; /* a job may be queued: the loop must look in the table of jobs. Thread: any */
+    bool is_periodic;            /* the queued job is the periodic one */
+    bool has_work;               /* the running job may have something to do */
+    uint64_t interval_ms;        /* the value of check_interval_ms that earliest_job_ms was computed from */
+    uint64_t earliest_job_ms;    /* no periodic job begins before this time */
 };
 
 /* ---- one slot -------------------------------------------------------------------------------- */
@@ -114,9 +114,10 @@ static void report_result(struct node *node, const struct check_job *job, struct
     jobs_add_item(node->job_table, job->id, &slot_item);
 
     for (uint32_t i = 0; i < admin->items_count; i++) {
-        const struct node_admin_item *from = &admin->items[i];
-        struct node_job_item item = {.slot = slot_item.slot, .node = from->node, .result = result_slugs[from->checked]};
-        (void)snprintf(item.reason, sizeof(item.reason), "%s", from->skipped_reason);
+        const struct node_admin_item *answer = &admin->items[i];
+        struct node_job_item item = {
+            .slot = slot_item.slot, .node = answer->node, .result = result_slugs[answer->checked]};
+        (void)snprintf(item.reason, sizeof(item.reason), "%s", answer->skipped_reason);
         jobs_add_item(node->job_table, job->id, &item);
     }
 }
@@ -136,12 +137,12 @@ static void process_result(struct node *node, struct check_job *job, struct slot
 {
     assert(checker->has_slot && !checker->is_call_pending);
     if (is_worth_a_retry(checker->call.err) && checker->tries < NODE_CHECK_TRIES) {
-        checker->retry_ms = node->now_ms + NODE_SECOND_MS;
+        checker->retry_at_ms = node->now_ms + NODE_SECOND_MS;
         return;
     }
 
     report_result(node, job, checker);
-    free(checker->call.admin);
+    free(checker->call.admin); /* the replicas' answers, if the call has succeeded */
     checker->has_slot = false;
     job->done_count++;
     jobs_report(node->job_table, job->id, job->done_count);
@@ -150,7 +151,7 @@ static void process_result(struct node *node, struct check_job *job, struct slot
 /* ---- the job --------------------------------------------------------------------------------- */
 
 /* Returns whether this node leads the slot, and has not checked it for at least for_ms. */
-static bool leads_unchecked(const struct group *group, uint64_t for_ms)
+static bool leads_slot_unchecked_for(const struct group *group, uint64_t for_ms)
 {
     if (group->role != RAFT_LEADER)
         return false;
@@ -165,7 +166,7 @@ static bool assign_next_slot(struct node *node, struct check_job *job, struct sl
 
         /* A periodic job takes only the slots that this node leads, and whose interval is at least half over. The
          * others count as done for its progress. */
-        if (job->is_periodic && !leads_unchecked(&node->groups[slot], node->options.check_interval_ms / 2)) {
+        if (job->is_periodic && !leads_slot_unchecked_for(&node->groups[slot], node->options.check_interval_ms / 2)) {
             job->done_count++;
             jobs_report(node->job_table, job->id, job->done_count);
             continue;
@@ -188,8 +189,8 @@ static void continue_checker(struct node *node, struct check_job *job, struct sl
     if (checker->is_call_pending)
         return;
 
-    /* A checker with a slot and no pending call either waits for a retry (retry_ms is set) or has a new result. */
-    bool has_result = checker->has_slot && checker->retry_ms == 0;
+    /* A checker with a slot and no pending call either waits for a retry (retry_at_ms is set) or has a new result. */
+    bool has_result = checker->has_slot && checker->retry_at_ms == 0;
     if (has_result)
         process_result(node, job, checker);
 
@@ -200,8 +201,8 @@ static void continue_checker(struct node *node, struct check_job *job, struct sl
 
     /* A checker that still has its slot waits for a retry. */
     if (checker->has_slot) {
-        if (checker->retry_ms <= node->now_ms) {
-            checker->retry_ms = 0;
+        if (checker->retry_at_ms <= node->now_ms) {
+            checker->retry_at_ms = 0;
             start_check_call(node, checker);
         }
         return;
@@ -229,7 +230,7 @@ static void start_queued(struct node *node)
     struct check_jobs *checks = node->check_jobs;
     char id[NODE_JOB_ID_BYTES];
     int64_t slot = JOBS_NO_SLOT;
-    if (!atomic_exchange(&checks->may_be_queued, false))
+    if (!atomic_exchange(&checks->must_poll_queue, false))
         return;
 
     /* queue_periodic sets checks->is_periodic to mark the queued job as its own. Clear the mark even if that job was
@@ -257,6 +258,7 @@ void check_job_turn(struct node *node)
     if (checks->job == NULL)
         start_queued(node);
 
+    /* has_work is set when the job starts, when a call ends, and once a second for retries. */
     struct check_job *job = checks->job;
     if (job == NULL || !checks->has_work)
         return;
@@ -269,7 +271,7 @@ void check_job_turn(struct node *node)
         return;
 
     /* The job is over. If a client has cancelled it, jobs_end leaves its state at "cancelled". */
-    jobs_end(node->job_table, job->id, NODE_JOB_DONE, NULL, node_time_ms(node));
+    jobs_end(node->job_table, job->id, NODE_JOB_DONE, /* error text */ NULL, node_time_ms(node));
     log_info("node", "consistency check ended", "job=%s slots=%u cancelled=%d", job->id, job->done_count, is_cancelled);
     free(job);
     checks->job = NULL;
@@ -285,37 +287,37 @@ static void queue_periodic(struct node *node)
     /* If the option has changed, the wait begins again. */
     if (interval_ms != checks->interval_ms) {
         checks->interval_ms = interval_ms;
-        checks->due_ms = 0;
+        checks->earliest_job_ms = 0;
     }
     if (interval_ms == 0) /* periodic checks are turned off */
         return;
 
-    /* Slots become due at different times, but periodic jobs stay at least pause_ms apart: due_ms is the earliest
-     * time for the next one. The first job waits for pause_ms too. */
+    /* Slots become due at different times, but periodic jobs stay at least pause_ms apart: earliest_job_ms is the
+     * earliest time for the next one. The first job waits for pause_ms too. */
     uint64_t pause_ms = MIN(interval_ms, (uint64_t)NODE_CHECK_FIRST_MS);
-    if (checks->due_ms == 0)
-        checks->due_ms = node->now_ms + pause_ms;
-    if (node->now_ms < checks->due_ms)
+    if (checks->earliest_job_ms == 0)
+        checks->earliest_job_ms = node->now_ms + pause_ms;
+    if (node->now_ms < checks->earliest_job_ms)
         return;
 
     /* Queue nothing while a check is running, or while the node is shutting down. */
     if (checks->job != NULL || atomic_load_explicit(&node->draining, memory_order_relaxed))
         return;
 
-    bool is_due = false;
-    for (uint32_t i = 0; i < node->groups_count && !is_due; i++)
-        is_due = leads_unchecked(&node->groups[i], interval_ms);
-    if (!is_due)
+    bool has_due_slot = false;
+    for (uint32_t i = 0; i < node->groups_count && !has_due_slot; i++)
+        has_due_slot = leads_slot_unchecked_for(&node->groups[i], interval_ms);
+    if (!has_due_slot)
         return;
 
-    checks->due_ms = node->now_ms + pause_ms;
+    checks->earliest_job_ms = node->now_ms + pause_ms;
     char id[NODE_JOB_ID_BYTES];
     /* This fails if another check is queued or running. The next attempt is then made after pause_ms. */
-    enum err err =
-        jobs_add(node->job_table, NODE_JOB_CHECK, JOBS_NO_SLOT, node->groups_count, node_time_ms(node), id, NULL);
+    enum err err = jobs_add(node->job_table, NODE_JOB_CHECK, /* all slots */ JOBS_NO_SLOT,
+                            /* total */ node->groups_count, node_time_ms(node), id, /* why */ NULL);
     if (err == OK) {
         checks->is_periodic = true;
-        atomic_store(&checks->may_be_queued, true);
+        atomic_store(&checks->must_poll_queue, true);
     }
 }
 
@@ -358,7 +360,7 @@ enum err node_start_check(struct node *node, int64_t slot, char *ret_id, struct 
     enum err err = jobs_add(node->job_table, NODE_JOB_CHECK, slot, slot < 0 ? node->groups_count : 1,
                             node_time_ms(node), ret_id, why);
     if (err == OK) {
-        atomic_store(&node->check_jobs->may_be_queued, true);
+        atomic_store(&node->check_jobs->must_poll_queue, true);
         node->world.wake(node->world.arg);
     }
     return err;
