@@ -11,9 +11,11 @@
  * - A certificate is the nodes' signed statement that they have purged the messages of a job.
  * - A salt is a random secret. The job keeps the names in its selector only as a hash with that salt.
  * - A legal hold protects the messages of some channels from deletes.
+ * - A slot is a shard of the channels. A job runs in each slot.
  * - A blocked user is one whose new messages are refused.
  *
- * ctl->words has the arguments of the command. An int result is an exit code (enum ctl_exit). */
+ * ctl->words has the arguments of the command. An int result is an exit code (enum ctl_exit). ctl_fail only
+ * prints a message and returns the code that it is given. ctl_send frees the body of its request. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -26,7 +28,7 @@
 #include "sys/clock.h"
 #include "sys/file.h"
 
-static void append_user(const struct ctl *ctl, struct buf *out)
+static void append_user_argument(const struct ctl *ctl, struct buf *out)
 {
     client_append_plain(bytes_of_string(ctl->words[0]), out);
 }
@@ -93,21 +95,21 @@ static void append_held(const json_t *counts, struct buf *out)
 int ctl_run_user_unblock(struct ctl *ctl)
 {
     struct buf path = BUF_INIT, out = BUF_INIT;
-    json_t *user = NULL;
+    json_t *reply = NULL;
     buf_append_string(&path, "/v1/blocks/");
     client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
-    int code = ctl_send(ctl, CLIENT_DELETE, buf_string(&path), /* body */ NULL, /* ret_location */ NULL, &user);
+    int code = ctl_send(ctl, CLIENT_DELETE, buf_string(&path), /* body */ NULL, /* ret_location */ NULL, &reply);
 
     if (code == CTL_OK && ctl->is_json) {
-        code = ctl_write_tree(ctl, user, /* list */ NULL);
+        code = ctl_write_tree(ctl, reply, /* list */ NULL);
     } else if (code == CTL_OK) {
         buf_append_string(&out, "messages of ");
-        append_user(ctl, &out);
+        append_user_argument(ctl, &out);
         buf_append_string(&out, " are accepted\n");
         code = ctl_write(buf_bytes(&out));
     }
 
-    json_decref(user);
+    json_decref(reply);
     buf_done(&path);
     buf_done(&out);
     return code;
@@ -115,7 +117,7 @@ int ctl_run_user_unblock(struct ctl *ctl)
 
 /* ---- selectors --------------------------------------------------------------------------------- */
 
-/* Prints the reply to a count or a dry run. verb begins the line. */
+/* Prints the reply to a count or a dry run. `verb`, such as "would delete ", stands before the counts. */
 static int show_counts(struct ctl *ctl, const char *verb, const json_t *counts)
 {
     struct buf out = BUF_INIT;
@@ -134,7 +136,8 @@ static int show_counts(struct ctl *ctl, const char *verb, const json_t *counts)
     return code;
 }
 
-/* Describes what the job would do, from `counts`, the reply to its dry run, and asks for confirmation. */
+/* Describes what the job would do, from `counts`, the reply to its dry run, and asks for confirmation. `verb`, such as
+ * "would delete ", stands before the counts. */
 static int confirm_job(struct ctl *ctl, const char *verb, const json_t *counts, const char *question)
 {
     struct buf text = BUF_INIT;
@@ -204,7 +207,7 @@ static json_t *delete_body(const struct ctl_flags *flags, json_t *selector, cons
 }
 
 /* Counts with a dry run what the job would delete, shows the count, and asks for confirmation. With --dry-run, nothing
- * is asked. With only --yes, the function does nothing.
+ * is asked. With --yes and no --dry-run, the function does nothing.
  *
  * may_continue changes only the wording. It is true if this run of `erase` may resume the job of an earlier run. The
  * count is then an upper bound, because it includes messages that are too new for the earlier job. */
@@ -258,7 +261,7 @@ enum { SERVER_WAIT_MS = 2000, POLL_PAUSE_MS = 50 };
  *
  * The salt must be saved before the job starts. The server derives the job's id from the request and the salt, so a
  * repeated command resumes the same job. */
-static int save_salt(const char *file, struct buf *salt)
+static int make_and_save_salt(const char *file, struct buf *salt)
 {
     char text[CERTIFICATE_SALT_DIGITS + 1];
     struct buf path = BUF_INIT, line = BUF_INIT;
@@ -276,29 +279,29 @@ static int save_salt(const char *file, struct buf *salt)
 }
 
 /* Requests the certificate until the server no longer replies 409 (not purged yet), and shows the detail of each 409
- * as progress. until_ms is the deadline, or 0 for none. */
-static int wait_for_certificate(struct ctl *ctl, const char *path, uint64_t until_ms, struct client_reply *reply)
+ * as progress. deadline_ms is the deadline, or 0 for none. */
+static int wait_for_certificate(struct ctl *ctl, const char *path, uint64_t deadline_ms, struct client_reply *reply)
 {
     const struct client_request request = {.method = CLIENT_GET, .path = path, .may_repeat = true};
-    struct client_line line;
+    struct client_line progress;
     bool has_timed_out = false;
-    client_line_start(&line, ctl->flags.is_quiet);
-    client_line_set(&line, "purging", "the messages are deleted; the nodes remove them from their files");
+    client_line_start(&progress, ctl->flags.is_quiet);
+    client_line_set(&progress, "purging", "the messages are deleted; the nodes remove them from their files");
 
-    while (!has_timed_out && client_call(ctl->client, &request, reply, NULL) == OK && reply->status == 409) {
+    while (!has_timed_out && client_call(ctl->client, &request, reply, /* why */ NULL) == OK && reply->status == 409) {
         json_t *problem = NULL;
         struct buf text = BUF_INIT;
-        if (jtree_parse(buf_bytes(&reply->body), &problem, NULL) == OK) {
+        if (jtree_parse(buf_bytes(&reply->body), &problem, /* why */ NULL) == OK) {
             ctl_append_explained(jtree_get_text(problem, "detail", "waiting"), &text);
-            client_line_set(&line, "waiting", buf_string(&text));
+            client_line_set(&progress, "waiting", buf_string(&text));
         }
         buf_done(&text);
         json_decref(problem);
 
         ctl_sleep_ms(POLL_PAUSE_MS);
-        has_timed_out = until_ms != 0 && clock_mono_ms() >= until_ms;
+        has_timed_out = deadline_ms != 0 && clock_mono_ms() >= deadline_ms;
     }
-    client_line_end(&line);
+    client_line_end(&progress);
 
     if (has_timed_out)
         return ctl_fail(CTL_NOT_YET, "the nodes have not purged their files yet");
@@ -307,8 +310,8 @@ static int wait_for_certificate(struct ctl *ctl, const char *path, uint64_t unti
     return reply->status == 200 ? CTL_OK : ctl_call(ctl, &request, reply);
 }
 
-/* Waits for the certificate of the job at job_path, and writes it to --file. */
-static int save_certificate(struct ctl *ctl, struct bytes job_path, uint64_t until_ms)
+/* Waits for the certificate of the job at job_path, and writes it to --file. A deadline_ms of 0 means none. */
+static int save_certificate(struct ctl *ctl, struct bytes job_path, uint64_t deadline_ms)
 {
     struct buf path = BUF_INIT;
     struct client_reply reply;
@@ -317,7 +320,7 @@ static int save_certificate(struct ctl *ctl, struct bytes job_path, uint64_t unt
     buf_append_bytes(&path, job_path);
     buf_printf(&path, "/certificate?wait=%dms", SERVER_WAIT_MS);
 
-    int code = wait_for_certificate(ctl, buf_string(&path), until_ms, &reply);
+    int code = wait_for_certificate(ctl, buf_string(&path), deadline_ms, &reply);
     if (code == CTL_OK && file_write_atomic(ctl->flags.file, buf_bytes(&reply.body), 0644, &why) != OK)
         code = ctl_fail(CTL_LOCAL, "%s", why.text);
 
@@ -357,9 +360,10 @@ static bool can_be_continued(int code, const json_t *start_reply, const json_t *
 static int run_erase_job(struct ctl *ctl, json_t *selector, const char *salt)
 {
     const char *file = ctl->flags.file;
-    uint64_t until_ms = ctl->flags.has_wait ? clock_mono_ms() + ctl->flags.wait_ms : 0;
+    uint64_t deadline_ms = ctl->flags.has_wait ? clock_mono_ms() + ctl->flags.wait_ms : 0; /* 0: none */
     struct buf job_path = BUF_INIT;
-    json_t *body = delete_body(&ctl->flags, selector, "erase"), *start_reply = NULL, *job = NULL;
+    json_t *body = delete_body(&ctl->flags, selector, /* extra_option */ "erase");
+    json_t *start_reply = NULL, *job = NULL;
     json_object_set_new(body, "salt", jtree_text(salt));
 
     int code = ctl_send(ctl, CLIENT_POST, delete_path, body, &job_path, &start_reply);
@@ -369,16 +373,17 @@ static int run_erase_job(struct ctl *ctl, json_t *selector, const char *salt)
     /* `job` is set only if the job has ended. The state "held" means that a legal hold has kept some messages. After a
      * failed job, the user must remove the salt file, or the next run would get the same job again. */
     if (code == CTL_OK)
-        code = save_certificate(ctl, buf_bytes(&job_path), until_ms);
+        code = save_certificate(ctl, buf_bytes(&job_path), deadline_ms);
     else if (job != NULL && strcmp(jtree_get_text(job, "state", ""), "held") == 0)
         end_held_erasure(ctl, job);
     else if (job != NULL) /* the job failed or was cancelled */
         ctl_fail(code, "to begin a new job, remove %s" CTL_SALT_SUFFIX, file);
 
     if (code != CTL_OK && can_be_continued(code, start_reply, job)) {
-        /* The command was interrupted, for example by a lost connection. If the job has started, exit with "not
-         * finished yet", because a code such as CTL_UNREACHABLE promises that nothing was changed. Only a failure to
-         * write the certificate file (CTL_LOCAL) keeps its code. */
+        /* The job is not known as held, failed or cancelled. The command was only interrupted, for example by a lost
+         * connection. If the job has started, exit with "not finished yet", because a code such as CTL_UNREACHABLE
+         * promises that nothing was changed. Only a failure to write the certificate file (CTL_LOCAL) keeps its
+         * code. */
         bool has_job_started = start_reply != NULL;
         if (has_job_started && code != CTL_LOCAL)
             code = CTL_NOT_YET;
@@ -457,7 +462,7 @@ int ctl_run_erase(struct ctl *ctl)
         code = ctl_build_selector(ctl, &selector);
     if (code == CTL_OK)
         code = ctl_read_keys(ctl, &keys);
-    if (code == CTL_OK && file != NULL)
+    if (code == CTL_OK && file != NULL) /* a dry run needs no --file */
         code = ctl_read_salt(file, &salt);
 
     /* A salt file shows that an earlier run of the command may have started the job. */
@@ -472,12 +477,13 @@ int ctl_run_erase(struct ctl *ctl)
 
     if (code == CTL_OK && !ctl->flags.is_dry_run) {
         if (!may_continue)
-            code = save_salt(file, &salt);
+            code = make_and_save_salt(file, &salt);
         if (code == CTL_OK)
             code = run_erase_job(ctl, selector, buf_string(&salt));
         if (code == CTL_OK) {
             ctl_notice("keep %s and %s" CTL_SALT_SUFFIX ": only the salt shows whom the certificate is for", file,
                        file);
+            /* A certificate that has just come from the cluster is trusted even without --keys. */
             code = ctl_verify_certificate(ctl, file, buf_bytes(&keys), /* is_from_cluster */ true);
         }
         if (code == CTL_OK)
