@@ -16,7 +16,8 @@
  * - A *slot value* is a small row that belongs to a whole slot (enum store_slot_key).
  * - A *range tombstone* is RocksDB's mark that removes a whole range of keys.
  *
- * A record_*_encode function leaves the encoded value in batch->value, from where store_batch_put takes it. */
+ * A record_*_encode function leaves the encoded value in batch->value, from where store_batch_put takes it. The
+ * function needs the key because the value's checksum covers it. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -132,7 +133,7 @@ void store_put_applied(struct store_batch *batch, uint32_t slot, const struct ro
 /* ---- writing ------------------------------------------------------------------------------------ */
 /* Counts the range tombstones of a written batch. When TOMBSTONES_MAX have accumulated, starts a flush, which moves
  * them from memory to a file: each one in memory makes reads slower. */
-static void count_tombstones_and_flush(struct store *store, const struct store_batch *batch)
+static void flush_if_many_tombstones(struct store *store, const struct store_batch *batch)
 {
     if (batch->tombstones == 0)
         return;
@@ -159,7 +160,8 @@ static void remember_applied(struct store *store, const struct store_batch *batc
     mutex_unlock(&store->applied_lock);
 }
 
-/* Writes the rows of a batch to the engine, and updates the applied positions and the counters in memory. */
+/* Writes the rows of a batch to the engine, and updates the applied positions and the counters in memory. With `sync`,
+ * also records the write in the promise file. */
 static enum err write_rows(struct store *store, struct store_batch *batch, bool sync, struct why *why)
 {
     enum err err = store->engine->ops->write(store->engine, batch->rows, sync, why);
@@ -172,7 +174,7 @@ static enum err write_rows(struct store *store, struct store_batch *batch, bool 
     atomic_fetch_add(&store->synced_writes, sync);
     atomic_fetch_add(&store->written_bytes, batch->bytes);
     atomic_fetch_add(&store->unflushed_bytes, batch->bytes);
-    count_tombstones_and_flush(store, batch);
+    flush_if_many_tombstones(store, batch);
 
     /* The next start must notice if the disk has lost synced rows. So record the number of the engine's last synced
      * batch in a separate file, the promise file (promise.c). The next start checks that the engine has that batch.
@@ -268,7 +270,7 @@ void store_remove_messages(struct store_batch *batch, uint32_t slot, struct chan
 {
     assert(start <= end);
 
-    /* A range tombstone slows down reads, so only many messages get one. */
+    /* A range tombstone slows down reads, so use one only for POINT_DELETES_MAX messages or more. */
     if (end - start >= POINT_DELETES_MAX - 1) { /* the range has end - start + 1 seqs */
         remove_seqs_as_range(batch, STORE_MESSAGES, slot, channel, start, end);
         return;
@@ -308,7 +310,7 @@ void store_put_deleted(struct store_batch *batch, uint32_t slot, struct channel 
 void store_remove_deleted(struct store_batch *batch, uint32_t slot, struct channel channel, const uint64_t *starts,
                           size_t count)
 {
-    /* A range tombstone slows down reads, so only many rows get one. */
+    /* A range tombstone slows down reads, so use one only for POINT_DELETES_MAX rows or more. */
     if (count >= POINT_DELETES_MAX) {
         remove_seqs_as_range(batch, STORE_DELETED, slot, channel, starts[0], starts[count - 1]);
         return;

@@ -8,8 +8,7 @@
  *   2. Flush both column families, so that RocksDB deletes the write-ahead log, which has payloads too.
  *   3. Search the tables for garbage in each range (rocks_garbage.c), and compact it, until a search finds none. Only
  *      the search decides: nothing is assumed about what a compaction has done, or what others have done beside it. If
- *      a later range tombstone may have taken over a key of the garbage, go back to stage 1 for the keys of that
- *      tombstone.
+ *      a removed key may survive as a bound of a later range tombstone, go back to stage 1 for that tombstone's keys.
  *   4. Make RocksDB begin a new MANIFEST, because the old one has the first and last keys of the old tables.
  *   5. Check that no old MANIFEST or write-ahead log exists, nor any table that was replaced before the end of stage 3.
  *      Files are numbered in the order in which they are created.
@@ -153,7 +152,7 @@ static void split_large_ranges(struct rocks *rocks, struct store_purge *purge)
 
     /* Walk through the ranges and the sorted tables together. next_start is the first table that begins after the start
      * of the current range. */
-    struct store_purge parts = {0};
+    struct store_purge parts = {0}; /* serves only as a list of ranges */
     uint64_t part_bytes = rocks_levels_step_bytes(rocks);
     for (uint32_t i = 0, next_start = 0; i < purge->ranges_count; i++) {
         const struct store_purge_range *range = &purge->ranges[i];
@@ -186,7 +185,7 @@ static bool is_numbered_up_to(const char *name, const char *prefix, const char *
     return end != name && strcmp(end, suffix) == 0 && *ret_number <= newest;
 }
 
-/* Sets *ret to the highest number of the database's files that are named prefix, number, suffix; 0: there is none. */
+/* Sets *ret to the highest N among the database's files named <prefix>N<suffix>, or to 0 if there is none. */
 static enum err find_newest_file(struct rocks *rocks, const char *prefix, const char *suffix, uint64_t *ret,
                                  struct why *why)
 {
@@ -235,7 +234,7 @@ static void widen_to_last_level(struct rocks *rocks, enum rocks_column_family cf
 
 /* How the work on a range, or on all of them, has ended. */
 enum cleaning {
-    CLEAN_AT_ONCE,           /* the first search has found no garbage */
+    CLEAN_WITHOUT_REWRITE,   /* the first search has found no garbage */
     CLEAN_BY_REWRITE,        /* the last search has found none */
     CLEAN_PAUSED,            /* a step has ended, and ranges are left */
     CLEAN_NOT_YET,           /* garbage is left */
@@ -273,8 +272,9 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
 {
     enum rocks_column_family cf = rocks_column_family_of_range(range);
     struct rocks_garbage found = {0};
-    struct rocks_span *garbage = &found.keys, *pieces = &found.later_pieces;
-    *ret = CLEAN_AT_ONCE;
+    struct rocks_span *garbage = &found.keys;
+    struct rocks_span *pieces = &found.later_pieces; /* of range tombstones that are newer than the snapshot */
+    *ret = CLEAN_WITHOUT_REWRITE;
 
     enum err err = rocks_find_garbage(rocks, purge, range, &found, why);
 
@@ -302,8 +302,9 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
         *ret = CLEAN_NOT_YET;
     } else if (!rocks_span_is_empty(pieces)) {
         /* The garbage is gone, but one of its keys may survive in a range tombstone that was written after the purge's
-         * snapshot. For example, RocksDB may have cut [ann, zoe) into two pieces at the removed key "bob". A compaction
-         * cannot drop the pieces while an older snapshot exists, so the next call must clean them with a new one. */
+         * snapshot. For example, RocksDB may have cut [ann, zoe) into two pieces at the removed key "bob", so that name
+         * is still in a file. A compaction cannot drop the pieces while an older snapshot exists, so the next call must
+         * clean them with a new one. */
         *ret = CLEAN_NEEDS_NEW_SNAPSHOT;
         store_purge_set_range(range, buf_bytes(&pieces->first), buf_bytes(&pieces->last));
     }
@@ -315,7 +316,7 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
  * range that stays unclean. Sets *ret to the outcome. */
 static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enum cleaning *ret, struct why *why)
 {
-    /* The first call for a purge gives the ranges a useful size. */
+    /* The first call for a purge merges close ranges to save compactions, and splits large ones to allow pauses. */
     if (!purge->is_planned) {
         merge_ranges(rocks, purge);
         split_large_ranges(rocks, purge);
@@ -325,7 +326,7 @@ static enum err clean_ranges(struct rocks *rocks, struct store_purge *purge, enu
     /* The ranges are cleaned in order, so purge->clean_count is also the index of the next one. work_bytes estimates
      * the work of this call. A purge that takes steps pauses before that work would exceed step_bytes. */
     uint64_t step_bytes = rocks_levels_step_bytes(rocks);
-    *ret = CLEAN_AT_ONCE;
+    *ret = CLEAN_WITHOUT_REWRITE;
     for (uint64_t work_bytes = 0; purge->clean_count < purge->ranges_count; purge->clean_count++) {
         struct store_purge_range *range = &purge->ranges[purge->clean_count];
         uint64_t bytes = rocks_bytes_between(rocks, rocks_column_family_of_range(range), range->start, range->end);
@@ -392,7 +393,8 @@ static enum err rewrite_tables(struct rocks *rocks, struct store_purge *purge, e
 {
     uint64_t errors_before = rocks_background_errors(rocks);
     *ret = CLEAN_NOT_YET;
-    /* Choose the sizes of the tables that the compactions will write. A purge without ranges compacts nothing. */
+    /* Choose the sizes of the tables that the compactions will write. A purge without ranges only replaces the
+     * write-ahead log, and compacts nothing. */
     if (purge->ranges_count > 0)
         rocks_levels_begin_purge(rocks, purge->takes_steps);
 
@@ -443,7 +445,7 @@ static const char *find_reason_for_old_files(const struct rocks *rocks, const st
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks->db);
     struct map *live = index_tables(files);
-    const char *kept = NULL;
+    const char *reason = NULL;
 
     /* A table that a compaction has replaced is no longer live, but its file stays while an iterator uses it. It may
      * have purged rows if it was created before the end of stage 3. Tables and MANIFESTs take their numbers from one
@@ -452,20 +454,20 @@ static const char *find_reason_for_old_files(const struct rocks *rocks, const st
      * A purge without ranges only replaces the write-ahead log. Its limit is 0, which matches no table. */
     uint64_t last_old_table = purge->ranges_count > 0 ? purge->manifest : 0;
 
-    for (size_t i = 0; i < names->count && kept == NULL; i++) {
+    for (size_t i = 0; i < names->count && reason == NULL; i++) {
         uint64_t number;
         bool is_old_table = is_numbered_up_to(names->items[i], "", ".sst", last_old_table, &number);
         if (is_old_table && map_find_u64(live, number) == NULL)
-            kept = kept_by_iterator;
+            reason = kept_by_iterator;
         else if (is_old_wal(names->items[i], purge->log))
-            kept = kept_by_log;
+            reason = kept_by_log;
         else if (is_numbered_up_to(names->items[i], "MANIFEST-", "", purge->manifest, &number))
-            kept = "manifest";
+            reason = "manifest";
     }
 
     map_free(live, NULL);
     rocksdb_livefiles_destroy(files);
-    return kept;
+    return reason;
 }
 
 /* Does stages 1 to 4. If they must be repeated, sets *ret_kept to the reason. */

@@ -132,7 +132,7 @@ bool store_batch_has_removals(const struct store_batch *batch); /* whether it re
  * The rows are one atomic write, and the changes to the Raft log are another. If the batch has both, the rows are
  * made durable before the log is written (README.md).
  * Errors: ERR_DISK_FAILED  the result is unknown: the process must stop and not write again
- *         ERR_REOPEN       a compaction met a damaged table: all writes fail until the store is opened again */
+ *         ERR_REOPEN       a compaction met a damaged file: all writes fail until the store is opened again */
 MUST_USE enum err store_write(struct store *store, struct store_batch *batch, bool sync, struct why *why);
 /* Writes a batch that has no rows, and syncs the Raft log. Does not sync rows that were written earlier. */
 MUST_USE enum err store_write_log(struct store *store, struct store_batch *batch, struct why *why);
@@ -253,7 +253,7 @@ void store_put_channel(struct store_batch *batch, uint32_t slot, struct channel 
 void store_remove_channel(struct store_batch *batch, uint32_t slot, struct channel channel); /* the metadata row only */
 void store_put_deleted(struct store_batch *batch, uint32_t slot, struct channel channel, const struct row_deleted *row);
 /* Removes the deleted ranges that begin at `starts`. The array must be ascending, and must include every stored
- * range between its first and last element. */
+ * range between its first and last element, because the function may remove that whole span at once. */
 void store_remove_deleted(struct store_batch *batch, uint32_t slot, struct channel channel, const uint64_t *starts,
                           size_t count);
 
@@ -269,9 +269,10 @@ void store_put_user_channel(struct store_batch *batch, uint32_t slot, struct byt
                             const struct row_user_channel *row);
 void store_remove_user_channel(struct store_batch *batch, uint32_t slot, struct bytes from_uid, struct channel channel);
 void store_remove_user_channels(struct store_batch *batch, uint32_t slot); /* of all users */
-/* Removes the applied state of a slot before a full install: messages, channels, deleted ranges, delete log, indexes,
- * dedup rows, users, and the slot values in store_replicated_keys (raw.h). It keeps the Raft log, the configurations,
- * the other slot values and the applied position. The caller sets the position in the same batch. */
+/* Removes the applied state of a slot, before a copy from another node replaces it: messages, channels, deleted ranges,
+ * delete records, indexes, dedup rows, users, and the slot values in store_replicated_keys (raw.h). It keeps the Raft
+ * log and its configurations, the other slot values and the applied position. The caller sets the position in the same
+ * batch. */
 void store_remove_slot_state(struct store_batch *batch, uint32_t slot);
 
 /* ---- reads: snapshot NULL reads the newest state ------------------------------------------- */
