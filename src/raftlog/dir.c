@@ -39,7 +39,7 @@ static char *path_of(const struct raftlog_files *files, uint32_t number)
 /* Appends the number of each log file in the directory to ret, as a uint32_t. */
 static enum err dir_list(struct raftlog_files *files, struct buf *ret, struct why *why)
 {
-    struct file_names names = {0};
+    struct file_names names = {0}; /* stays empty if file_list fails */
     enum err err = file_list(CONTAINER_OF(files, struct raftlog_dir, files)->path, &names, why);
 
     /* Take only names of the form NUMBER.log. %n stores the length matched, and is reached only if ".log" matches. */
@@ -74,7 +74,7 @@ static enum err dir_open(struct raftlog_files *files, uint32_t number, bool crea
     char *path = path_of(files, number);
     int fd = -1;
     int flags = files->read_only ? O_RDONLY : O_RDWR;
-    enum err err = creates ? create_file(files, path, &fd, why) : file_open(path, flags, 0, &fd, why);
+    enum err err = creates ? create_file(files, path, &fd, why) : file_open(path, flags, /* mode */ 0, &fd, why);
     *ret_bytes = 0;
     if (err == OK && !creates)
         err = file_size(path, ret_bytes, why);
