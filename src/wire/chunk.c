@@ -114,8 +114,8 @@ static void config_field(struct codec *codec, struct raft_config *config)
 /* Writes or reads an END chunk, which the sender sends after all rows. */
 static void end_fields(struct codec *codec, struct chunk_end *end)
 {
-    /* `target` is the last log entry whose changes the rows contain. `config` lists the slot's replicas as of that
-     * entry, and config_pos is the entry that has set this list. */
+    /* `number` counts the ROWS chunks. `target` is the last log entry whose changes the rows contain. `config` lists
+     * the slot's replicas as of that entry, and config_pos is the entry that has set this list. */
     CODEC_NUMBERS(codec, &end->number, &end->target.term, &end->target.index, &end->config_pos.term,
                   &end->config_pos.index);
     config_field(codec, &end->config);
@@ -180,8 +180,8 @@ bool chunk_out_add(struct chunk_out *out, const struct chunk_row *row)
     assert(row->key.len <= WIRE_ROW_KEY_MAX_BYTES && row->value.len <= chunk_max_value_bytes());
 
     /* An encoded row has one byte for the family, and a varint length of at most 10 bytes before key and value each. */
-    size_t size = 1 + 10 + row->key.len + 10 + row->value.len;
-    bool is_full = out->head.rows.count == WIRE_CHUNK_ROWS_MAX || out->rows.len + size > WIRE_CHUNK_SOFT_BYTES;
+    size_t max_row_bytes = 1 + 10 + row->key.len + 10 + row->value.len;
+    bool is_full = out->head.rows.count == WIRE_CHUNK_ROWS_MAX || out->rows.len + max_row_bytes > WIRE_CHUNK_SOFT_BYTES;
     if (is_full && !chunk_out_is_empty(out))
         return false;
 
@@ -235,7 +235,7 @@ bool chunk_row_next(struct reader *rows, struct chunk_row *ret)
 
 enum err chunk_decode(struct bytes body, struct chunk *ret, struct why *why)
 {
-    struct codec codec = codec_reader(body, NULL);
+    struct codec codec = codec_reader(body, /* arena */ NULL);
     struct chunk chunk = {0};
     chunk_fields(&codec, &chunk);
     if (!codec_is_done(&codec))
