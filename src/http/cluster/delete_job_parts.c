@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads each slot's part of delete jobs, and adds the parts up (delete_job_parts.h).
  *
- * Terms: A slot is a shard of the channels, with its own Raft log and leader. A delete job deletes the messages that
- * a selector (struct selection) matches: those of some users, channels or times. Each slot stores its own part of
- * the job, and removes that record some time after the end: it expires. A part is finished when it is done or held;
- * held means that a legal hold has kept some of its messages. It is purged when the bytes of its messages have left
- * all files. A consumer is a named reader of changes, which confirms the deletes that it has processed. A job may
- * also block a user from sending. A scan (slot_scan.h) reads the slots in groups. */
+ * Terms: A slot is a shard of the channels, with its own Raft log and leader. A delete job deletes the messages that a
+ * selector (struct selection) matches: those of some users, channels or times. Each slot stores its own part of the
+ * job, and removes that record some time after the end: it expires. A part is finished when it is done or held; held
+ * means that a legal hold has kept some of its messages. It is purged when the bytes of its messages have left all
+ * files. A consumer is a named reader of changes, which confirms the deletes that it has processed. A job may also
+ * block a user from sending. A scan (slot_scan.h) reads the slots in groups. A reading (struct job_reading) is one
+ * request's scan for some jobs, with their sums. A job's sample is the part from which its common fields are taken. */
 #include "http/cluster/delete_job_parts.h"
 
 #include <inttypes.h>
@@ -61,7 +62,7 @@ uint32_t job_sum_slots(const struct job_sum *job)
 
 /* A job's selector and other common fields are shown from one of its parts, job->sample. Returns whether `part`, which
  * is not counted in job yet, should become that sample. */
-static bool is_better_sample(const struct job_sum *job, const struct msg_delete_job *part)
+static bool knows_more_than_sample(const struct job_sum *job, const struct msg_delete_job *part)
 {
     if (job_sum_slots(job) == 0) /* there is no sample yet */
         return true;
@@ -80,8 +81,9 @@ static void add_part(struct request *req, struct job_sum *job, const struct msg_
 {
     assert(part->state < DELETE_JOB_STATES);
 
-    /* One part is kept whole, as job->sample. It supplies what all parts have in common, such as the selector. */
-    if (is_better_sample(job, part)) {
+    /* One part is kept whole, as job->sample. It supplies what all parts have in common, such as the selector. Some
+     * parts know less of it: an ended part has dropped the names. */
+    if (knows_more_than_sample(job, part)) {
         /* The part's strings are freed with the slot's answer, so copy them. */
         job->sample = *part;
         job->sample.recorded_channel_id = arena_copy(request_scratch(req), part->recorded_channel_id);
@@ -105,7 +107,7 @@ static void add_part(struct request *req, struct job_sum *job, const struct msg_
 
 /* Returns whether the caller may see the job. A token that is limited to some channels sees only jobs that it has
  * started itself, within its channels, and that do not block a user. */
-static bool may_caller_see(struct request *req, const struct msg_delete_job *part)
+static bool may_client_see_job(struct request *req, const struct msg_delete_job *part)
 {
     if (access_is_unlimited(req))
         return true;
@@ -119,8 +121,8 @@ static bool may_caller_see(struct request *req, const struct msg_delete_job *par
     return access_check_selection(req, &part->selection, /* why */ NULL) == OK;
 }
 
-/* Called by the scan when a slot has answered: adds its parts to reading->sums. A slot that cannot be read is only
- * counted. */
+/* Called by the scan when a slot has answered: adds its parts to reading->sums. A slot that cannot be read does not
+ * fail the scan: it is counted, and the first such error is kept. */
 static enum err add_slot_parts(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct job_reading *reading = (struct job_reading *)scan; /* the scan is its first member */
@@ -144,7 +146,7 @@ static enum err add_slot_parts(struct request *req, struct slot_scan *scan, stru
         if (!bytes_is_equal(part->job, reading->ids[i]))
             continue;
         next_part++;
-        if (!may_caller_see(req, part))
+        if (!may_client_see_job(req, part))
             continue;
         add_part(req, &reading->sums[i], part);
         if (reading->on_part != NULL)
@@ -164,7 +166,7 @@ void job_parts_read(struct request *req, request_handler *next)
 
     /* Free the sums of the previous read, with their strings. A request that waits reads its job many times, and
      * must not grow each time. */
-    arena_done(request_scratch(req));
+    arena_done(request_scratch(req)); /* leaves the arena empty and usable */
     reading->sums = arena_zero(request_scratch(req), reading->count * sizeof(*reading->sums));
 
     const struct slot_scan scan = {.end_slot = node_slot_count(http_node(req->http)),
