@@ -129,16 +129,16 @@ bool msg_merge_has_catalog(const struct msg_merge *merge);
 /* Ends the current source: checks that its rows are complete, and writes what was taken from it. `counts` has the
  * totals that the source reports at its end. Pass NULL if the source broke off early, as a truncated backup does.
  * Errors: those of msg_catalog_end
- *         ERR_CONFLICT  `undo` names an edit, an erasure, a part of a job, or a job that is older than the delete
- * log */
+ *         ERR_CONFLICT  options.undo names an edit, an erasure, a part of a job, or a job that is older than the
+ *                       delete log */
 MUST_USE enum err msg_merge_end_source(struct msg_merge *merge, const struct backup_counts *counts, struct why *why);
 /* Whether an older source could add anything. */
 bool msg_merge_needs_source(const struct msg_merge *merge);
 /* Checks the messages of each channel against the deciding source. Writes the channels and the applied position, which
  * must be above all log indexes in the rows.
- * Errors: ERR_BAD_PARAMETER  the margin would raise a seq above the maximum
+ * Errors: ERR_BAD_PARAMETER  options.seq_margin would raise a seq above the maximum
  *         ERR_CORRUPT        a source has supplied other messages than those that exist
- *         ERR_NOT_FOUND      no source knows a delete or a job of `undo`
+ *         ERR_NOT_FOUND      no source knows a delete or a job of options.undo
  *         ERR_CONFLICT       as msg_merge_end_source */
 MUST_USE enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct msg_merge_result *ret,
                                 struct why *why);

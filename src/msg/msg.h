@@ -227,8 +227,8 @@ MUST_USE enum err msg_recompute(struct msg *msg, uint32_t slot, struct msg_check
 /* Called about every 256 KiB with the number of bytes read so far. It may wait to limit the rate. Returns false to
  * end the check. */
 typedef bool msg_on_check_progress(uint64_t bytes_read, void *arg);
-/* Like msg_recompute, but calls on_progress regularly, which can slow the check down or end it (ERR_INTERRUPTED). Reads
- * from `snapshot`, or from a new snapshot if that is NULL. */
+/* Recomputes the digest of a slot, and checks its rows. Calls on_progress regularly, which can slow the check down or
+ * end it (ERR_INTERRUPTED). Reads from `snapshot`, or from a new snapshot if that is NULL. */
 MUST_USE enum err msg_recompute_paced(struct msg *msg, uint32_t slot, struct store_snapshot *snapshot,
                                       msg_on_check_progress *on_progress, void *arg, struct msg_check *ret,
                                       struct why *why);

@@ -30,7 +30,7 @@ struct change_ring {
 };
 
 struct recent {
-    uint32_t slot_count, capacity; /* capacity: the number of changes in one ring */
+    uint32_t slot_count, ring_capacity; /* capacity: the number of changes in one ring */
     struct change_ring rings[];
 };
 
@@ -51,7 +51,7 @@ static void unlock_ring(struct change_ring *ring)
 /* Returns the change with the number n. Changes are numbered in the order in which they were added. */
 static struct recent_change *change_at(const struct recent *recent, const struct change_ring *ring, uint64_t n)
 {
-    return &ring->changes[n % recent->capacity];
+    return &ring->changes[n % recent->ring_capacity];
 }
 
 static void remove_name(struct recent_change *change)
@@ -74,7 +74,7 @@ struct recent *recent_new(uint32_t slot_count, uint32_t capacity)
 {
     struct recent *recent = alloc_zero(sizeof(*recent) + slot_count * sizeof(struct change_ring));
     recent->slot_count = slot_count;
-    recent->capacity = MAX((capacity != 0 ? capacity : DEFAULT_CAPACITY) / slot_count, RING_MIN);
+    recent->ring_capacity = MAX((capacity != 0 ? capacity : DEFAULT_CAPACITY) / slot_count, RING_MIN);
 
     for (uint32_t i = 0; i < slot_count; i++) {
         int error = pthread_mutex_init(&recent->rings[i].lock, NULL);
@@ -109,21 +109,22 @@ void recent_begin(struct recent *recent, uint32_t slot, uint64_t applied_index)
 static void add_change(struct recent *recent, struct change_ring *ring, struct recent_change change)
 {
     if (ring->changes == NULL) {
-        ring->changes = alloc_array(recent->capacity, sizeof(*ring->changes));
-        ring->chains = alloc_array(recent->capacity, sizeof(*ring->chains));
+        ring->changes = alloc_array(recent->ring_capacity, sizeof(*ring->changes));
+        ring->chains = alloc_array(recent->ring_capacity, sizeof(*ring->chains));
     }
 
-    if (ring->end - ring->first == recent->capacity)
+    if (ring->end - ring->first == recent->ring_capacity)
         remove_oldest(recent, ring);
 
     change.hash = channel_hash(change.channel);
     change.channel.id.data = alloc_copy(change.channel.id.data, change.channel.id.len);
 
-    /* The change becomes the first of its hash chain. Links are numbers of changes plus 1, so that 0 can mean none. */
-    uint64_t *chain = &ring->chains[change.hash % recent->capacity];
+    /* The change becomes the first of its hash chain. Changes are numbered as they arrive. A link is the number of a
+     * change plus 1, so that 0 can mean none. */
+    uint64_t *chain = &ring->chains[change.hash % recent->ring_capacity];
     change.previous = *chain;
     *change_at(recent, ring, ring->end++) = change;
-    *chain = ring->end;
+    *chain = ring->end; /* the new change has the number end - 1 */
 }
 
 /* Whether a message is the next one of the run in `change`, both in its entry and in its channel. */

@@ -11,7 +11,8 @@
  * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
  * - A *purge* removes deleted bytes from a node's files.
  * - An *erasure* is a delete whose bytes must be purged at once.
- * - A *proof* is such a row. Its *scope* says whether it covers only the erasures, or all deletes.
+ * - A *proof* is a row that says when all nodes had purged up to a log index. Its *scope* says whether it covers only
+ *   the erasures, or all deletes.
  * - A *slot value* is a small row that belongs to the whole slot.
  * - The *digest* of a slot is the sum of the hashes of its rows. Replicas are compared by it.
  * - The *floor* is the log index up to which the records of old deletes are removed.
@@ -47,8 +48,7 @@ void proof_apply(struct msg *msg, struct slot *slot, const struct entry *entry)
     const struct command_proof *command = &entry->command->proof;
     struct msg_proven *proven = &slot->state.proven;
 
-    /* No node can have applied this entry before it was proposed. A command that claims so is invalid, and is
-     * ignored. */
+    /* A valid command reports only on entries before its own. Any other command is ignored. */
     if (command->applied < entry->index) {
         /* Record the time of each advance: `erased` is for the purge of erasures, `purged` for that of all deletes. */
         if (command->erased > proven->erased)
@@ -116,7 +116,8 @@ enum err proofs_remove_old(struct store *store, struct store_batch *batch, uint3
     for (enum purge_scope scope = 0; err == OK && scope < PURGE_SCOPES; scope++) {
         /* At each old proof, the visitor removes the one before it. So the newest old proof stays. */
         removal.previous = (struct row_proof){0};
-        err = store_visit_proofs(store, NULL, slot, scope, /* from the first */ 0, remove_previous, &removal);
+        err = store_visit_proofs(store, /* snapshot */ NULL, slot, scope, /* from the first */ 0, remove_previous,
+                                 &removal);
     }
 
     *ret_removed_hash = removal.removed_hash;
@@ -131,7 +132,8 @@ enum err msg_get_proof(struct msg *msg, uint32_t slot, uint64_t log_index, enum 
     struct row_proof row = {0};
     enum err err = slot_read_state(msg->store, snapshot, slot, &state, why);
 
-    /* If the slot is purged that far, the first proof that covers log_index says when. */
+    /* If the slot is purged that far, the first proof that covers log_index says when, and so it must exist. If not,
+     * `row` stays zero. */
     if (err == OK && log_index <= proven_purged(state.proven, scope)) {
         err = proofs_find(msg->store, snapshot, slot, scope, log_index, &row);
         if (err != OK)

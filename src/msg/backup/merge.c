@@ -10,12 +10,14 @@
  * channels.c then checks each channel. Memory grows with the channels, deleted ranges and edits of the slot, but not
  * with the messages.
  *
- * Terms: A source is a backup or a data directory. Its catalog is the rows before its messages, which say what
- * exists. A differential backup leaves out old rows: those that last changed at or before its log index `since`. The
- * digest is the sum of the hashes of the slot's rows. The floor is the log index up to which old delete records and
- * ended jobs expire. A dedup row lets a node recognize the retry of a send. A job deletes messages in many
- * channels, and may block a user from sending. To forget a channel is to remove it and its name from all rows. An
- * undo is a restore that takes back deletes. */
+ * Terms: A source is a backup or a data directory. Its catalog is the rows before its messages, which say what exists.
+ * A differential backup leaves out old rows: those that last changed at or before its log index `since`. The digest is
+ * the sum of the hashes of the slot's rows. The floor is the log index up to which old delete records and ended jobs
+ * expire. A dedup row lets a node recognize the retry of a send. A job deletes messages in many channels, and may block
+ * a user from sending. To forget a channel is to remove it and its name from all rows. An undo is a restore that takes
+ * back deletes. A generation is the dedup rows of one period of time. A source's scope.index is the log index at which
+ * it was made. In a decoded row, `number` is the number in its key: the seq of a message, the log index of a delete
+ * record, or the generation of a dedup row. */
 #include <stdlib.h>
 
 #include "msg/backup/merging.h"
@@ -82,7 +84,7 @@ static void put_message(struct msg_merge *merge, const struct backup_row *row)
 }
 
 /* Writes a row other than a message or a channel, and adds it to the digest and to the slot's counts. A dedup row is
- * dropped if its generation (the dedup rows of one period of time) has expired. */
+ * dropped if its generation has expired. */
 static void put_row(struct msg_merge *merge, const struct backup_row *row)
 {
     const struct store_row *decoded = &row->decoded;
@@ -150,17 +152,17 @@ static enum err take_message(struct msg_merge *merge, const struct backup_row *r
     /* The slot does not need the message. But it may be a deleted one that the undo brings back. */
     if (merge->undo == NULL || merge->source == merge->decider)
         return OK;
-    struct listed_channel *returns_to = NULL;
-    enum err err = undo_admit(merge, row, &returns_to, why);
-    if (err == OK && returns_to != NULL) {
-        merged_of(merge, returns_to)->has_returned = true;
+    struct listed_channel *target_channel = NULL;
+    enum err err = undo_admit(merge, row, &target_channel, why);
+    if (err == OK && target_channel != NULL) {
+        merged_of(merge, target_channel)->has_returned = true;
         put_message(merge, row);
     }
     return err;
 }
 
-/* Makes sure that a delete or edit takes effect even if only the current source knows it, and the decider does not.
- * Adds the seqs of such messages to merged->revoked, and channels.c later removes them from the new slot.
+/* Finds the messages of the decider's `channel` that only the current source knows as deleted or edited. Their old text
+ * must not be restored. So their seqs go to merged->revoked, and channels.c later removes them from the new slot.
  *
  * This is rare, because the decider should be the newest source. But the order can be wrong:
  * - An old copy of a data directory was started on its own. That has raised its Raft term, so it looks newest.
@@ -172,8 +174,8 @@ static void revoke_messages(struct msg_merge *merge, struct listed_channel *chan
     const struct listed_channel *in_source = catalog_find(merge->source, channel->name);
 
     /* Collect the seqs that the source knows as deleted. If the source lacks the channel, although it was made after
-     * the channel was created, then the channel was forgotten, and all its seqs are gone. message_id_log_index extracts
-     * the log index of the creation from the channel's number. */
+     * the channel was created, then the channel was forgotten, and all its seqs are gone. A channel's number has the
+     * form of a message id, and contains the log index of the channel's creation. */
     struct ranges gone = {0};
     if (in_source != NULL)
         ranges_add_all(&gone, in_source->deleted.items, in_source->deleted.count);
@@ -187,7 +189,8 @@ static void revoke_messages(struct msg_merge *merge, struct listed_channel *chan
         ranges_add(&merged->revoked, gone.items[i].start, gone.items[i].end);
     ranges_done(&gone);
 
-    /* The messages of which the source knows a later edit than the decider. */
+    /* Revoke the messages of which the source knows a later edit than the decider. The merge has not taken their new
+     * text, so they also go to `replaced`, which channels.c reports as lost. */
     for (uint32_t i = 0; in_source != NULL && i < in_source->edits_count; i++) {
         uint64_t seq = in_source->edits[i].seq;
         if (listed_has_message(channel, seq) && in_source->edits[i].log_index > listed_last_edit(channel, seq)) {
@@ -268,12 +271,12 @@ static enum err take_dedup_row(struct msg_merge *merge, const struct backup_row 
 
     /* The digest must count the row only once. So if a source that was read before has supplied old dedup rows too,
      * check whether this one is in the new store already. */
-    enum err err = ERR_NOT_FOUND;
+    enum err err = ERR_NOT_FOUND; /* otherwise it cannot be there */
     if (merge->may_repeat_dedup_rows)
         err = store_get_dedup(merge->options.store, /* snapshot */ NULL, decoded->slot, decoded->number,
                               decoded->channel, decoded->dedup_id, &stored);
     if (err != ERR_NOT_FOUND)
-        return merge_fault(merge, err, why);
+        return merge_fault(merge, err, why); /* OK if the row is there */
 
     put_row(merge, row);
     merge->has_supplied_dedup_rows = true;
@@ -282,7 +285,7 @@ static enum err take_dedup_row(struct msg_merge *merge, const struct backup_row 
 
 /* Whether this name means the same channel in the decider and in the current source. It does not if the channel was
  * forgotten in between, even if a new channel has taken the name. */
-static bool is_same_channel(struct msg_merge *merge, struct channel name)
+static bool is_same_channel_in_decider(struct msg_merge *merge, struct channel name)
 {
     const struct listed_channel *in_decider = catalog_find(merge->decider, name),
                                 *in_source = catalog_find(merge->source, name);
@@ -291,7 +294,7 @@ static bool is_same_channel(struct msg_merge *merge, struct channel name)
 
 /* Decides whether to copy a delete record (the row that documents one delete) from an older source. A differential
  * backup leaves out old records, so the new slot must get them from here, unless they have expired. */
-static enum err take_record(struct msg_merge *merge, const struct backup_row *row, struct why *why)
+static enum err take_delete_record(struct msg_merge *merge, const struct backup_row *row, struct why *why)
 {
     const struct store_row *decoded = &row->decoded;
     /* Newer sources have supplied all records after the log index complete_after. */
@@ -304,11 +307,11 @@ static enum err take_record(struct msg_merge *merge, const struct backup_row *ro
     enum err err = store_get_delete_record(merge->options.store, /* snapshot */ NULL, decoded->slot, log_index,
                                            &merge->value, &stored);
     if (err != ERR_NOT_FOUND)
-        return merge_fault(merge, err, why);
+        return merge_fault(merge, err, why); /* OK if the row is there */
 
     /* If the record names a channel that was forgotten after this source was made, drop it: the name must not come
      * back. A record without a name is always safe. */
-    if (decoded->channel.id.len == 0 || is_same_channel(merge, decoded->channel))
+    if (decoded->channel.id.len == 0 || is_same_channel_in_decider(merge, decoded->channel))
         put_row(merge, row);
     return OK;
 }
@@ -320,12 +323,12 @@ static enum err take_job(struct msg_merge *merge, const struct backup_row *row, 
     const struct row_delete_job *job = &row->decoded.delete_job;
     const struct floor floor = merge->state.floor;
 
-    /* Skip the job if the newer sources would not have left it out: then it is already copied, or no longer exists.
-     * That is so if the decider has all jobs. It is also so if the job is unfinished, or has changed in the period that
-     * the newer sources cover (after the log index complete_after). */
+    /* The newer sources cover a job if the decider has all jobs, if the job is unfinished, or if it has changed after
+     * the log index complete_after. Such a job is already copied, or no longer exists. */
     if (!backup_leaves_out_jobs(merge->decider->scope.since, floor) || backup_has_job(merge->complete_after, job))
         return OK;
-    /* An ended job expires when the floor passes its last change, unless it still blocks a user. */
+    /* An ended job expires when the floor passes its last change, unless it still blocks a user. Jobs use
+     * floor.requested, the floor for deletes that clients have requested. */
     if (!job->blocks && job->changed_index <= floor.requested)
         return OK;
 
@@ -334,7 +337,7 @@ static enum err take_job(struct msg_merge *merge, const struct backup_row *row, 
     enum err err = store_get_delete_job(merge->options.store, /* snapshot */ NULL, row->decoded.slot, job->log_index,
                                         &merge->value, &stored);
     if (err != ERR_NOT_FOUND)
-        return merge_fault(merge, err, why);
+        return merge_fault(merge, err, why); /* OK if the row is there */
 
     /* Do not restore a block from a source that is older than the floor. The user may have been unblocked since, and
      * the job that would show this may have expired. Only report that the slot may be incomplete. */
@@ -353,7 +356,7 @@ static enum err take_row(void *arg, const struct backup_row *row, struct why *wh
     struct msg_merge *merge = arg;
     enum err err = OK;
     if (row->is_edit)
-        return OK; /* put_message writes the index of edited messages */
+        return OK; /* a row of the index of edited messages, which put_message rebuilds */
 
     if (row->decoded.family == STORE_MESSAGES)
         err = take_message(merge, row, why);
@@ -362,7 +365,7 @@ static enum err take_row(void *arg, const struct backup_row *row, struct why *wh
     else if (row->decoded.family == STORE_DEDUP)
         err = take_dedup_row(merge, row, why);
     else if (row->decoded.family == STORE_DELETE_LOG)
-        err = take_record(merge, row, why);
+        err = take_delete_record(merge, row, why);
     else if (row->decoded.family == STORE_USERS && row->decoded.kind == STORE_USERS_JOB)
         err = take_job(merge, row, why);
     return err == OK ? merge_write_if_full(merge, why) : err;
@@ -402,7 +405,8 @@ static void end_older_source(struct msg_merge *merge, bool is_whole, bool has_ca
     const struct backup_scope *scope = &merge->source->scope;
 
     /* revoke_messages treats a channel that is missing from the source as forgotten. So call it only if all channels of
-     * the source have arrived: the source is whole, or its messages have begun (is_complete). */
+     * the source have arrived: the source is whole, or its messages have begun. Unlike has_catalog, that includes a
+     * source that has failed the final check. A channel without existing messages has nothing to revoke. */
     for (struct listed_channel *channel = merge->decider->channels; channel != NULL; channel = channel->next)
         if (channel->existing.count > 0 && (is_whole || merge->source->is_complete))
             revoke_messages(merge, channel);
@@ -477,7 +481,7 @@ struct msg_merge *msg_merge_new(const struct msg_merge_options *options)
 
 /* Writes a slot value (a small row about the whole slot), adds it to the digest, and empties `value` for the next
  * one. */
-static void put_slot_value(struct msg_merge *merge, enum store_slot_key key, struct buf *value)
+static void put_slot_value_and_clear(struct msg_merge *merge, enum store_slot_key key, struct buf *value)
 {
     store_put_slot_value(merge->batch, merge->options.slot, key, buf_bytes(value));
     merge_add_hash(merge, msg_slot_value_hash(merge->options.slot, key, buf_bytes(value)));
@@ -510,10 +514,10 @@ enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct 
     /* Write the slot's own values. An empty floor is not stored. */
     struct buf value = BUF_INIT;
     buf_put_le64(&value, merge->state.seq_base);
-    put_slot_value(merge, STORE_SLOT_SEQ_BASE, &value);
+    put_slot_value_and_clear(merge, STORE_SLOT_SEQ_BASE, &value);
     floor_encode(merge->state.floor, &value);
     if (value.len > 0)
-        put_slot_value(merge, STORE_SLOT_FLOOR, &value);
+        put_slot_value_and_clear(merge, STORE_SLOT_FLOOR, &value);
     buf_done(&value);
 
     store_put_slot_value(merge->batch, slot, STORE_SLOT_STATE, slot_encode_counts(&merge->state, &merge->arena));
@@ -525,7 +529,7 @@ enum err msg_merge_end(struct msg_merge *merge, struct raft_pos applied, struct 
 }
 
 /* Frees the sets of seqs in the merged_channel of each channel. The structs themselves are in the merge's arena. */
-static void free_merged(struct msg_catalog *decider)
+static void free_merged_channels(struct msg_catalog *decider)
 {
     for (struct listed_channel *channel = decider->channels; channel != NULL; channel = channel->next) {
         if (channel->merged == NULL)
@@ -543,7 +547,7 @@ void msg_merge_free(struct msg_merge *merge)
         return;
 
     if (merge->decider != NULL)
-        free_merged(merge->decider);
+        free_merged_channels(merge->decider);
     if (merge->source != merge->decider)
         msg_catalog_free(merge->source);
     msg_catalog_free(merge->decider);

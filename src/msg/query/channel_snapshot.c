@@ -117,7 +117,7 @@ bool view_move_cached(struct view *view, struct msg *msg, struct channel channel
      * fails. */
     struct head_version version = {view->heads_epoch, view->applied.index};
     struct found_message last;
-    if (!head_copy(msg, view->slot, channel, version, &view->value.raw, &view->row, &last))
+    if (!head_copy(msg, view->slot, channel, version, /* memory for the row */ &view->value.raw, &view->row, &last))
         return false;
 
     view->channel = channel;
@@ -241,8 +241,8 @@ enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64
 
         /* deleted_count also includes the seqs 1 to first_deleted_end. They lie below first_seq, where neither side
          * reaches, so leave them out. */
-        uint64_t deleted_on_both_sides = view->row.deleted_count - view->row.first_deleted_end;
-        deleted_inside = deleted_on_both_sides - deleted_outside;
+        uint64_t deleted_from_first = view->row.deleted_count - view->row.first_deleted_end;
+        deleted_inside = deleted_from_first - deleted_outside;
     }
 
     *ret = seqs_inside - deleted_inside;
@@ -251,7 +251,7 @@ enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64
 
 /* Whether view_count reads at most about MSG_UNREAD_EXACT deleted ranges to count the messages from `start` on. It
  * reads the ranges on the shorter side of `start`. */
-static bool is_cheap_to_count(const struct view *view, uint64_t start)
+static bool has_few_ranges_to_read(const struct view *view, uint64_t start)
 {
     /* One side has no messages, so there is nothing to read. */
     if (view->first_seq == 0 || start <= view->first_seq || start > view->last_seq)
@@ -269,7 +269,7 @@ enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *
 {
     struct range range = {MIN(seq, view->last_seq) + 1, view->last_seq};
     *ret_is_lower_bound = false;
-    if (is_cheap_to_count(view, range.start))
+    if (has_few_ranges_to_read(view, range.start))
         return view_count(view, range, ret, ranges_read, why);
 
     /* Add up the deleted seqs in `range`, to subtract them from its length. */
@@ -301,7 +301,7 @@ enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_
     /* The timestamps of a channel never decrease, so a binary search works. The seq in the middle may be deleted, and
      * then has no timestamp. So each round tests the last visible message at or before the middle. */
     uint64_t low = MAX(from, view->first_seq), high = to, found_seq = 0;
-    while (low <= high && high != 0) {
+    while (low <= high && high != 0) { /* no message has seq 0 */
         uint64_t middle = low + (high - low) / 2;
         struct found_message message;
         enum err err = rows_find_before(view_rows(view), middle, &view->scratch, &message);
@@ -327,11 +327,11 @@ enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_
     return OK;
 }
 
-enum err view_find_newest(struct view *view, uint64_t number, uint64_t *ret_seq, struct why *why)
+enum err view_find_newest(struct view *view, uint64_t n, uint64_t *ret_seq, struct why *why)
 {
     /* Walk down over the deleted ranges. All seqs between two of them are messages, so no message is read. The
      * wanted message is the `remaining`-th visible one, counting down from seq `high`. */
-    uint64_t high = view->last_seq, remaining = number;
+    uint64_t high = view->last_seq, remaining = n;
     struct store_iter *iter =
         rows_iter_deleted(view_rows(view), view->first_seq, view->last_seq, /* descending */ true);
     while (store_iter_next(iter)) {
@@ -376,9 +376,9 @@ void view_channel(const struct view *view, const struct holds *holds, struct are
         .hold = hold == NULL ? BYTES_NONE : arena_copy(arena, hold->name),
         .applied_index = view->applied.index,
     };
-    retention_decode(view->row.retention, ret);
+    retention_decode(view->row.retention, ret); /* the channel's limits, beyond which old messages expire */
 
-    /* List the ranges of skipped seqs. The list has the same size limit as the ranges of a delete. */
+    /* List the first DELETE_RANGES_MAX ranges of skipped seqs. The answer omits any further ones. */
     uint32_t count = skipped_count(view->row.skipped);
     ret->skipped_count = MIN(count, DELETE_RANGES_MAX);
     struct range *skipped = arena_alloc(arena, ret->skipped_count * sizeof(*skipped));

@@ -45,6 +45,8 @@
 
 enum { USER_CACHE_SIZE = 1024 };
 
+#define NO_CHANNEL ((struct channel){0})
+
 /* The state of the check of one slot. */
 struct row_check {
     struct store *store;             /* borrowed */
@@ -73,7 +75,7 @@ struct channel_check_walk {
     struct row_channel row;
     bool exists;
     struct store_iter *deleted_ranges; /* owned */
-    bool has_deleted_range;
+    bool has_next_deleted_range;
     struct row_deleted deleted_range;
     uint64_t next_seq; /* the seq that must follow */
     struct totals totals;
@@ -83,10 +85,11 @@ struct channel_check_walk {
     struct row_channel expected_row;
     struct store_iter *edits; /* owned; NULL: no message had an edit so far */
     uint64_t edited_count;
-    bool has_reached_last_seq; /* the walk has reached last_seq of the channel row */
+    bool has_reached_channel_last_seq; /* the walk has reached last_seq of the channel row */
 };
 
-/* Marks the slot as inconsistent. Only the text of the first inconsistency is kept. */
+/* Marks the slot as inconsistent. Only the text of the first inconsistency is kept. It names `channel`, which is
+ * NO_CHANNEL if the inconsistency concerns the whole slot. */
 static void PRINTF_LIKE(3, 4)
     report_inconsistency(struct row_check *check, struct channel channel, const char *format, ...)
 {
@@ -111,11 +114,11 @@ static void add_to_digest(struct row_check *check, struct hash128 hash)
     check->ret->recomputed = hash128_add(check->ret->recomputed, hash);
 }
 
-/* Counts a row with len bytes of contents as read. After every PROGRESS_BYTES, calls on_progress, which may wait or
- * end the check. */
-static enum err report_progress(struct row_check *check, size_t len, struct why *why)
+/* Counts a row as read, with its content_bytes and a fixed overhead. After every PROGRESS_BYTES, calls on_progress,
+ * which may wait or end the check. */
+static enum err count_row_as_read(struct row_check *check, size_t content_bytes, struct why *why)
 {
-    check->bytes += len + ROW_OVERHEAD_BYTES;
+    check->bytes += content_bytes + ROW_OVERHEAD_BYTES;
     if (check->on_progress == NULL || check->bytes - check->reported_bytes < PROGRESS_BYTES)
         return OK;
 
@@ -130,35 +133,35 @@ static bool totals_is_equal(struct totals a, struct totals b)
     return a.bytes == b.bytes && hash128_is_equal(a.digest, b.digest);
 }
 
-static enum err read_error(const struct row_check *check, enum err err, const char *what, struct why *why)
+static enum err set_read_error(const struct row_check *check, enum err err, const char *what, struct why *why)
 {
     return why_set(why, err, "cannot read the %s of slot %u", what, check->slot);
 }
 
 /* Returns the result of a loop over rows: the error of its body (err) if there is one, otherwise that of its
  * iterator (iter_err). `what` names the rows in the text of the iterator's error. */
-static enum err loop_result(const struct row_check *check, enum err err, enum err iter_err, const char *what,
-                            struct why *why)
+static enum err loop_or_iter_error(const struct row_check *check, enum err err, enum err iter_err, const char *what,
+                                   struct why *why)
 {
     if (err != OK)
         return err;
-    return iter_err == OK ? OK : read_error(check, iter_err, what, why);
+    return iter_err == OK ? OK : set_read_error(check, iter_err, what, why);
 }
 
 /* If the walk is exactly at last_seq of the channel row, compares its running totals with those in that row. */
-static void check_row_totals(struct row_check *check, struct channel_check_walk *walk)
+static void check_totals_if_at_channel_last_seq(struct row_check *check, struct channel_check_walk *walk)
 {
     if (walk->next_seq - 1 != walk->row.last_seq)
         return;
-    walk->has_reached_last_seq = true;
+    walk->has_reached_channel_last_seq = true;
     if (!totals_is_equal(walk->totals, walk->row.totals_at_last))
         report_inconsistency(check, walk->channel, "totals of the channel row at %" PRIu64, walk->row.last_seq);
 }
 
 static void next_deleted_range(struct channel_check_walk *walk)
 {
-    walk->has_deleted_range = walk->deleted_ranges != NULL && store_iter_next(walk->deleted_ranges);
-    if (walk->has_deleted_range)
+    walk->has_next_deleted_range = walk->deleted_ranges != NULL && store_iter_next(walk->deleted_ranges);
+    if (walk->has_next_deleted_range)
         walk->deleted_range = *store_iter_deleted_row(walk->deleted_ranges);
 }
 
@@ -178,7 +181,7 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
         report_inconsistency(check, walk->channel, "rows without a channel row");
         walk->row = (struct row_channel){0};
     } else if (err != OK) {
-        return read_error(check, err, "channels", why);
+        return set_read_error(check, err, "channels", why);
     }
     walk->exists = err == OK;
 
@@ -187,14 +190,15 @@ static enum err begin_walk(struct row_check *check, struct channel_check_walk *w
     uint64_t skipped_seqs = skipped_in(walk->row.skipped, (struct range){1, MSG_SEQ_MAX});
     if (skipped_seqs > walk->row.deleted_count)
         report_inconsistency(check, walk->channel, "%" PRIu64 " skipped seqs", skipped_seqs);
-    walk->row.retention = walk->row.skipped = BYTES_NONE; /* they point into check->value, which is reused */
+    walk->row.retention = walk->row.skipped = BYTES_NONE; /* these slices point into check->value, which is reused */
 
     walk->deleted_ranges = store_iter_deleted(check->store, check->snapshot, check->slot, walk->channel, 1, MSG_SEQ_MAX,
                                               /* descending */ false);
     next_deleted_range(walk);
 
-    /* If the channel row was written before the first message, its last_seq is 0, and the walk is there already. */
-    check_row_totals(check, walk);
+    /* The channel row has the running totals at its last_seq, and the walk compares them when it gets there. That is
+     * now if last_seq is 0, as in a row that was written before the first message. */
+    check_totals_if_at_channel_last_seq(check, walk);
     return OK;
 }
 
@@ -227,7 +231,7 @@ static void walk_deleted_range(struct row_check *check, struct channel_check_wal
     walk->previous_range_end = deleted_range->end;
     walk->next_seq = deleted_range->end + 1;
 
-    check_row_totals(check, walk);
+    check_totals_if_at_channel_last_seq(check, walk);
     next_deleted_range(walk);
 }
 
@@ -260,7 +264,7 @@ static void walk_edit(struct row_check *check, struct channel_check_walk *walk, 
     walk->totals.digest = hash128_sub(walk->totals.digest, edit->excess.digest);
 
     /* The size of a channel is totals.bytes - deleted_bytes. An edit cannot change the totals, so it adds its excess to
-     * the size by subtracting it from deleted_bytes. Do the same in the walk's count. */
+     * the size by subtracting it from deleted_bytes, which may wrap around. Do the same in the walk's count. */
     walk->deleted_bytes -= edit->excess.bytes;
     walk->edited_count++;
     check->edited_messages++;
@@ -271,7 +275,7 @@ static void walk_message(struct row_check *check, struct channel_check_walk *wal
                          const struct row_message *row, struct hash128 hash)
 {
     /* Each seq before this message must be an earlier message, or be in a deleted range. */
-    while (walk->has_deleted_range && walk->deleted_range.start <= seq)
+    while (walk->has_next_deleted_range && walk->deleted_range.start <= seq)
         walk_deleted_range(check, walk);
     if (seq < walk->next_seq) {
         report_inconsistency(check, walk->channel, "message %" PRIu64 " lies inside a deleted range", seq);
@@ -300,7 +304,7 @@ static void walk_message(struct row_check *check, struct channel_check_walk *wal
     walk->last_timestamp_ms = row->timestamp_ms;
     walk->last_message_id = row->message_id;
     walk->next_seq = seq + 1;
-    check_row_totals(check, walk);
+    check_totals_if_at_channel_last_seq(check, walk);
 }
 
 /* Finishes the check of a channel after its last message: compares the channel row with what the walk has counted.
@@ -308,10 +312,10 @@ static void walk_message(struct row_check *check, struct channel_check_walk *wal
 static enum err end_walk(struct row_check *check, struct channel_check_walk *walk, struct why *why)
 {
     /* Deleted ranges can follow the last message. */
-    while (walk->has_deleted_range)
+    while (walk->has_next_deleted_range)
         walk_deleted_range(check, walk);
 
-    if (walk->exists && !walk->has_reached_last_seq) {
+    if (walk->exists && !walk->has_reached_channel_last_seq) {
         report_inconsistency(check, walk->channel, "rows end at %" PRIu64 ", the channel row says %" PRIu64,
                              walk->next_seq - 1, walk->row.last_seq);
     }
@@ -337,8 +341,8 @@ static enum err end_walk(struct row_check *check, struct channel_check_walk *wal
     enum err err = store_iter_done(walk->deleted_ranges), edits_err = store_iter_done(walk->edits);
     walk->deleted_ranges = walk->edits = NULL;
     if (edits_err != OK)
-        return read_error(check, edits_err, "index of edited messages", why);
-    return err == OK ? OK : read_error(check, err, "deleted ranges", why);
+        return set_read_error(check, edits_err, "index of edited messages", why);
+    return err == OK ? OK : set_read_error(check, err, "deleted ranges", why);
 }
 
 /* Checks that message `seq` can be found by its sender, from_uid. For that, the sender needs a user row for this
@@ -359,7 +363,7 @@ static enum err check_sender_row(struct row_check *check, struct channel channel
     struct row_user_channel row = {0};
     enum err err = store_get_user_channel(check->store, check->snapshot, check->slot, from_uid, channel, &row);
     if (err != OK && err != ERR_NOT_FOUND)
-        return read_error(check, err, "users", why);
+        return set_read_error(check, err, "users", why);
 
     if (err == ERR_NOT_FOUND || row.first_seq > seq)
         report_inconsistency(check, channel, "the user of message %" PRIu64 " has no row for it", seq);
@@ -376,7 +380,7 @@ static enum err check_ttl(struct row_check *check, struct channel channel, uint6
     enum err err = store_find_ttl(check->store, check->snapshot, check->slot, channel, seq, row);
     if (err == ERR_NOT_FOUND)
         report_inconsistency(check, channel, "message %" PRIu64 " is not in the index of ttls", seq);
-    return err == OK || err == ERR_NOT_FOUND ? OK : read_error(check, err, "index of ttls", why);
+    return err == OK || err == ERR_NOT_FOUND ? OK : set_read_error(check, err, "index of ttls", why);
 }
 
 /* The state of check_ttls. A visitor can only stop the visit, so it leaves its error here. */
@@ -391,7 +395,7 @@ static bool count_ttl_row(void *arg, const struct row_ttl *row)
 {
     struct ttl_scan *scan = arg;
     (void)row;
-    scan->err = report_progress(scan->check, /* len */ 0, scan->why);
+    scan->err = count_row_as_read(scan->check, /* content_bytes */ 0, scan->why);
     return scan->err == OK;
 }
 
@@ -401,7 +405,7 @@ static enum err check_ttls(struct row_check *check, struct why *why)
     struct ttl_scan scan = {.check = check, .why = why};
     enum err iter_err = store_visit_ttls(check->store, check->snapshot, check->slot, /* channel */ NULL,
                                          /* from_ms */ 0, count_ttl_row, &scan);
-    return loop_result(check, scan.err, iter_err, "index of ttls", why);
+    return loop_or_iter_error(check, scan.err, iter_err, "index of ttls", why);
 }
 
 /* Checks all messages of the slot, channel by channel, and adds them to the digest. */
@@ -438,7 +442,7 @@ static enum err check_messages(struct row_check *check, struct why *why)
         if (err == OK && row->body.expire_s != 0)
             err = check_ttl(check, walk.channel, store_iter_seq(iter), row, why);
         if (err == OK)
-            err = report_progress(check, row->body.payload.len, why);
+            err = count_row_as_read(check, row->body.payload.len, why);
     }
 
     if (is_walking) {
@@ -447,11 +451,11 @@ static enum err check_messages(struct row_check *check, struct why *why)
             err = end_err;
     }
     enum err iter_err = store_iter_done(iter);
-    return loop_result(check, err, iter_err, "messages", why);
+    return loop_or_iter_error(check, err, iter_err, "messages", why);
 }
 
-/* Runs the walk for a channel that has no message row. check_messages finds channels by their messages, and so has
- * missed it. */
+/* Runs the walk for the channel if it has no message row. check_messages finds channels by their messages, and so
+ * misses such a channel. */
 static enum err walk_channel_if_empty(struct row_check *check, struct channel channel, struct why *why)
 {
     uint64_t seq;
@@ -461,7 +465,7 @@ static enum err walk_channel_if_empty(struct row_check *check, struct channel ch
     if (err == OK)
         return OK; /* check_messages has already checked this channel */
     if (err != ERR_NOT_FOUND)
-        return read_error(check, err, "messages", why);
+        return set_read_error(check, err, "messages", why);
 
     struct channel_check_walk walk;
     err = begin_walk(check, &walk, channel, why);
@@ -473,18 +477,18 @@ static enum err check_channels(struct row_check *check, struct why *why)
 {
     enum err err = OK;
     struct store_iter *iter = store_iter_channels(check->store, check->snapshot, check->slot, CHANNEL_TYPE_ANY,
-                                                  BYTES_NONE, /* after */ (struct channel){0});
+                                                  /* prefix */ BYTES_NONE, /* after */ (struct channel){0});
     while (err == OK && store_iter_next(iter)) {
         struct channel channel = store_iter_channel(iter);
         add_to_digest(check, row_channel_hash(check->slot, channel, store_iter_channel_row(iter)));
         check->ret->channels++;
         err = walk_channel_if_empty(check, channel, why);
         if (err == OK)
-            err = report_progress(check, /* len */ 0, why);
+            err = count_row_as_read(check, /* content_bytes */ 0, why);
     }
 
     enum err iter_err = store_iter_done(iter);
-    return loop_result(check, err, iter_err, "channels", why);
+    return loop_or_iter_error(check, err, iter_err, "channels", why);
 }
 
 /* Checks that the channel of a deleted range has a channel row. */
@@ -494,7 +498,7 @@ static enum err check_has_channel(struct row_check *check, struct channel channe
     enum err err = store_get_channel(check->store, check->snapshot, check->slot, channel, &check->value, &row);
     if (err == ERR_NOT_FOUND)
         report_inconsistency(check, channel, "a deleted range without a channel row");
-    return err == OK || err == ERR_NOT_FOUND ? OK : read_error(check, err, "channels", why);
+    return err == OK || err == ERR_NOT_FOUND ? OK : set_read_error(check, err, "channels", why);
 }
 
 /* Adds all deleted ranges to the digest, and checks that each has a channel row. The walks have checked their seqs
@@ -514,11 +518,11 @@ static enum err check_deleted_ranges(struct row_check *check, struct why *why)
             err = check_has_channel(check, channel, why);
         }
         if (err == OK)
-            err = report_progress(check, /* len */ 0, why);
+            err = count_row_as_read(check, /* content_bytes */ 0, why);
     }
 
     enum err iter_err = store_iter_done(iter);
-    return loop_result(check, err, iter_err, "deleted ranges", why);
+    return loop_or_iter_error(check, err, iter_err, "deleted ranges", why);
 }
 
 /* Checks that the index which `iter` reads has expected_rows rows. An index needs this check because it is not part of
@@ -530,14 +534,14 @@ static enum err check_index(struct row_check *check, struct store_iter *iter, ui
     uint64_t count = 0;
     while (err == OK && store_iter_next(iter)) {
         count++;
-        err = report_progress(check, /* len */ 0, why);
+        err = count_row_as_read(check, /* content_bytes */ 0, why);
     }
 
     enum err iter_err = store_iter_done(iter);
     if (err == OK && iter_err == OK && count != expected_rows)
-        report_inconsistency(check, (struct channel){0}, "the %s has %" PRIu64 " rows, not %" PRIu64, name, count,
+        report_inconsistency(check, NO_CHANNEL, "the %s has %" PRIu64 " rows, not %" PRIu64, name, count,
                              expected_rows);
-    return loop_result(check, err, iter_err, name, why);
+    return loop_or_iter_error(check, err, iter_err, name, why);
 }
 
 /* Adds the records of the delete log to the digest. Checks that no record is too old or too new to exist. */
@@ -547,8 +551,8 @@ static enum err check_delete_log(struct row_check *check, const struct slot_stat
      * may be kept longer than the others. The slot stores this count too, and the two must agree. */
     uint64_t kept_count = 0;
     enum err err = OK;
-    struct store_iter *iter =
-        store_iter_delete_log(check->store, check->snapshot, check->slot, /* channel */ NULL, 0, UINT64_MAX);
+    struct store_iter *iter = store_iter_delete_log(check->store, check->snapshot, check->slot, /* channel */ NULL,
+                                                    /* from */ 0, /* to */ UINT64_MAX);
     while (err == OK && store_iter_next(iter)) {
         const struct row_delete_record *record = store_iter_delete_record(iter);
         add_to_digest(check, row_delete_record_hash(check->slot, record));
@@ -561,13 +565,13 @@ static enum err check_delete_log(struct row_check *check, const struct slot_stat
         /* The record is wrong if it should have been removed already, or if its log entry has not been applied yet. */
         if (floor_removes(state->floor, record) || record->log_index > check->applied.index)
             report_inconsistency(check, record->channel, "delete record %" PRIu64 " out of bounds", record->log_index);
-        err = report_progress(check, record->ranges_count * sizeof(*record->ranges), why);
+        err = count_row_as_read(check, record->ranges_count * sizeof(*record->ranges), why);
     }
 
     enum err iter_err = store_iter_done(iter);
     if (err == OK && iter_err == OK && kept_count != state->floor.kept_count)
-        report_inconsistency(check, (struct channel){0}, "%" PRIu64 " delete records below the floor", kept_count);
-    return loop_result(check, err, iter_err, "delete log", why);
+        report_inconsistency(check, NO_CHANNEL, "%" PRIu64 " delete records below the floor", kept_count);
+    return loop_or_iter_error(check, err, iter_err, "delete log", why);
 }
 
 /* Adds the dedup rows to the digest. found[i] gets the count and the hash of the rows in state->generations[i]. */
@@ -595,11 +599,11 @@ static enum err sum_dedup(struct row_check *check, const struct slot_state *stat
 
         found[i].rows++;
         found[i].digest = hash128_add(found[i].digest, hash);
-        err = report_progress(check, sizeof(id), why);
+        err = count_row_as_read(check, /* content_bytes */ sizeof(id), why);
     }
 
     enum err iter_err = store_iter_done(iter);
-    return loop_result(check, err, iter_err, "dedup rows", why);
+    return loop_or_iter_error(check, err, iter_err, "dedup rows", why);
 }
 
 /* Checks that each dedup generation has exactly the rows that the slot's state says. */
@@ -613,7 +617,7 @@ static enum err check_dedup(struct row_check *check, const struct slot_state *st
     for (uint32_t i = 0; i < state->generations_count; i++) {
         if (found[i].rows != state->generations[i].rows ||
             !hash128_is_equal(found[i].digest, state->generations[i].digest)) {
-            report_inconsistency(check, (struct channel){0}, "dedup generation %" PRIu64 " has other rows",
+            report_inconsistency(check, NO_CHANNEL, "dedup generation %" PRIu64 " has other rows",
                                  state->generations[i].id);
         }
     }
@@ -621,7 +625,7 @@ static enum err check_dedup(struct row_check *check, const struct slot_state *st
 }
 
 /* The visitor with which check_jobs counts the rows of the indexes of jobs. */
-static bool count_job_entry(void *count, const struct job_entry *entry)
+static bool count_job_index_row(void *count, const struct job_entry *entry)
 {
     (void)entry;
     ++*(uint64_t *)count;
@@ -637,7 +641,7 @@ static enum err check_jobs(struct row_check *check, struct why *why)
     while (err == OK && store_iter_next(iter)) {
         add_to_digest(check, row_delete_job_hash(check->slot, store_iter_delete_job(iter)));
         expected_rows += store_count_job_entries(store_iter_delete_job(iter));
-        err = report_progress(check, /* len */ 0, why);
+        err = count_row_as_read(check, /* content_bytes */ 0, why);
     }
     enum err iter_err = store_iter_done(iter);
     if (err != OK)
@@ -645,13 +649,13 @@ static enum err check_jobs(struct row_check *check, struct why *why)
 
     /* Count the actual rows of all job indexes. JOB_INDEX_BLOCKING is the first value of the enum. */
     for (enum job_index index = JOB_INDEX_BLOCKING; iter_err == OK && index <= JOB_INDEX_LAST; index++)
-        iter_err = store_visit_jobs(check->store, check->snapshot, check->slot, jobs_all_of(index), count_job_entry,
+        iter_err = store_visit_jobs(check->store, check->snapshot, check->slot, jobs_all_of(index), count_job_index_row,
                                     &index_rows);
     if (iter_err != OK)
-        return read_error(check, iter_err, "delete jobs", why);
+        return set_read_error(check, iter_err, "delete jobs", why);
     if (index_rows != expected_rows)
-        report_inconsistency(check, (struct channel){0}, "the indexes of jobs have %" PRIu64 " rows, not %" PRIu64,
-                             index_rows, expected_rows);
+        report_inconsistency(check, NO_CHANNEL, "the indexes of jobs have %" PRIu64 " rows, not %" PRIu64, index_rows,
+                             expected_rows);
     return OK;
 }
 
@@ -669,7 +673,7 @@ static enum err sum_proofs(struct row_check *check, struct why *why)
     for (enum purge_scope scope = 0; err == OK && scope < PURGE_SCOPES; scope++)
         err = store_visit_proofs(check->store, check->snapshot, check->slot, scope, /* from */ 0, add_proof_to_digest,
                                  check);
-    return err == OK ? OK : read_error(check, err, "proofs", why);
+    return err == OK ? OK : set_read_error(check, err, "proofs", why);
 }
 
 /* Adds the rows of the index of users to the digest, and checks that none was written after the last applied entry. */
@@ -685,11 +689,11 @@ static enum err check_user_rows(struct row_check *check, struct why *why)
         add_to_digest(check, row_user_channel_hash(check->slot, channel, from_uid, row));
         if (user_row_changed_index(row) > check->applied.index)
             report_inconsistency(check, channel, "a row of a user is above the applied index");
-        err = report_progress(check, from_uid.len, why);
+        err = count_row_as_read(check, from_uid.len, why);
     }
 
     enum err iter_err = store_iter_done(iter);
-    return loop_result(check, err, iter_err, "users", why);
+    return loop_or_iter_error(check, err, iter_err, "users", why);
 }
 
 /* Reads the slot's state into *ret_state, and adds the replicated slot values to the digest. */
@@ -711,7 +715,7 @@ static enum err sum_slot_values(struct row_check *check, struct slot_state *ret_
         else if (err == ERR_NOT_FOUND)
             err = OK;
         else
-            read_error(check, err, "values", why);
+            set_read_error(check, err, "values", why);
     }
     return err;
 }
@@ -720,11 +724,11 @@ static enum err sum_slot_values(struct row_check *check, struct slot_state *ret_
 static void check_counts(struct row_check *check, const struct slot_state *state)
 {
     if (state->channels != check->ret->channels) {
-        report_inconsistency(check, (struct channel){0}, "%" PRIu64 " channels, the slot says %" PRIu64,
-                             check->ret->channels, state->channels);
+        report_inconsistency(check, NO_CHANNEL, "%" PRIu64 " channels, the slot says %" PRIu64, check->ret->channels,
+                             state->channels);
     }
     if (state->delete_records != check->ret->delete_records) {
-        report_inconsistency(check, (struct channel){0}, "%" PRIu64 " delete records, the slot says %" PRIu64,
+        report_inconsistency(check, NO_CHANNEL, "%" PRIu64 " delete records, the slot says %" PRIu64,
                              check->ret->delete_records, state->delete_records);
     }
 }
@@ -735,7 +739,7 @@ static enum err run_check(struct row_check *check, struct why *why)
     struct slot_state state;
     enum err err = store_get_applied(check->store, check->snapshot, check->slot, &check->applied);
     if (err != OK)
-        return read_error(check, err, "applied index", why);
+        return set_read_error(check, err, "applied index", why);
 
     check->ret->applied_index = check->applied.index;
     check->ret->stored = check->applied.digest;

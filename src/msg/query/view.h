@@ -42,10 +42,7 @@ MUST_USE enum err view_move(struct view *view, struct channel channel, struct wh
 bool view_move_cached(struct view *view, struct msg *msg, struct channel channel);
 /* Sets the bounds of the view's channel, by reading its last message. They stay 0 if it does not exist. */
 MUST_USE enum err view_load_bounds(struct view *view, struct why *why);
-/*
- * Like view_load_bounds, for a channel whose last message is damaged. It uses the last message before the damage
- * instead.
- */
+/* Sets the bounds of a channel whose last message is damaged, from the last message before the damage. */
 MUST_USE enum err view_load_readable(struct view *view, struct why *why);
 /*
  * Moves an open view to a channel whose row the caller has read, and loads the bounds. The slices of row must outlive
@@ -73,8 +70,8 @@ MUST_USE enum err view_find_deleted_range(struct view *view, uint64_t seq, bool 
 /* Finds the highest visible seq in [from, to] with a timestamp below time_ms; 0: none. */
 MUST_USE enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_t time_ms, uint64_t *ret_seq,
                                    struct why *why);
-/* Finds the seq of the n-th newest visible message, where n is `number`: from 1 to the number of visible messages. */
-MUST_USE enum err view_find_newest(struct view *view, uint64_t number, uint64_t *ret_seq, struct why *why);
+/* Finds the seq of the n-th newest visible message. n is from 1 to the number of visible messages. */
+MUST_USE enum err view_find_newest(struct view *view, uint64_t n, uint64_t *ret_seq, struct why *why);
 
 /* Like msg_get_page, for a view whose bounds are loaded. Ignores query->channel. In page.c. */
 MUST_USE enum err view_get_page(struct view *view, const struct msg_page_query *query, struct arena *arena,
@@ -86,7 +83,8 @@ void delete_record_copy(struct arena *arena, uint32_t slot, const struct row_del
 /* Reads the legal holds of the view's slot into arena. */
 MUST_USE enum err view_read_holds(const struct view *view, struct arena *arena, struct holds *ret, struct why *why);
 
-/* Fills *ret with the counters and settings of the view's channel. The bounds must be loaded. */
+/* Fills *ret with the counters and settings of the view's channel. The bounds must be loaded. `holds` has all legal
+ * holds, and *ret names one that covers the channel. The strings and arrays of *ret are allocated in `arena`. */
 void view_channel(const struct view *view, const struct holds *holds, struct arena *arena, struct msg_channel *ret);
 
 /* Copies a message, with its strings, into arena. */
