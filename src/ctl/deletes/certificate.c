@@ -34,7 +34,8 @@ int ctl_run_certificate_get(struct ctl *ctl)
     struct client_reply reply;
     client_reply_init(&reply);
 
-    /* The id of a delete begins with a digit ("3-7"); that of a job does not ("delete-0123456789abcdef"). */
+    /* words[0] is ID. The id of a delete begins with a digit ("3-7"); that of a job does not
+     * ("delete-0123456789abcdef"). */
     bool is_delete = ctl->words[0][0] >= '0' && ctl->words[0][0] <= '9';
     buf_append_string(&path, is_delete ? "/v1/deletes/" : "/v1/jobs/");
     client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
@@ -101,7 +102,7 @@ int ctl_run_key_list(struct ctl *ctl)
         code = ctl_fail(CTL_UNREACHABLE, "the node is not part of a cluster yet");
     if (code == CTL_OK) {
         json_t *root = keys_json(cluster);
-        code = ctl->is_json ? ctl_write_tree(ctl, root, "keys") : show_keys(root);
+        code = ctl->is_json ? ctl_write_tree(ctl, root, /* list */ "keys") : show_keys(root);
         json_decref(root);
     }
 
@@ -114,8 +115,8 @@ int ctl_run_key_list(struct ctl *ctl)
 
 /* ---- names -------------------------------------------------------------------------------------- */
 
-/* Converts `users`, which is a JSON string, an array of strings or NULL, to the form of selection.from_uid: the
- * sorted names, with a newline between them. */
+/* Converts `users`, which is a JSON string, an array of strings or NULL, to the form of selection.from_uid: the names
+ * with a newline between them, sorted by selection_join_users. */
 static struct bytes join_users(const json_t *users, struct arena *arena)
 {
     uint32_t count = json_is_string(users) ? 1 : (uint32_t)json_array_size(users);
@@ -173,11 +174,12 @@ static bool has_line_end(const char *name)
 }
 
 /* Puts the user and channel names of the command line into *ret. The caller hashes them, and compares the result with
- * the hash in the certificate. */
+ * the hash in `job`, the job that the certificate describes. */
 static int build_selection(struct ctl *ctl, const struct certificate_job *job, struct arena *arena,
                            struct selection *ret)
 {
     const struct ctl_flags *flags = &ctl->flags;
+    /* Newlines separate the names that are hashed, so a name with one could pass for two names. */
     if (has_line_end(flags->from_uid) || has_line_end(flags->channel_id) || has_line_end(flags->channel_prefix))
         return ctl_fail(CTL_USAGE, "a name cannot have a line end");
 
@@ -241,8 +243,8 @@ struct finding {
     struct why why; /* for each verdict but "valid" */
     bool is_parsed; /* `certificate` is set, and its signatures fit its keys */
     struct certificate certificate;
-    const struct selection *named; /* the names given by the user, which match the job; NULL: not checked */
-    uint64_t replicas;             /* of the cluster, by the saved keys */
+    const struct selection *matched_names; /* from the command line; NULL: not checked */
+    uint64_t replicas;                     /* of the cluster, by the saved keys */
 };
 
 /* Sets a verdict other than "valid", and its reason. */
@@ -253,7 +255,7 @@ static void set_verdict(struct finding *finding, enum verdict verdict, const cha
 }
 
 /* Parses the document, and checks that its signatures fit the keys that it contains. */
-static void check_document(struct bytes document, struct arena *arena, struct finding *finding)
+static void parse_and_check_signatures(struct bytes document, struct arena *arena, struct finding *finding)
 {
     enum err err = certificate_verify(document, arena, &finding->certificate, &finding->why);
     finding->is_parsed = err == OK;
@@ -264,8 +266,8 @@ static void check_document(struct bytes document, struct arena *arena, struct fi
 /* Lets the user check whom a certificate is for, as in `certificate verify FILE --from-uid ann`. Hashes the names of
  * the command line with the salt, and compares the result with the hash in the certificate, whose file is `path`.
  *
- * A match sets finding->named, and a mismatch sets the verdict. Both return CTL_OK. An error is returned only if the
- * salt or the names are invalid or cannot be read. */
+ * A match sets finding->matched_names, and a mismatch sets the verdict. Both return CTL_OK. An error is returned only
+ * if the salt or the names are invalid or cannot be read. */
 static int check_names(struct ctl *ctl, const char *path, struct arena *arena, struct finding *finding)
 {
     const struct ctl_flags *flags = &ctl->flags;
@@ -281,15 +283,15 @@ static int check_names(struct ctl *ctl, const char *path, struct arena *arena, s
         return CTL_OK;
     }
 
-    struct selection *named = arena_zero(arena, sizeof(*named));
+    struct selection *given_names = arena_zero(arena, sizeof(*given_names));
     struct buf salt = BUF_INIT;
     int code = find_salt(ctl, path, &salt);
     if (code == CTL_OK)
-        code = build_selection(ctl, job, arena, named);
+        code = build_selection(ctl, job, arena, given_names);
 
     if (code == CTL_OK) {
-        if (bytes_is_equal(certificate_hash_names(buf_string(&salt), named, arena), job->selection.names_hash))
-            finding->named = named;
+        if (bytes_is_equal(certificate_hash_names(buf_string(&salt), given_names, arena), job->selection.names_hash))
+            finding->matched_names = given_names;
         else
             set_verdict(finding, VERDICT_OTHER_NAMES,
                         "the job was for other names, or the salt is that of another job");
@@ -358,7 +360,8 @@ static void append_signers(const struct ctl *ctl, const struct finding *finding,
 }
 
 /* Prints the finding in plain words: first the verdict, and then what the certificate claims was erased. The claims are
- * printed if the certificate is valid, or if it is unchecked only because --keys was not given. */
+ * printed if the certificate is valid, or if it is "unchecked" (its keys are not known to be genuine) only because
+ * --keys was not given. */
 static int write_finding_text(const struct ctl *ctl, const struct finding *finding)
 {
     const struct certificate *certificate = &finding->certificate;
@@ -373,7 +376,7 @@ static int write_finding_text(const struct ctl *ctl, const struct finding *findi
         buf_append_string(&out, ".\n");
     }
     if (shows_claims(ctl, finding)) {
-        summary_append(certificate, finding->named, &out);
+        summary_append(certificate, finding->matched_names, &out);
         append_signers(ctl, finding, &out);
         summary_append_consumers(certificate, &out);
     }
@@ -383,7 +386,7 @@ static int write_finding_text(const struct ctl *ctl, const struct finding *findi
     return ctl_write_take(&out);
 }
 
-/* Prints the finding as JSON. It includes `document`, the text of the certificate, if that could be read. */
+/* Prints the finding as JSON. It includes `document`, the text of the certificate, if finding->is_parsed. */
 static int write_finding_json(const struct ctl *ctl, const struct finding *finding, struct bytes document)
 {
     struct buf json = BUF_INIT;
@@ -395,7 +398,7 @@ static int write_finding_json(const struct ctl *ctl, const struct finding *findi
     else
         jwrite_member_text(&json, "detail", finding->why.text);
     jwrite_member_bool(&json, "keys_checked", finding->verdict == VERDICT_VALID && ctl->flags.keys != NULL);
-    jwrite_member_bool(&json, "names_checked", finding->named != NULL);
+    jwrite_member_bool(&json, "names_checked", finding->matched_names != NULL);
 
     struct arena arena;
     arena_init(&arena);
@@ -439,7 +442,7 @@ int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys,
     struct finding finding = {.verdict = VERDICT_VALID};
     struct arena arena;
     arena_init(&arena);
-    check_document(buf_bytes(&document), &arena, &finding);
+    parse_and_check_signatures(buf_bytes(&document), &arena, &finding);
     int code = finding.verdict == VERDICT_VALID ? check_names(ctl, path, &arena, &finding) : CTL_OK;
     if (finding.verdict == VERDICT_VALID)
         check_keys(ctl, keys, is_from_cluster, &finding);
