@@ -39,7 +39,7 @@ enum status_wait { WAIT_NONE, WAIT_APPLIED, WAIT_PURGED, WAIT_CONFIRMED };
 struct status_state {
     uint64_t log_index;
     bool is_certificate; /* reply with the certificate */
-    enum status_wait wait;
+    enum status_wait wait_for;
     uint64_t until_ms, pause_ms; /* the monotonic time at which the wait ends, and the pause before the next round */
     struct msg_delete_record record;
     struct msg_proof proof; /* only this decides whether the delete is applied or purged everywhere */
@@ -160,7 +160,7 @@ static void refuse_certificate(struct request *req, const struct status_state *s
 /* Returns whether the client waits for a state that the delete has not reached yet. */
 static bool must_wait(const struct status_state *state)
 {
-    switch (state->wait) {
+    switch (state->wait_for) {
     case WAIT_APPLIED:
         return !state->proof.is_applied;
     case WAIT_PURGED:
@@ -217,7 +217,7 @@ static void take_replica_answers(struct request *req)
     if (reply_calls_error(req))
         return;
 
-    *state->answers = *req->call.admin;
+    *state->answers = *req->call.admin; /* the call's result: one item for each replica */
     node_call_free_result(&req->call);
     state->has_asked_replicas = true;
 
@@ -236,11 +236,12 @@ static void take_consumers(struct request *req)
     struct status_state *state = req->state;
 
     /* A consumer that reads the delete's channel has confirmed the delete if it has reached log_index in this slot. */
-    const struct confirmable deletes = {.selection = selection_of_record(state->record.channel, state->record.trace),
-                                        .indexes = &state->log_index,
-                                        .first_slot = req->slot,
-                                        .slots_count = 1};
-    enum err err = confirmations_take(req, &deletes, &state->confirmations, /* why */ NULL);
+    const struct confirmable this_delete = {.selection =
+                                                selection_of_record(state->record.channel, state->record.trace),
+                                            .indexes = &state->log_index,
+                                            .first_slot = req->slot,
+                                            .slots_count = 1};
+    enum err err = confirmations_take(req, &this_delete, &state->confirmations, /* why */ NULL);
     (void)err; /* if slot 0 could not be read, the reply says that the consumers are unknown */
 
     /* The replicas have nothing to add if the proof says that all have purged the delete. They have already answered if
@@ -248,7 +249,7 @@ static void take_consumers(struct request *req)
     if (state->proof.is_purged || state->has_asked_replicas) {
         reply_or_wait(req);
     } else {
-        req->timed_from_ms = clock_mono_ms(); /* restarts the request's timeout */
+        req->timed_from_ms = clock_mono_ms(); /* restarts the request's timeout, which a wait may exceed */
         request_prepare_call(req, &req->call, NODE_CALL_REPLICAS, req->slot);
         req->call.replicas.delete_index = state->log_index;
         request_wait_calls(req, &req->call, 1, take_replica_answers);
@@ -303,17 +304,18 @@ static enum err read_delete_id(struct request *req, struct status_state *state, 
     return OK;
 }
 
-/* Reads the parameters `wait_for` and `wait`. */
+/* Reads the optional URL parameters in "wait_for=purged&wait=30s": the state to wait for, and the longest time to wait.
+ * `wait` without `wait_for` is an error. */
 static enum err read_wait(struct request *req, struct status_state *state, struct why *why)
 {
     static const char *const names[] = {
         [WAIT_APPLIED] = "applied", [WAIT_PURGED] = "purged", [WAIT_CONFIRMED] = "confirmed"};
     struct bytes text;
-    bool has_wait = query_find(&req->query, "wait_for", &text);
-    for (int i = WAIT_APPLIED; has_wait && i <= WAIT_CONFIRMED; i++)
+    bool has_wait_for = query_find(&req->query, "wait_for", &text);
+    for (int i = WAIT_APPLIED; has_wait_for && i <= WAIT_CONFIRMED; i++)
         if (bytes_is_equal(text, bytes_of_string(names[i])))
-            state->wait = (enum status_wait)i;
-    if (has_wait && state->wait == WAIT_NONE)
+            state->wait_for = (enum status_wait)i;
+    if (has_wait_for && state->wait_for == WAIT_NONE)
         return why_set(why, ERR_BAD_PARAMETER, "'wait_for' must be 'applied', 'purged' or 'confirmed'");
 
     return confirmations_read_wait(req, /* needs_wait_for */ true, &state->until_ms, why);
@@ -321,14 +323,14 @@ static enum err read_wait(struct request *req, struct status_state *state, struc
 
 /* Starts a request for the status of a delete or, with is_certificate, for its certificate.
  *
- * The parameter `wait` says how long the client is willing to wait. For a status, `wait_for` names the state to wait
- * for. A request for a certificate always waits for the purge, because there is no certificate before it. */
+ * The URL parameter `wait` says how long the client is willing to wait. For a status, `wait_for` names the state to
+ * wait for. A request for a certificate always waits for the purge, because there is no certificate before it. */
 static void start_status(struct request *req, bool is_certificate)
 {
     struct why why = {.err = OK};
     struct status_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
     state->is_certificate = is_certificate;
-    state->wait = is_certificate ? WAIT_PURGED : WAIT_NONE;
+    state->wait_for = is_certificate ? WAIT_PURGED : WAIT_NONE;
     state->answers = arena_zero(&req->arena, sizeof(*state->answers));
 
     enum err err = read_delete_id(req, state, &why);
@@ -477,9 +479,9 @@ static void ask_records(struct slot_scan *scan, uint32_t slot, uint32_t limit, s
 
 /* Runs when scan->slot has answered. Writes its records that match the channel filter, and notes where the list
  * continues. scan->items_left is the room that is left on the page. */
-static enum err take_records(struct request *req, struct slot_scan *scan, struct why *why)
+static enum err write_slot_records(struct request *req, struct slot_scan *scan, struct why *why)
 {
-    struct list_state *state = (struct list_state *)scan;
+    struct list_state *state = (struct list_state *)scan; /* scan is its first member */
     struct msg_answer answer;
     struct arena arena;
     arena_init(&arena);
@@ -525,7 +527,7 @@ static void finish_list(struct request *req)
 
     if (req->accepts == MEDIA_JSON) {
         buf_put_u8(&req->out, ']');
-        jwrite_member_known(&req->out, "floor", state->is_one_slot, state->floor); /* floors are per slot */
+        jwrite_member_known(&req->out, "floor", state->is_one_slot, state->floor); /* null for several slots */
     }
     slot_scan_reply(req, &state->scan, &next);
 }
@@ -536,10 +538,10 @@ static enum err read_filters(struct request *req, struct list_state *state, stru
     struct msg_deletes_query *query = &state->query;
 
     /* The server also writes delete records when messages expire or are edited. By default the list leaves out these
-     * "automatic" records. But a client that filters by operator or reason gets them, so that it can find the expiries
-     * with operator=retention. */
+     * "automatic" records. But a client that filters by operator or reason gets them, so that it can find the expiries,
+     * whose operator is always "retention". */
     bool includes_automatic = query_has(&req->query, "operator") || query_has(&req->query, "reason");
-    enum err err = slot_scan_parse(req, &state->scan, why);
+    enum err err = slot_scan_parse(req, &state->scan, why); /* `limit` and `consistency` */
     if (err == OK)
         err = query_bool(&req->query, "include_automatic", &includes_automatic, why);
     query->only_requested = !includes_automatic;
@@ -621,7 +623,7 @@ static enum err read_cursor(struct request *req, struct list_state *state, struc
     struct bytes text;
     struct cursor cursor;
     if (state->has_channel)
-        state->scope = cursor_scope("deletes", req->channel, BYTES_NONE);
+        state->scope = cursor_scope("deletes", req->channel, /* other parameters */ BYTES_NONE);
     else
         state->scope = cursor_scope_of_selection("deletes", &state->channels);
 
@@ -645,18 +647,18 @@ static enum err read_cursor(struct request *req, struct list_state *state, struc
     return OK;
 }
 
-/* Starts a list of deletes. in_path: the path names the channel. */
-static void start_list(struct request *req, bool in_path)
+/* Starts a list of deletes. If the URL path names a channel, that is in req->channel. */
+static void start_list(struct request *req, bool is_channel_in_path)
 {
     struct why why = {.err = OK};
     struct list_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
     state->scan.ask = ask_records;
-    state->scan.visit = take_records;
+    state->scan.visit = write_slot_records;
     state->scan.finish = finish_list;
-    state->has_channel = in_path;
+    state->has_channel = is_channel_in_path;
 
     enum err err = read_filters(req, state, &why);
-    if (err == OK && !in_path)
+    if (err == OK && !is_channel_in_path)
         err = read_channel_filter(req, state, &why);
     if (err == OK)
         err = set_slots(req, state, &why);
@@ -677,11 +679,11 @@ static void start_list(struct request *req, bool in_path)
 /* Handles GET .../deletes, for the channel in the path. */
 void channel_deletes_run(struct request *req)
 {
-    start_list(req, /* in_path */ true);
+    start_list(req, /* is_channel_in_path */ true);
 }
 
 /* Handles GET /v1/deletes. */
 void deletes_run(struct request *req)
 {
-    start_list(req, /* in_path */ false);
+    start_list(req, /* is_channel_in_path */ false);
 }

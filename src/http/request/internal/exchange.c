@@ -106,7 +106,8 @@ void exchange_read_ahead(struct exchange *ex)
         return;
 
     /* Try the cache only if that is quick: the handler has not announced long work (is_long), and has made one call
-     * with few queries. A single call is in req->call; several calls are in a separate array. */
+     * with few queries. A single call is in req->call; several calls are in a separate array, and `count` is then not
+     * used. */
     uint32_t count = req->call.read.queries_count;
     bool is_single_call = req->calls == &req->call;
     if (req->is_long || !is_single_call || count > EXCHANGE_ANSWERS_MAX)
@@ -148,7 +149,7 @@ static void free_remote_answers(struct exchange *ex)
 }
 
 /* Lets the handler free what its state owns. That state is in the arena, so call this before the arena is freed. */
-static void end_handler(struct exchange *ex)
+static void run_handler_cleanup(struct exchange *ex)
 {
     if (ex->req.on_end != NULL)
         ex->req.on_end(&ex->req);
@@ -157,12 +158,12 @@ static void end_handler(struct exchange *ex)
 
 void exchange_free_all_but_reply(struct exchange *ex)
 {
-    end_handler(ex);
+    run_handler_cleanup(ex);
     buf_clear(&ex->body_buf);
     free_if_large(&ex->body_buf);
     arena_done(&ex->scratch);
     free_remote_answers(ex);
-    ex->reserved_bytes = 0;
+    ex->reserved_bytes = 0; /* ends the reservation of request_reserve */
     if (ex->req.arena.used <= HTTP_KEPT_BYTES)
         return;
 
@@ -200,7 +201,7 @@ bool exchange_count_reader(struct exchange *ex)
 
 void exchange_end(struct exchange *ex)
 {
-    end_handler(ex);
+    run_handler_cleanup(ex);
 
     free_if_large(&ex->body_buf);
     free_if_large(&ex->req.out);

@@ -112,7 +112,7 @@ static inline struct exchange *exchange_of(const struct request *req)
 
 void exchange_init(struct exchange *ex, struct http_shared *http); /* ex must be all zero */
 void exchange_done(struct exchange *ex);
-/* Prepares for a new request on this connection. */
+/* Prepares for a new request on this connection. `target` is the URL in its request line, and is copied. */
 void exchange_begin(struct exchange *ex, const char *target);
 /* Cleans up after a request. Runs the handler's cleanup function, req.on_end, and frees large buffers. Small ones are
  * kept for the connection's next request. */
@@ -135,7 +135,8 @@ uint64_t exchange_memory(const struct exchange *ex);
 void exchange_free_all_but_reply(struct exchange *ex);
 /* Frees what a stream needed to write its current part. */
 void exchange_end_part(struct exchange *ex);
-/* Counts a reader (a long poll or a stream). Returns false if there are too many, in total or from this address. */
+/* Counts the request as a reader (a long poll or a stream) until exchange_end. Returns false if there are too many, in
+ * total or from this address. */
 bool exchange_count_reader(struct exchange *ex);
 /* Passes a request back to its event loop, as a mailbox item of the kind MAIL_ANSWERED or MAIL_WORKED. The request
  * may be freed at any time afterwards. Thread: a worker's, or the one that ends the last call */
