@@ -97,7 +97,7 @@ MUST_USE enum err msg_get_page(struct msg *msg, const struct msg_page_query *que
 MUST_USE enum err msg_get_changes(struct msg *msg, const struct msg_changes_query *query, struct arena *arena,
                                   struct msg_changes *ret, struct why *why);
 /* Returns the next events for a reader at query->progress, and in ret->next the progress for its next query (see
- * msg/feed.h). Errors: ERR_BAD_PARAMETER if the progress is invalid or ahead of the slot; ERR_UNKNOWN_HISTORY */
+ * msg/feed.h). Errors: ERR_BAD_PARAMETER if the progress is invalid or ahead of the slot */
 MUST_USE enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct arena *arena,
                                struct feed_batch *ret, struct why *why);
 /* Reads one message. *ret_applied_index is the last log index that the slot had applied at the time of the read.
@@ -131,7 +131,8 @@ MUST_USE enum err msg_list_channels(struct msg *msg, const struct msg_channels_q
 MUST_USE enum err msg_list_deletes(struct msg *msg, const struct msg_deletes_query *query, struct arena *arena,
                                    struct msg_deletes *ret, struct why *why);
 /* Counts the delete records of the slot with a log index in (since_index, through_index], and the messages that they
- * have deleted. Stops after `max` records. */
+ * have deleted. Stops after `max` records. *ret also gets the time of the first record and the log index of the
+ * last. */
 MUST_USE enum err msg_sum_deletes(struct msg *msg, uint32_t slot, uint64_t since_index, uint64_t through_index,
                                   uint64_t max, struct msg_deletes_sum *ret, struct why *why);
 /*

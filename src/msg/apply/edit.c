@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * EDIT: replaces the payload of a message. The old payload counts as deleted: the edit writes a delete record, from
- * which purges, certificates, readers and restores learn of it.
+ * which purges, certificates, clients and restores learn of it.
  *
  * The message row is written again, with a new salt. Its running totals (struct totals) do not change, because later
  * rows build on them. The difference between the new size and hash and those counted in the totals is the message's
  * "excess". The index of edited messages has a copy of the excess, so that a delete need not read messages. Deltas
- * and readers also use this index to find edited messages.
+ * and queries also use this index to find edited messages.
  *
  * The first case that applies gives the result:
  * 1. SEQ_NOT_FOUND or SEQ_DELETED if there is no message.
@@ -50,8 +50,8 @@ static enum err message_read_error(const struct head *head, enum err err, uint64
                    (int)head->channel.id.len, (const char *)head->channel.id.data, head->slot);
 }
 
-/* Called for an edit with `erase` that looks like a duplicate. It is one only if the first edit was an erasure too.
- * Looks that up in the delete log, and clears target->result.duplicate if it was not, or if its record is gone. */
+/* Called for an edit with `erase` that looks like a duplicate. It is one only if the message's last edit was an erasure
+ * too. Looks that up in the delete log, and clears target->result.duplicate if it was not, or if its record is gone. */
 static enum err check_duplicate_was_erasure(struct msg *msg, uint32_t slot, struct edit_target *target, struct why *why)
 {
     enum err err = msg_apply_flush(msg, why); /* the open batch may remove the record */
@@ -94,16 +94,19 @@ static enum err look_up_target(struct msg *msg, struct slot *slot, const struct 
 
     enum err err = head_get(msg, slot, edit->channel, &ret->head, why);
     const struct head *head = ret->head;
+
+    /* The reads below see only the store. So write the open batch first if it changes the channel. */
     if (err == OK && head_is_changed_in_batch(msg, head))
         err = msg_apply_flush(msg, why);
     if (err != OK || edit->seq > head->last_seq)
         return err;
 
     /* The seq was used. If a deleted range contains it, the message is gone. Otherwise read the message. */
-    err = rows_find_deleted_range(head_rows(msg, head), edit->seq, &(struct row_deleted){0});
+    struct row_deleted unused_range = {0};
+    err = rows_find_deleted_range(head_rows(msg, head), edit->seq, &unused_range);
     ret->result.err = ERR_SEQ_DELETED; /* replaced below if there is a message */
     if (err == OK)
-        return OK;
+        return OK; /* a deleted range contains the seq */
     if (err == ERR_NOT_FOUND)
         err = store_get_message(msg->store, msg->snapshot, slot->id, head->channel, edit->seq, &msg->value, &ret->row);
     if (err != OK)
@@ -154,7 +157,7 @@ static void replace_payload(struct msg *msg, struct slot *slot, const struct ent
     /* The counter must not wrap around: a row with 0 edits is stored without row.edit. */
     assert(row.body.edits != 0);
     row.body.edited_ms = MAX(entry->command->time_ms, MAX(old->timestamp_ms, old->body.edited_ms));
-    row.body.edited_ms = MIN(row.body.edited_ms, (uint64_t)INT64_MAX);
+    row.body.edited_ms = MIN(row.body.edited_ms, (uint64_t)INT64_MAX); /* the limit of the field edited_at */
     row.edit.log_index = entry->index;
 
     /* row.totals stay as they are, because later rows build on them. The differences go into the excess instead. */
@@ -173,7 +176,7 @@ static void replace_payload(struct msg *msg, struct slot *slot, const struct ent
     head->row.deleted_bytes -= more_bytes;
     if (old->edit.log_index == 0) /* the first edit of this message */
         head->row.edited_count++;
-    /* The old payload counts as deleted, so mark the channel as a delete does. */
+    /* The old payload counts as deleted, so count a delete, and note that it is in the open batch. */
     head->row.delete_version++;
     head->deleted_batch_no = msg->batch_no;
     head_put_row(msg, slot, head, entry->index);
@@ -205,7 +208,7 @@ static void put_record(struct msg *msg, struct slot *slot, const struct entry *e
     if (record.origin.erases)
         slot_put_index(msg, slot, STORE_SLOT_ERASE, &slot->state.erase_index, entry->index);
 
-    if (entry->result != NULL)
+    if (entry->result != NULL) /* the caller wants a result */
         entry->result->deleted = (struct msg_delete_result){
             .logged = true, .deleted_bytes = old->body.payload.len, .deleted_at_ms = record.deleted_at_ms};
 }
@@ -218,11 +221,12 @@ enum err edit_apply(struct msg *msg, struct slot *slot, const struct entry *entr
         return err;
 
     struct msg_edit_result *result = &target.result;
-    /* Cases 3 and 4: a wrong version or a blocked sender sets result->err. */
+    /* A wrong version or a blocked sender sets result->err. If there is no message, target.row is zeroed, and
+     * result->err keeps the error of look_up_target. */
     check_conditions(result, &entry->command->edit, user_is_blocked(slot, target.row.body.from_uid));
     if (result->err == OK && !result->duplicate) {
         replace_payload(msg, slot, entry, &target);
-        put_record(msg, slot, entry, &target.row);
+        put_record(msg, slot, entry, /* old */ &target.row);
     }
 
     /* The payload of a refused edit is in the Raft log, and no delete will ever cause its purge. So request one now. A
@@ -250,51 +254,52 @@ enum err edit_check(struct msg *reader, struct slot *slot, const struct command 
 
 /* ---- deletes of edited messages ---------------------------------------------------------------- */
 
-/* One pass of edits_find: seeks to ranges[*at] in the index of edited messages, and adds to *edits those that lie in
- * the ranges of the delete. Advances *at to the first range that is not finished, or to *ranges_count if all are. */
+/* One pass of edits_find: seeks to ranges[*next_range] in the index of edited messages, and adds to *edits those that
+ * lie in the ranges of the delete. Finishes at least one range, and advances *next_range past the finished ones.
+ *
+ * When *edits has count_max messages, shortens the delete (`ranges` and *ranges_count) to end at the last of them. */
 static enum err add_edits(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *ranges_count,
-                          uint32_t *at, uint32_t count_max, struct edits *edits)
+                          uint32_t *next_range, uint32_t count_max, struct edits *edits)
 {
-    struct store_iter *iter = store_iter_edits(msg->store, msg->snapshot, head->slot, head->channel, ranges[*at].start,
-                                               ranges[*ranges_count - 1].end);
+    struct store_iter *iter = store_iter_edits(msg->store, msg->snapshot, head->slot, head->channel,
+                                               ranges[*next_range].start, ranges[*ranges_count - 1].end);
     bool is_found;
     while ((is_found = store_iter_next(iter))) {
         /* Find the range that may contain seq. The iterator ends with the last range, so there is one. */
         uint64_t seq = store_iter_seq(iter);
-        while (ranges[*at].end < seq)
-            ++*at;
+        while (ranges[*next_range].end < seq)
+            ++*next_range;
         /* The message lies between two ranges, and many more may follow there. Stop, so that the caller seeks past
          * them. */
-        if (seq < ranges[*at].start)
+        if (seq < ranges[*next_range].start)
             break;
 
         if (edits->count == edits->capacity)
             edits->items = arena_grow(&msg->arena, edits->items, edits->count, &edits->capacity, sizeof(*edits->items));
         edits->items[edits->count++] = (struct edited){seq, store_iter_edit(iter)->excess};
-        /* The work limit is reached. End the delete with this message: cut its range here, and drop the later
-         * ranges. */
+        /* End the delete with this message: cut its range here, and drop the later ranges. */
         if (edits->count == count_max) {
-            ranges[*at].end = seq;
-            ++*at;
-            *ranges_count = *at;
+            ranges[*next_range].end = seq;
+            ++*next_range;
+            *ranges_count = *next_range;
             break;
         }
     }
 
     if (!is_found) /* no range has another edited message */
-        *at = *ranges_count;
+        *next_range = *ranges_count;
     return store_iter_done(iter);
 }
 
 enum err edits_find(struct msg *msg, const struct head *head, struct range *ranges, uint32_t *ranges_count,
                     uint32_t steps_max, struct edits *ret, struct why *why)
 {
-    enum { STEPS_OF_SEEK = 5 };
+    enum { STEPS_OF_SEEK = 5 }; /* a seek counts as much as listing this many messages */
     enum err err = OK;
 
-    /* Each call of add_edits seeks once in the index of edited messages, and moves next_range past the ranges that it
-     * has finished. After seeks_max calls, drop the unfinished ranges from this delete, provided that one is
-     * finished. */
+    /* Each call of add_edits seeks once in the index of edited messages, and moves next_range past at least one range.
+     * After seeks_max calls, drop the remaining ranges from this delete. The test of next_range matters only if
+     * seeks_max is 0: the delete must not lose all its ranges. */
     uint32_t seeks_max = steps_max / STEPS_OF_SEEK, next_range = 0;
     bool has_edits = head->row.edited_count > 0;
     for (uint32_t seeks = 0; err == OK && has_edits && next_range < *ranges_count; seeks++) {
@@ -321,6 +326,6 @@ uint64_t edits_remove(struct msg *msg, struct slot *slot, struct head *head, con
         head->row.edited_count--;
     }
 
-    head->row.deleted_bytes += excess_bytes;
+    head->row.deleted_bytes += excess_bytes; /* lowers the channel's size */
     return excess_bytes;
 }

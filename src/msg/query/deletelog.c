@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Queries about the delete log, which has a record for each delete and edit. Above the slot's floor (a log index),
- * the log is complete. At or below the floor, only the records of requested deletes can remain.
+ * the log is complete. At or below the floor, only the records of requested deletes can remain. They have a second
+ * floor, which may be lower. struct floor has both.
  *
  * Terms:
  * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.
@@ -65,7 +66,7 @@ static enum err collect_records(struct msg *msg, const struct store_snapshot *sn
     /* Begin after the records that the floor shows to be gone: stepping over removed rows is slow. */
     uint64_t after_index = floor_skip_removed(floor, query->since_index);
     struct store_iter *iter = NULL;
-    if (after_index != UINT64_MAX)
+    if (after_index != UINT64_MAX) /* or after_index + 1 would wrap around */
         iter = store_iter_delete_log(msg->store, snapshot, query->slot, query->channel, after_index + 1, UINT64_MAX);
     while (iter != NULL && store_iter_next(iter)) {
         const struct row_delete_record *row = store_iter_delete_record(iter);
@@ -204,8 +205,8 @@ static enum err add_earlier_parts(struct msg *msg, const struct store_snapshot *
         if (part.origin.previous_index == 0 || ranges.count > DELETE_RANGES_MAX)
             break;
 
-        /* An earlier part must have a lower log index. That also keeps a wrong link from causing an endless loop. */
         err = get_record(msg, snapshot, record->slot, part.origin.previous_index, arena, &part, why);
+        /* An earlier part has the same channel and a lower log index. So a wrong link cannot cause an endless loop. */
         if (err == OK && (part.log_index >= later_index || !channel_is_equal(part.channel, record->channel)))
             err = why_set(why, ERR_CONFLICT, "delete %u-%" PRIu64 " refers to an invalid earlier delete", record->slot,
                           later_index);
@@ -219,6 +220,7 @@ static enum err add_earlier_parts(struct msg *msg, const struct store_snapshot *
     if (err == OK && ranges.count > DELETE_RANGES_MAX)
         err = why_set(why, ERR_CONFLICT, "a delete has more ranges than a request can have");
 
+    /* Copy the merged ranges into the arena. */
     record->ranges = (const void *)arena_copy(arena, bytes_of(ranges.items, ranges.count * sizeof(*ranges.items))).data;
     record->ranges_count = (uint32_t)ranges.count;
     ranges_done(&ranges);

@@ -18,7 +18,10 @@
  * Terms:
  * - A slot is a shard of the channels. Its Raft log has one command in each entry; a log index numbers the entries.
  * - A feed is one stream of the messages, edits and deletes of many channels. The reader is the client that follows it.
- *   Its progress is the log index up to which it has all changes, and the state of its scan, if any.
+ *   Its progress is the log index up to which it has all changes, and the state of its scan, if any. A cursor is
+ *   the progress in the form that the client keeps. A batch is the events that one query returns.
+ * - A position (struct msg_position) says how much of one channel the reader has.
+ * - A history is an id of the Raft logs that a position refers to. It is never 0.
  * - A recent change is either a delete, or consecutive messages of one channel that one entry has stored.
  * - The delete log has a record for each delete and edit. Its floor is the log index up to which old records may have
  *   been removed.
@@ -87,7 +90,7 @@ static bool may_match(struct feed_filter filter, struct channel channel)
 }
 
 /* Whether the batch already has a FEED_EDIT for this message. */
-static bool has_edit(const struct feed_walk *walk, uint64_t message_id)
+static bool batch_has_edit(const struct feed_walk *walk, uint64_t message_id)
 {
     for (uint32_t i = 0; i < walk->count; i++)
         if (walk->events[i].kind == FEED_EDIT && walk->events[i].message->message_id == message_id)
@@ -109,7 +112,9 @@ static enum err add_edit(struct feed_walk *walk, struct channel channel, uint64_
 
     err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     if (err == ERR_NOT_FOUND) {
-        add_event(walk, (struct feed_event){FEED_DELETE, view->channel, .ranges_count = 1,
+        add_event(walk, (struct feed_event){.kind = FEED_DELETE,
+                                            .channel = view->channel,
+                                            .ranges_count = 1,
                                             .ranges = copy_ranges(walk, &(struct range){seq, seq}, 1)});
         return OK;
     }
@@ -117,12 +122,13 @@ static enum err add_edit(struct feed_walk *walk, struct channel channel, uint64_
         return view_fault(view, err, "a message", seq, why);
 
     /* Several records can be about the same message. Its current version is sent once. */
-    if (has_edit(walk, row.message_id))
+    if (batch_has_edit(walk, row.message_id))
         return OK;
 
     struct msg_message *message = arena_alloc(walk->arena, sizeof(*message));
     message_copy(walk->arena, seq, &row, message);
-    add_event(walk, (struct feed_event){FEED_EDIT, view->channel, view->row.number, .message = message});
+    add_event(walk, (struct feed_event){
+                        .kind = FEED_EDIT, .channel = view->channel, .number = view->row.number, .message = message});
     return OK;
 }
 
@@ -132,8 +138,8 @@ static enum err add_record(struct feed_walk *walk, const struct row_delete_recor
     if (record_is_note(row) || !may_match(walk->query->filter, row->channel))
         return OK;
 
-    /* A record without a channel name belongs to a forgotten channel. Only an empty channel can be forgotten, so the
-     * reader can drop all its messages of that channel. */
+    /* A record without a channel name belongs to a forgotten channel, whose number is in row->trace. Only an empty
+     * channel can be forgotten, so the reader can drop all its messages of that channel. */
     if (row->channel.id.len == 0) {
         struct range number = {row->trace.number, row->trace.number};
         add_event(walk,
@@ -147,7 +153,7 @@ static enum err add_record(struct feed_walk *walk, const struct row_delete_recor
 
     add_event(walk, (struct feed_event){.kind = FEED_DELETE,
                                         .channel = copy_channel(walk, row->channel),
-                                        .number = row->log_index,
+                                        .number = row->log_index, /* for a delete, not a channel number */
                                         .ranges = copy_ranges(walk, row->ranges, row->ranges_count),
                                         .ranges_count = row->ranges_count,
                                         .deleted_at_ms = row->deleted_at_ms});
@@ -213,7 +219,8 @@ static enum err follow_delete(struct feed_walk *walk, uint64_t index, struct why
     if (err != OK && err != ERR_NOT_FOUND)
         return why_set(why, err, "cannot read the delete log of slot %u", view->slot);
 
-    err = err == OK ? add_record(walk, &row, why) : OK;
+    bool has_record = err == OK;
+    err = has_record ? add_record(walk, &row, why) : OK;
     walk->progress.index = index;
     return err;
 }
@@ -243,7 +250,10 @@ static enum err follow_messages(struct feed_walk *walk, const struct recent_chan
         if (err == OK) {
             struct msg_message *message = arena_alloc(walk->arena, sizeof(*message));
             message_copy(walk->arena, change->seq + i, &row, message);
-            add_event(walk, (struct feed_event){FEED_MESSAGE, view->channel, view->row.number, .message = message});
+            add_event(walk, (struct feed_event){.kind = FEED_MESSAGE,
+                                                .channel = view->channel,
+                                                .number = view->row.number,
+                                                .message = message});
         }
     }
     return OK;
@@ -343,25 +353,25 @@ static enum err find_scan_channel_name(struct feed_walk *walk, struct why *why)
 
 /* The next channels of a scan: for each one, the query for its changes and its channel number. */
 struct channel_batch {
-    struct msg_reader *readers;
+    struct msg_reader *starts;
     uint64_t *numbers;
     uint32_t count;
 };
 
-/* Prepares the input of msg_get_changes for the phase CHANNELS: the next channels, at most max_items. ret->readers[i]
+/* Prepares the input of msg_get_changes for the phase CHANNELS: the next channels, at most max_items. ret->starts[i]
  * names a channel and the position after which its changes are wanted. ret->numbers[i] is its channel number. */
-static enum err list_batch(struct feed_walk *walk, struct channel_batch *ret, struct why *why)
+static enum err list_next_channels(struct feed_walk *walk, struct channel_batch *ret, struct why *why)
 {
     const struct feed_query *query = walk->query;
     const struct feed_progress *progress = &walk->progress;
-    ret->readers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->readers));
+    ret->starts = arena_alloc(walk->arena, query->max_items * sizeof(*ret->starts));
     ret->numbers = arena_alloc(walk->arena, query->max_items * sizeof(*ret->numbers));
     ret->count = 0;
 
-    /* If the previous query stopped in the middle of a channel (progress->at), finish that channel first. The query has
-     * then saved a position. A position with history 0 means that none is saved. */
+    /* If the previous query stopped in the middle of a channel (progress->at), finish that channel first, from the
+     * saved position. If that query finished the channel, it has zeroed the position, including its history. */
     if (progress->at.id.len > 0 && progress->scan.position.history != 0) {
-        ret->readers[0] =
+        ret->starts[0] =
             (struct msg_reader){.channel = copy_channel(walk, progress->at), .position = progress->scan.position};
         ret->numbers[ret->count++] = progress->scan.number;
     }
@@ -369,9 +379,9 @@ static enum err list_batch(struct feed_walk *walk, struct channel_batch *ret, st
     /* Add the channels after progress->at. For each, ask for all changes after the reader's log index. */
     struct store_iter *iter = open_channels(walk, query->filter, progress->at);
     while (ret->count < query->max_items && store_iter_next(iter)) {
-        ret->readers[ret->count] = (struct msg_reader){.channel = copy_channel(walk, store_iter_channel(iter)),
-                                                       .position = {query->history, .index = progress->index},
-                                                       .is_by_index = true};
+        ret->starts[ret->count] = (struct msg_reader){.channel = copy_channel(walk, store_iter_channel(iter)),
+                                                      .position = {query->history, .index = progress->index},
+                                                      .is_by_index = true};
         ret->numbers[ret->count++] = store_iter_channel_row(iter)->number;
     }
     return close_channels(walk, iter, why);
@@ -385,14 +395,20 @@ static void add_channel_events(struct feed_walk *walk, struct channel channel, u
     /* Without `repairs`, the phase RECORDS has already sent the deletes and edits. */
     if (walk->progress.scan.repairs) {
         if (change->deleted_count > 0)
-            add_event(walk, (struct feed_event){FEED_DELETE, channel, .ranges = change->deleted,
+            add_event(walk, (struct feed_event){.kind = FEED_DELETE,
+                                                .channel = channel,
+                                                .ranges = change->deleted,
                                                 .ranges_count = change->deleted_count});
         for (uint32_t i = 0; i < change->edited_count; i++)
-            add_event(walk, (struct feed_event){FEED_EDIT, channel, number, .message = &change->edited[i]});
+            add_event(walk,
+                      (struct feed_event){
+                          .kind = FEED_EDIT, .channel = channel, .number = number, .message = &change->edited[i]});
     }
 
     for (uint32_t i = 0; i < change->messages_count; i++)
-        add_event(walk, (struct feed_event){FEED_MESSAGE, channel, number, .message = &change->messages[i]});
+        add_event(walk,
+                  (struct feed_event){
+                      .kind = FEED_MESSAGE, .channel = channel, .number = number, .message = &change->messages[i]});
 
     /* If the channel has more changes, the next query continues in it at change->next. Otherwise the position is
      * zeroed, and the next query begins with the following channel. */
@@ -414,7 +430,7 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
     bool lacks_name = scan->number != 0 && walk->progress.at.id.len == 0;
     enum err err = lacks_name ? find_scan_channel_name(walk, why) : OK;
     if (err == OK)
-        err = list_batch(walk, &batch, why);
+        err = list_next_channels(walk, &batch, why);
     if (err != OK)
         return err;
 
@@ -428,7 +444,7 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
 
     struct msg_changes_query changes_query = {.slot = query->slot,
                                               .history = query->history,
-                                              .readers = batch.readers,
+                                              .readers = batch.starts,
                                               .readers_count = batch.count,
                                               .limit = FEED_ITEMS_MAX,
                                               .max_bytes = query->max_bytes,
@@ -440,7 +456,7 @@ static enum err scan_channels(struct feed_walk *walk, struct why *why)
         /* msg_get_changes rejects a position that is from another history of the cluster, or ahead of this replica. */
         if (changes.items[i].err != OK || changes.items[i].is_behind)
             return why_set(why, ERR_BAD_PARAMETER, "'cursor' has an invalid position in slot %u", query->slot);
-        add_channel_events(walk, batch.readers[i].channel, batch.numbers[i], &changes.items[i]);
+        add_channel_events(walk, batch.starts[i].channel, batch.numbers[i], &changes.items[i]);
 
         /* Stop at the first channel whose changes did not all fit, because the scan can save only one position. */
         if (changes.items[i].more || walk->count >= FEED_ITEMS_MAX)
@@ -478,7 +494,8 @@ static enum err scan_numbers(struct feed_walk *walk, struct why *why)
     struct feed_scan *scan = &walk->progress.scan;
 
     /* Earlier queries have covered the numbers up to scan->number. List the numbers in use above it, ascending. The
-     * list ends with a sentinel, which closes the last gap. One query handles only a batch of them. */
+     * list ends with a sentinel, which closes the last gap. One query sends at most GAPS_PER_ITEM gaps for each item
+     * that it may return. */
     struct buf list = BUF_INIT;
     enum err err = list_numbers(walk, &list, why);
     const uint64_t *numbers = (const void *)list.data;
@@ -516,8 +533,8 @@ static enum err follow_or_begin_scan(struct feed_walk *walk, struct why *why)
                                     collect_change, &collected))
         return follow_changes(walk, &collected, why);
 
-    /* A reader can scan only one slot at a time, so the caller may forbid a new scan. Then only report that this slot
-     * needs one. */
+    /* A reader can scan only one slot at a time, so the caller may forbid a new scan. In that case, needs_scan tells
+     * the caller that this slot still waits for one. */
     walk->needs_scan = !walk->query->may_scan;
     if (walk->needs_scan)
         return OK;
@@ -532,7 +549,7 @@ static enum err follow_or_begin_scan(struct feed_walk *walk, struct why *why)
  *
  * scan.last_forget_index is the latest FORGET that any replica of the scan had applied. Drops the scan if this replica
  * is behind that, so that it begins again. Otherwise raises that index to this replica's. */
-static void restart_scan_if_replica_is_behind(struct feed_walk *walk)
+static void restart_scan_if_forget_is_missing(struct feed_walk *walk)
 {
     if (walk->progress.scan.last_forget_index > walk->view.applied.index)
         walk->progress = (struct feed_progress){.index = walk->progress.index};
@@ -556,8 +573,8 @@ static enum err read_events(struct feed_walk *walk, struct why *why)
     if (err != OK)
         return err;
 
-    /* The reader may have begun its scan on another replica, which had applied more of the log. */
-    restart_scan_if_replica_is_behind(walk);
+    /* The reader may have begun its scan on another replica, which had applied a FORGET that this one has not. */
+    restart_scan_if_forget_is_missing(walk);
     switch ((enum feed_phase)walk->progress.scan.phase) {
     case FEED_NO_SCAN:
         return follow_or_begin_scan(walk, why);
@@ -576,7 +593,8 @@ enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct ar
 {
     assert(query->max_items <= FEED_ITEMS_MAX && query->max_bytes > 0);
     struct feed_walk walk = {.msg = msg, .query = query, .arena = arena, .progress = query->progress};
-    walk.progress.at = copy_channel(&walk, walk.progress.at); /* the answer must not point into the query */
+    /* progress.at is the channel at which a scan has stopped. Copy it: the answer must not point into the query. */
+    walk.progress.at = copy_channel(&walk, walk.progress.at);
     enum err err = view_open_slot(msg, query->slot, &walk.view, why);
     if (err != OK)
         return err;
@@ -587,6 +605,11 @@ enum err msg_get_feed(struct msg *msg, const struct feed_query *query, struct ar
 
     bool more = walk.progress.index < applied_index || walk.progress.scan.phase != FEED_NO_SCAN;
     if (err == OK)
-        *ret = (struct feed_batch){walk.events, walk.count, walk.progress, more, walk.needs_scan, applied_index};
+        *ret = (struct feed_batch){.events = walk.events,
+                                   .count = walk.count,
+                                   .next = walk.progress,
+                                   .more = more,
+                                   .needs_scan = walk.needs_scan,
+                                   .applied_index = applied_index};
     return err;
 }
