@@ -21,8 +21,8 @@ struct node_ready_result {
     char text[NODE_NOTICE_MAX_BYTES]; /* why it does not */
 };
 
-/* Evaluates all conditions for the node whose node_get_cluster has filled `cluster`. ret is indexed by enum
- * node_ready_check. */
+/* Evaluates each condition that a node must meet to be ready to serve. `cluster` is the state of that node, from
+ * node_get_cluster. ret is indexed by enum node_ready_check. */
 void node_check_ready(const struct node_cluster *cluster, struct node_ready_result ret[NODE_READY_CHECKS]);
 
 struct node_report {

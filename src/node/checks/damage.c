@@ -11,8 +11,8 @@
  * before. Then the slot is checked (check_job.c). If a majority has intact rows, the check finds that this
  * replica is wrong, and it gets a full install. Otherwise this replica keeps its rows. Other replicas may be up
  * later, so the check is repeated when a damaged row is read again, each time after twice the delay. A leader
- * transfers its leadership before the check, because with a damaged row it cannot send a complete install. If a
- * majority of the replicas needed an install, not even the CHECK command could be committed.
+ * transfers its leadership before the check, because with a damaged row it cannot send a complete install. The transfer
+ * cannot wait for the check: if a majority needed an install from this leader, the CHECK command would never commit.
  *
  * If an SST file of RocksDB is damaged (watch_sst_files), no install can repair it. So the node starts no checks, and
  * raises an alarm that asks the operator to replace the node. Until then the node votes and applies entries as before,
@@ -62,7 +62,7 @@ static bool transfer_leadership(struct group *group)
         return false;
 
     checks->hand_over_ms = group->node->now_ms + NODE_RECHECK_MS;
-    node_id to = route_successor(group);
+    node_id to = route_successor(group); /* the best next leader; 0: none */
     if (to == 0 || raft_transfer(group->raft, to) != OK)
         return false;
     group_dirty(group);
@@ -78,8 +78,8 @@ static void note_check_started(struct group *group, const char *job)
     uint64_t now_ms = group->node->now_ms;
 
     /* The delay doubles with each check. After a long time without damage, it begins again with the shortest one. */
-    bool is_new = checks->checked_ms == 0 || now_ms - checks->checked_ms > 2 * NODE_RECHECK_MAX_MS;
-    checks->wait_ms = is_new ? NODE_RECHECK_MS : checks->wait_ms * 2;
+    bool is_new_damage = checks->checked_ms == 0 || now_ms - checks->checked_ms > 2 * NODE_RECHECK_MAX_MS;
+    checks->wait_ms = is_new_damage ? NODE_RECHECK_MS : checks->wait_ms * 2;
     if (checks->wait_ms > NODE_RECHECK_MAX_MS)
         checks->wait_ms = NODE_RECHECK_MAX_MS;
 
@@ -193,7 +193,8 @@ void damage_each_second(struct node *node)
     for (uint32_t i = 0; i < node->groups_count; i++) {
         struct group *group = &node->groups[i];
 
-        /* A replica that halted as the only voter can be repaired now that another voter can lead. */
+        /* A replica that halted as the only voter can be repaired now that another voter can lead. The quarantine makes
+         * the leader send it a full install. */
         if (group->state == REPLICA_HALTED && !group_is_only_voter(group))
             digest_quarantine_damaged(group, "a committed entry needs a damaged row");
         lengthen_log_for_amnesia(group);

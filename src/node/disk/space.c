@@ -38,27 +38,27 @@ enum {
 
 enum refusal {
     /* As a leader: */
-    NO_APPENDS = 1,  /* commands that store messages, and new consumers; see also space_refuses_appends */
-    NO_REQUESTS = 2, /* new delete jobs, and confirmations of consumers: clients can repeat these without end */
-    NO_DELETES = 4,  /* all other commands, unless they free space (frees_space) */
+    WORK_APPENDS = 1,  /* commands that store messages, and new consumers; see also space_refuses_appends */
+    WORK_REQUESTS = 2, /* new delete jobs, and confirmations of consumers: clients can repeat these without end */
+    WORK_DELETES = 4,  /* all other commands, unless they free space (frees_space) */
     /* As a follower: */
-    NO_REPLICATION = 8,     /* installs, and appends that can commit without this node */
-    NO_NEEDED_ENTRIES = 16, /* also appends that cannot commit without this node (is_needed_for_commit) */
-    NO_DELETE_ENTRIES = 32, /* extends NO_REPLICATION to the commands that NO_DELETES refuses */
+    WORK_REPLICATION = 8,     /* installs, and appends that can commit without this node */
+    WORK_NEEDED_ENTRIES = 16, /* also appends that cannot commit without this node (is_needed_for_commit) */
+    WORK_DELETE_ENTRIES = 32, /* extends WORK_REPLICATION to the commands of WORK_DELETES */
 };
 
 static const unsigned level_refusals[SPACE_LEVELS] = {
-    [SPACE_LOW] = NO_APPENDS,
-    [SPACE_FULL] = NO_APPENDS | NO_REQUESTS | NO_REPLICATION,
-    [SPACE_SPENT] = NO_APPENDS | NO_REQUESTS | NO_REPLICATION | NO_NEEDED_ENTRIES,
+    [SPACE_LOW] = WORK_APPENDS,
+    [SPACE_FULL] = WORK_APPENDS | WORK_REQUESTS | WORK_REPLICATION,
+    [SPACE_SPENT] = WORK_APPENDS | WORK_REQUESTS | WORK_REPLICATION | WORK_NEEDED_ENTRIES,
 };
 
 /* A leader stops proposing deletes when the reserve is used up. A follower accepts them up to twice the reserve,
  * because some are already in flight. The space that is left after that lets the node answer reads, vote and
  * restart. */
 static const unsigned reserve_refusals[RESERVE_STATES] = {
-    [RESERVE_EXHAUSTED] = NO_DELETES,
-    [RESERVE_OVERDRAWN] = NO_DELETES | NO_DELETE_ENTRIES,
+    [RESERVE_EXHAUSTED] = WORK_DELETES,
+    [RESERVE_OVERDRAWN] = WORK_DELETES | WORK_DELETE_ENTRIES,
 };
 
 enum ballast_state {
@@ -131,7 +131,7 @@ void space_free(struct node *node)
 bool space_is_low(const struct node *node)
 {
     enum space_level level = atomic_load_explicit(&node->space->level, memory_order_relaxed);
-    return (level_refusals[level] & NO_APPENDS) != 0;
+    return (level_refusals[level] & WORK_APPENDS) != 0;
 }
 
 /* ---- what a leader refuses: loop ------------------------------------------------------------- */
@@ -172,7 +172,8 @@ static bool is_exhausted(const struct node *node, const struct raft_status *stat
     return is_full && lacks_committed;
 }
 
-/* Whether at least half of the voters refuse deletes, so that a delete could not commit.
+/* Whether at least half of the voters refuse deletes, so that a delete could not commit. Only followers are examined:
+ * the caller checks this leader's own disk.
  *
  * The leader must not propose one then. Entries commit in order, so the delete would block all later ones. After an
  * election that would even stop reads, because a new leader serves none until an entry of its own has committed. */
@@ -196,7 +197,7 @@ bool space_is_exhausted_for(const struct group *group, uint8_t kind)
     /* A leader that still accepts appends has space for everything. Commands that free space are never refused. */
     if (!space_refuses_appends(group) || frees_space(kind))
         return false;
-    return refuses(group->node, NO_DELETES) || are_half_exhausted(group);
+    return refuses(group->node, WORK_DELETES) || are_half_exhausted(group);
 }
 
 /* Whether a leader that refuses appends also refuses this command, which is a DELETE_JOB or a CONSUMER command. A
@@ -208,13 +209,13 @@ static bool refuses_request(struct node *node, struct bytes encoded)
         return false; /* lack of space is not what is wrong with it */
     /* A job that has begun may always end. */
     if (command.kind == COMMAND_DELETE_JOB)
-        return command.delete_job.step == DELETE_JOB_BEGIN && refuses(node, NO_REQUESTS);
+        return command.delete_job.step == DELETE_JOB_BEGIN && refuses(node, WORK_REQUESTS);
     /* A new consumer stays on the disk, like a message. */
     if (command.consumer.action == CONSUMER_CREATE)
         return true;
     /* A client can confirm its progress without end, and each confirmation is a log entry. */
     if (command.consumer.action == CONSUMER_CONFIRM)
-        return refuses(node, NO_REQUESTS);
+        return refuses(node, WORK_REQUESTS);
     /* CONSUMER_REMOVE cannot fill the disk, because repeating it needs a CONSUMER_CREATE. */
     return false;
 }
@@ -453,9 +454,9 @@ static bool can_take_over(const struct raft_progress_status *peer)
     return peer->may_lead && peer->active && peer->state == RAFT_REPLICATE;
 }
 
-/* Returns the voter with the longest log among those that can lead and have more than least_mb free. Returns 0 if
+/* Returns the voter with the longest log among those that can lead and have more than threshold_mb free. Returns 0 if
  * there is none, or if a transfer or a change of the Raft configuration is under way. */
-static node_id find_successor(const struct group *group, uint64_t least_mb)
+static node_id find_successor(const struct group *group, uint64_t threshold_mb)
 {
     const struct raft_progress_status *best = NULL;
     struct raft_status status;
@@ -467,7 +468,7 @@ static node_id find_successor(const struct group *group, uint64_t least_mb)
         const struct raft_progress_status *peer = &status.peers[i];
         if (peer->peer == status.self || !can_take_over(peer))
             continue;
-        if (peer->disk_free_mb <= least_mb)
+        if (peer->disk_free_mb <= threshold_mb)
             continue;
         if (best == NULL || peer->match > best->match)
             best = peer;
@@ -475,8 +476,8 @@ static node_id find_successor(const struct group *group, uint64_t least_mb)
     return best == NULL ? 0 : best->peer;
 }
 
-/* Whether the other voters with more free space than least_mb can commit without this leader. */
-static bool others_can_commit(const struct group *group, uint64_t least_mb)
+/* Whether the other voters with more free space than threshold_mb can commit without this leader. */
+static bool others_can_commit(const struct group *group, uint64_t threshold_mb)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
@@ -488,7 +489,7 @@ static bool others_can_commit(const struct group *group, uint64_t least_mb)
         if (peer->peer == status.self || peer->learner)
             continue;
         voters++;
-        if (peer->active && peer->disk_free_mb > least_mb)
+        if (peer->active && peer->disk_free_mb > threshold_mb)
             with_space++;
     }
 
@@ -499,12 +500,12 @@ static bool others_can_commit(const struct group *group, uint64_t least_mb)
 static node_id choose_leader(const struct group *group)
 {
     const struct node *node = group->node;
-    bool refuses_deletes = refuses(node, NO_DELETES) && node->space->level >= SPACE_FULL;
+    bool refuses_deletes = refuses(node, WORK_DELETES) && node->space->level >= SPACE_FULL;
     if (refuses_deletes) {
         /* This node refuses even deletes. Another leader could at least serve those if it has more than the hard limit
          * (plus a margin of 1 MiB). But a majority must have that much too, or they could not commit. */
-        uint64_t least_mb = hard_mb(node) + 1;
-        return others_can_commit(group, least_mb) ? find_successor(group, least_mb) : 0;
+        uint64_t threshold_mb = hard_mb(node) + 1;
+        return others_can_commit(group, threshold_mb) ? find_successor(group, threshold_mb) : 0;
     }
 
     /* Otherwise a transfer is only for the sake of appends. It is useless if no majority of the voters has more than
@@ -595,7 +596,7 @@ static uint32_t usable_mb(const struct space_measurement *measured)
 bool space_update(struct node *node, const struct space_measurement *measured)
 {
     struct space *space = node->space;
-    bool had_share = space_has_share(node);
+    bool had_share_left = space_has_share(node);
 
     enum space_level before = atomic_exchange_explicit(&space->level, measured->level, memory_order_relaxed);
     atomic_store_explicit(&space->free_mb, usable_mb(measured), memory_order_relaxed);
@@ -611,13 +612,13 @@ bool space_update(struct node *node, const struct space_measurement *measured)
     disk_report(node);
     if (measured->level != SPACE_ENOUGH)
         transfer_leaderships(node);
-    return !had_share;
+    return !had_share_left;
 }
 
 /* ---- a follower without free space: loop ------------------------------------------------------ */
 
 /* Whether a follower whose disk is full refuses this entry: always if it stores messages, and otherwise only once
- * the reserve is overdrawn (NO_DELETE_ENTRIES). */
+ * the reserve is overdrawn (WORK_DELETE_ENTRIES). */
 static bool is_refused(const struct node *node, const struct raft_entry *entry)
 {
     if (entry->kind != RAFT_ENTRY_DATA || entry->payload == NULL)
@@ -625,7 +626,7 @@ static bool is_refused(const struct node *node, const struct raft_entry *entry)
     uint8_t kind = command_kind_of(blob_bytes(entry->payload));
     if (command_stores(kind))
         return true;
-    return refuses(node, NO_DELETE_ENTRIES) && !frees_space(kind);
+    return refuses(node, WORK_DELETE_ENTRIES) && !frees_space(kind);
 }
 
 /* Returns how many entries at the beginning of the packet a follower with a full disk accepts. */
@@ -648,7 +649,7 @@ static bool is_needed_for_commit(struct group *group, raft_index first_refused)
     uint64_t now_ms = group->node->now_ms;
 
     /* Once even the space of the ballast is used up, the follower makes no exception. */
-    if (refuses(group->node, NO_NEEDED_ENTRIES))
+    if (refuses(group->node, WORK_NEEDED_ENTRIES))
         return false;
 
     /* group->refused is the index of the refused entry that is being timed. limit_if_full resets it to 0 once that
@@ -666,13 +667,13 @@ static bool is_needed_for_commit(struct group *group, raft_index first_refused)
  * that the follower refuses, such as an append. Returns packet unchanged, or a shortened copy stored in *shortened, or
  * NULL if nothing can be accepted.
  *
- * group->refused remembers the log index of a refused entry (0: none), so that the follower notices if the other voters
- * fail to commit that entry. */
+ * is_needed_for_commit stores the log index of a refused entry in group->refused, and times how long that entry stays
+ * uncommitted. This function resets it to 0 when the entry commits, or the disk has space again. */
 static const struct raft_packet *limit_if_full(struct group *group, const struct raft_packet *packet,
                                                struct raft_packet *shortened)
 {
     /* The normal case: the disk is not full, so accept everything. */
-    if (!refuses(group->node, NO_REPLICATION)) {
+    if (!refuses(group->node, WORK_REPLICATION)) {
         group->refused = 0;
         return packet;
     }

@@ -50,7 +50,8 @@ bool members_may_be_former_replica(const struct group *group, node_id id);
 /* Whether member `id` may still have data of the slot, and could become a replica again with that data. This is so
  * while its removal or replacement is unfinished, and after a change of the members was cancelled. */
 bool members_may_return(const struct group *group, node_id id);
-/* Returns whether this node's replicas are up to date. Call it at each tick: the result depends on earlier results. */
+/* Returns what keeps this node from being ready: unknown leaders, replicas that are behind, or an unfinished join. Call
+ * it at each tick: the result depends on earlier results. */
 struct node_readiness members_readiness(struct node *node);
 
 /* ---- events ---------------------------------------------------------------------------------- */

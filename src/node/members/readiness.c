@@ -9,7 +9,8 @@
  * cannot tell whether the others have stopped or continue without it.
  *
  * Terms:
- *   - slot: a shard of the data, with its own Raft group (struct group). This node *holds* it if it has a replica.
+ *   - slot: a shard of the data, with its own Raft group (struct group). This node *holds* it if both the Raft
+ *     configuration and the member table give it a replica. While a slot moves, a replica can exist but not be held.
  *   - place: the nodes that the member table assigns to a slot. They may differ from its voters while the slot
  *     moves.
  *   - tick: the period of the Raft timers. The age of a replica is raft_status.stale_ticks.
@@ -51,7 +52,7 @@ static bool report_if_superseded(struct node *node)
     }
 
     /* Other files set the text for /readyz too, so clear it only if this function has set it. */
-    if (is_superseded || node->membership->is_superseded)
+    if (is_superseded || /* at the last call */ node->membership->is_superseded)
         members_notice(node, text);
     node->membership->is_superseded = is_superseded;
     return is_superseded;
@@ -85,7 +86,7 @@ static bool slot_lacks_majority(const struct group *group)
 
 /* Whether the slot makes this node unready because of its leader: this node knows none, but another node may, and
  * would serve clients better. Also records in led_ms when this node last knew a leader. */
-static bool lacks_leader(struct group *group)
+static bool may_have_missed_leader(struct group *group)
 {
     const struct node *node = group->node;
     struct slot_membership *slot = membership_of(group);
@@ -106,7 +107,7 @@ static bool lacks_leader(struct group *group)
     if (node->now_ms - slot->led_ms <= ELECTION_TICKS * node->options.tick_ms)
         return false;
 
-    /* If most voters are down, no other node knows a leader either. */
+    /* If most voters are up, they have probably elected a leader. Otherwise there is none to miss. */
     if (group->holds)
         return !slot_lacks_majority(group);
 
@@ -126,7 +127,7 @@ static bool is_needed_here(const struct group *group)
     const struct node *node = group->node;
     if (group->holds)
         return true;
-    if (node->membership->was_up_to_date)
+    if (node->membership->has_ever_caught_up)
         return false;
 
     /* This node is still catching up after its start. The slot may have been moving while the node was down, so the
@@ -147,14 +148,14 @@ static bool is_needed_here(const struct group *group)
 static bool is_behind(const struct group *group, uint64_t max_ticks)
 {
     const struct node *node = group->node;
-    bool was_up_to_date = node->membership->was_up_to_date; /* at any time since this node started */
+    bool has_ever_caught_up = node->membership->has_ever_caught_up; /* at any time since this node started */
 
     /* A slot that is moving here has no complete replica here yet. That normally does not count: when a node is
-     * removed, its slots move to all other nodes, which would all become unready at once. It does count after a start,
-     * because this node may have been made a voter without knowing it yet. */
+     * removed, its slots move to all other nodes, which would all become unready at once. It does count until this node
+     * first catches up, because this node may have been made a voter without knowing it yet. */
     bool is_moving_here = members_has(&group->place, node->options.id) && !raft_is_voter(group->raft, node->options.id);
     if (is_moving_here)
-        return !was_up_to_date;
+        return !has_ever_caught_up;
 
     /* The only voter of a slot cannot be behind another one. */
     if (!is_needed_here(group) || group_is_only_voter(group))
@@ -167,7 +168,7 @@ static bool is_behind(const struct group *group, uint64_t max_ticks)
         return true;
 
     /* If the slot has no majority, nothing is committed. Its replicas then grow old on all nodes alike. */
-    bool is_like_others = was_up_to_date && slot_lacks_majority(group);
+    bool is_like_others = has_ever_caught_up && slot_lacks_majority(group);
     return status.stale_ticks > max_ticks && !is_like_others;
 }
 
@@ -182,7 +183,7 @@ struct node_readiness members_readiness(struct node *node)
     /* A node that is being replaced (superseded) is not a full member either, so it is reported as joining. */
     struct node_readiness ret = {.is_joining = report_if_superseded(node) || is_joining(node)};
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
-        ret.slots_unled += lacks_leader(&node->groups[slot]);
+        ret.slots_unled += may_have_missed_leader(&node->groups[slot]);
         if (is_behind(&node->groups[slot], max_ticks)) {
             if (ret.slots_behind == 0)
                 ret.first_behind = slot;
@@ -191,6 +192,6 @@ struct node_readiness members_readiness(struct node *node)
     }
 
     membership->is_up_to_date = !ret.is_joining && ret.slots_behind == 0;
-    membership->was_up_to_date |= membership->is_up_to_date;
+    membership->has_ever_caught_up |= membership->is_up_to_date;
     return ret;
 }

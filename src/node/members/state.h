@@ -132,7 +132,7 @@ struct membership {
     char rejected_for[NODE_NOTICE_MAX_BYTES]; /* text of the last refusal by a peer that has rejects_directory set */
 
     /* readiness.c: whether the replicas were up to date at the last tick, and at any tick since the start */
-    bool is_up_to_date, was_up_to_date;
+    bool is_up_to_date, has_ever_caught_up;
     bool is_superseded; /* readiness.c: node->notice says that another member has this node's name */
 
     struct peer_notes notes[NODE_MEMBERS_MAX]; /* notes[i] belongs to node->peers[i] */
