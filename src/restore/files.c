@@ -81,8 +81,8 @@ static enum err check_unused(const char *dir, struct why *why)
     return is_used ? why_set(why, ERR_LOCKED, "a node is using '%s': stop it first", dir) : OK;
 }
 
-/* Opens a data directory read-only. Permissions are checked first, because the store would treat an unreadable file
- * as missing or damaged. */
+/* Opens a data directory read-only. Fails if a node is using it. Permissions are checked first, because the store would
+ * treat an unreadable file as missing or damaged. */
 static enum err open_directory(const char *dir, struct store **ret, struct why *why)
 {
     static const char *const parts[] = {"db", "log", "promise"}; /* the files and folders of a store */
@@ -173,9 +173,9 @@ static enum err check_usable(int fd, struct why *why)
     if (is_damage(err)) {
         /* The first header is damaged, so skip ahead to the next intact one. Each header has the cluster's number of
          * slots. So if the reader knows that number afterwards, it has found a header. */
-        enum err skip_err = backup_skip_damage(reader, fd, NULL);
-        bool has_later_slot = backup_reader_state(reader)->head.slot_count > 0;
-        if (skip_err == OK && has_later_slot)
+        enum err skip_err = backup_skip_damage(reader, fd, /* why */ NULL);
+        bool has_found_header = backup_reader_state(reader)->head.slot_count > 0;
+        if (skip_err == OK && has_found_header)
             err = OK;
     }
     backup_reader_free(reader);
@@ -203,18 +203,18 @@ static bool is_already_source(const struct restore_sources *sources, int fd)
 
 /* Adds a backup file that was found in a folder to the sources.
  *
- * The caller passes the files newest first, judged by their names. *has_later says whether a newer backup of the same
+ * The caller passes the files newest first, judged by their names. *has_newer says whether a newer backup of the same
  * kind (full or differential) was usable. This function sets it if this file is usable. */
-static enum err add_backup(struct restore_sources *sources, const char *path, bool *has_later, struct why *why)
+static enum err add_backup(struct restore_sources *sources, const char *path, bool *has_newer, struct why *why)
 {
     struct why fault = {0};
     int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC); /* does not wait for the writer of a FIFO */
     enum err err = fd >= 0 ? check_usable(fd, &fault) : why_set(&fault, ERR_IO, "cannot read: %s", strerror(errno));
-    *has_later |= err == OK;
+    *has_newer |= err == OK;
 
     /* A file that is a source already, perhaps under another name, is not added twice. */
     if (err == OK && !is_already_source(sources, fd)) {
-        char *name = alloc_string(path);
+        char *name = alloc_string(path); /* found_path owns it, and marks the file as found in a folder */
         return add_source(sources, (struct restore_source){.name = name, .fd = fd, .found_path = name}, why);
     }
 
@@ -223,7 +223,7 @@ static enum err add_backup(struct restore_sources *sources, const char *path, bo
 
     /* Without the newest backup, the restore would bring back outdated data, so the user must decide. An older unusable
      * backup needs only a warning. */
-    if (err != OK && !*has_later)
+    if (err != OK && !*has_newer)
         return why_set(why, err, "'%s': %s. It may be the newest backup. To restore without it, move it elsewhere",
                        path, fault.text);
     if (err != OK)
@@ -232,22 +232,22 @@ static enum err add_backup(struct restore_sources *sources, const char *path, bo
 }
 
 /* Adds the backups in the folder `dir` to the sources. `names` are the folder's files, sorted. Other files get a
- * warning, except hidden files and manifests, or if the folder is also a node's data directory (is_data_dir). */
+ * warning. There is none for hidden files, manifests, and the files in a node's data directory (is_data_dir). */
 static enum err add_backups(struct restore_sources *sources, const char *dir, const struct file_names *names,
                             bool is_data_dir, struct why *why)
 {
     /* add_backup may skip an unusable file only if a newer backup of the same kind is usable. A later name counts as
      * newer. So go through the names backwards, and let add_backup set these flags when it finds a usable file. */
-    bool has_later_full = false, has_later_differential = false;
+    bool has_newer_full = false, has_newer_differential = false;
     enum err err = OK;
     for (size_t i = names->count; err == OK && i-- > 0;) {
         const char *name = names->items[i];
         char *path = path_in(dir, name);
-        bool is_expected = is_data_dir || name[0] == '.' || has_suffix(name, ".manifest");
+        bool skips_silently = is_data_dir || name[0] == '.' || has_suffix(name, ".manifest");
         if (is_backup_name(name)) {
-            bool *has_later = has_suffix(name, ".full") ? &has_later_full : &has_later_differential;
-            err = add_backup(sources, path, has_later, why);
-        } else if (!is_expected) {
+            bool *has_newer = has_suffix(name, ".full") ? &has_newer_full : &has_newer_differential;
+            err = add_backup(sources, path, has_newer, why);
+        } else if (!skips_silently) {
             warn_left_out(sources, path, "its name does not end in .full or .diff");
         }
         free(path);
@@ -304,8 +304,8 @@ struct site {
     const char *dir;
     /* Owned paths: the subdirectory in which the result is built, and the scratch store inside it (replica.c). */
     char *unfinished, *scratch;
-    char *created;     /* owned; the topmost directory of the path `dir` that was missing; NULL: none */
-    struct stat owner; /* of `dir`, or of the parent of `created` */
+    char *top_new_dir; /* owned; the topmost directory of the path `dir` that was missing; NULL: none */
+    struct stat owner; /* of `dir`, or of the parent of `top_new_dir` */
 };
 
 enum err restore_check_dir(const char *dir, struct why *why)
@@ -335,7 +335,8 @@ static char *parent_of(const char *path)
 }
 
 /* Walks up the path site->dir to the first directory that exists, and stores its status in site->owner. Sets
- * site->created to the topmost missing directory, which the restore will create; it stays NULL if site->dir exists. */
+ * site->top_new_dir to the topmost missing directory, which the restore will create; it stays NULL if site->dir
+ * exists. */
 static enum err find_existing_parent(struct site *site, struct why *why)
 {
     char *path = alloc_string(site->dir);
@@ -343,17 +344,18 @@ static enum err find_existing_parent(struct site *site, struct why *why)
         bool is_missing = stat(path, &site->owner) != 0 && errno == ENOENT;
         if (!is_missing || strcmp(path, ".") == 0)
             break;
-        free(site->created);
-        site->created = path;
+        free(site->top_new_dir);
+        site->top_new_dir = path;
         path = parent_of(path);
     }
 
+    /* The loop also ends if stat fails for another reason, such as a missing permission. Report that. */
     enum err err = stat(path, &site->owner) == 0 ? OK : system_error("use", path, why);
     free(path);
     return err;
 }
 
-/* Creates an empty store for the new node in dir. */
+/* Creates an empty store for the new node in `dir`, which lies inside the data directory site->dir. */
 static enum err create_store(const struct site *site, const char *dir, struct store **ret, struct why *why)
 {
     struct store_options options;
@@ -364,7 +366,7 @@ static enum err create_store(const struct site *site, const char *dir, struct st
     options.cluster_id = site->plan->cluster_id;
     options.slot_count = site->plan->slot_count;
     options.node_id = site->target->node_id;
-    options.new_incarnation = site->target->incarnation;
+    options.new_incarnation = site->target->incarnation; /* the id of the new data directory */
 
     enum err err = file_disk_of(site->dir, &disk, why);
     if (err == OK && disk.free_bytes < FREE_MIN_BYTES) /* RocksDB can abort if it cannot create its first files */
@@ -438,7 +440,7 @@ static enum err move_up(const struct site *site, struct why *why)
     /* After a failure, take the moved files out of the data directory again. */
     for (size_t i = 0; err != OK && i < names.count; i++) {
         char *moved = path_in(site->dir, names.items[i]);
-        if (file_remove_tree(moved, NULL) != OK)
+        if (file_remove_tree(moved, /* why */ NULL) != OK)
             why_wrap(why, "'%s' must be removed", moved);
         free(moved);
     }
@@ -450,6 +452,7 @@ static enum err move_up(const struct site *site, struct why *why)
 /* Builds the new store in site->unfinished, and moves it into the data directory. Removes it after an error. */
 static enum err build_data_dir(struct restore *restore, struct site *site, struct restore_report *ret, struct why *why)
 {
+    /* restore_fill writes to stores.result, and gets its scratch stores from these callbacks. */
     struct restore_stores stores = {.open = open_scratch, .close = close_scratch, .arg = site};
 
     enum err err = file_remove_tree(site->unfinished, why); /* left by a killed restore */
@@ -460,26 +463,26 @@ static enum err build_data_dir(struct restore *restore, struct site *site, struc
     store_close(stores.result);
 
     /* If the restore runs as root, the node's user could not open the new files. So give them to site->owner: the owner
-     * of the data directory, or of its nearest existing parent if it was missing. In the second case, begin at
-     * site->created, the topmost directory that the restore has created. */
+     * of the data directory, or of its nearest existing parent if it was missing. The directories that the restore has
+     * created, from top_new_dir down, need that owner too. */
     if (err == OK && geteuid() == 0 && site->owner.st_uid != 0)
-        err = change_owner(site, site->created != NULL ? site->created : site->unfinished, why);
+        err = change_owner(site, site->top_new_dir != NULL ? site->top_new_dir : site->unfinished, why);
     if (err == OK)
         err = move_up(site, why);
 
-    if (err != OK && file_remove_tree(site->unfinished, NULL) != OK)
+    if (err != OK && file_remove_tree(site->unfinished, /* why */ NULL) != OK)
         why_wrap(why, "'%s' must be removed", site->unfinished);
     return err;
 }
 
-/* After a failed restore: removes the directories that it has created, from site->dir up to site->created. */
+/* After a failed restore: removes the directories that it has created, from site->dir up to site->top_new_dir. */
 static void remove_created(const struct site *site)
 {
     char *path = alloc_string(site->dir);
 
-    /* Cut the last part off the path in each round, for as long as the path still includes site->created. For
-     * example, if dir is "a/b/c" and created is "a/b", this removes "a/b/c" and "a/b". */
-    for (char *end = path + strlen(path); end != NULL && (size_t)(end - path) >= strlen(site->created);
+    /* Cut the last part off the path in each round, for as long as the path still includes site->top_new_dir. For
+     * example, if dir is "a/b/c" and top_new_dir is "a/b", this removes "a/b/c" and "a/b". */
+    for (char *end = path + strlen(path); end != NULL && (size_t)(end - path) >= strlen(site->top_new_dir);
          end = strrchr(path, '/')) {
         *end = '\0';
         (void)rmdir(path); /* fails if something else has put files there, which must stay */
@@ -511,8 +514,8 @@ enum err restore_into(struct restore *restore, const char *dir, const struct res
     if (err == OK)
         err = file_make_dirs(dir, 0700, why);
 
-    /* Lock the directory before checking that it is empty. The check takes a subdirectory STORE_UNFINISHED for the
-     * remains of a killed restore. Only the lock proves that no running restore is using it. */
+    /* Lock the directory before checking that it is empty. The check allows a subdirectory STORE_UNFINISHED, which a
+     * killed restore may have left. Only the lock proves that no running restore is using it. */
     if (err == OK)
         err = lock_dir(dir, &lock_fd, why);
     if (err == OK)
@@ -521,13 +524,13 @@ enum err restore_into(struct restore *restore, const char *dir, const struct res
         err = build_data_dir(restore, &site, ret, why);
 
     /* After an error, remove the directories that this call has created, unless another restore has locked them. */
-    if (err != OK && err != ERR_LOCKED && site.created != NULL)
+    if (err != OK && err != ERR_LOCKED && site.top_new_dir != NULL)
         remove_created(&site);
 
     if (lock_fd >= 0)
         (void)close(lock_fd);
     free(site.unfinished);
     free(site.scratch);
-    free(site.created);
+    free(site.top_new_dir);
     return err;
 }

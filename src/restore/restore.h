@@ -141,8 +141,9 @@ void restore_report_done(struct restore_report *report); /* a zeroed report is a
 /* Checks that dir is missing or empty. lost+found and the remains of a killed restore are allowed. Errors:
  * ERR_BAD_PARAMETER, ERR_IO. */
 MUST_USE enum err restore_check_dir(const char *dir, struct why *why);
-/* Creates or fills the data directory. Slots without a source stay empty. After an error, the directory is as it was.
- * If the process runs as root, the files get the owner of the directory, or of its parent if it is new. Call it once.
+/* Creates or fills the data directory `dir`, for the node that `target` describes. Slots without a source stay empty.
+ * After an error, the directory is as it was. If the process runs as root, the files get the owner of the directory, or
+ * of its parent if it is new. Call it once.
  * *ret must be zeroed, and needs restore_report_done also after an error.
  * Errors: those of restore_check_dir and restore_fill; ERR_LOCKED  another restore uses the directory */
 MUST_USE enum err restore_into(struct restore *restore, const char *dir, const struct restore_target *target,
