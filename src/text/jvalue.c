@@ -53,7 +53,7 @@ static void skip_space(struct parser *p)
         p->at++;
 }
 
-/* Returns the value of four hex digits at `at`, or -1 if there are none. */
+/* Returns the value of four hex digits at `at`, or -1 if there are fewer. */
 static int32_t read_hex4(const struct parser *p, const uint8_t *at)
 {
     if (p->end - at < 4)
@@ -135,7 +135,7 @@ static enum err read_escape(struct parser *p, uint8_t **to)
         return OK;
     }
 
-    const char *found = c == 0 ? NULL : strchr(letters, c);
+    const char *found = c == 0 ? NULL : strchr(letters, c); /* strchr would find the terminating NUL */
     if (found == NULL)
         return syntax_error(p, where, "an unknown escape");
     if (*to != NULL)
@@ -194,24 +194,24 @@ static enum err parse_string(struct parser *p, struct bytes *ret)
         return OK;
     }
 
-    /* A string with escapes needs a decoded copy. Decoding never makes it longer, so allocate as many bytes as there
-     * are up to the closing quote. Then copy the plain characters that were skipped above. */
-    uint8_t *out = NULL, *to = NULL;
+    /* A string with escapes needs a decoded copy. Decoding never makes it longer, so the length through the closing
+     * quote is enough. The copy begins with the plain characters that were skipped above. */
+    uint8_t *decoded = NULL, *to = NULL; /* `to` is where the next decoded byte goes */
     if (ret != NULL) {
         const uint8_t *closing_quote = p->at;
         while (closing_quote < p->end && *closing_quote != '"') {
             bool is_escape = *closing_quote == '\\' && p->end - closing_quote > 1;
             closing_quote += is_escape ? 2 : 1;
         }
-        out = arena_alloc(p->arena, (size_t)(closing_quote - first) + 1);
-        memcpy(out, first, (size_t)(p->at - first));
-        to = out + (p->at - first);
+        decoded = arena_alloc(p->arena, (size_t)(closing_quote - first) + 1);
+        memcpy(decoded, first, (size_t)(p->at - first));
+        to = decoded + (p->at - first);
     }
 
     /* Decode escapes and copy runs of plain characters, up to the closing quote. */
     for (;;) {
         if (p->at >= p->end)
-            return syntax_error(p, first - 1, "a string is not terminated");
+            return syntax_error(p, /* the opening quote */ first - 1, "a string is not terminated");
         if (*p->at == '"')
             break;
         if (*p->at < 0x20)
@@ -233,7 +233,7 @@ static enum err parse_string(struct parser *p, struct bytes *ret)
 
     p->at++;
     if (ret != NULL)
-        *ret = bytes_of(out, (size_t)(to - out));
+        *ret = bytes_of(decoded, (size_t)(to - decoded));
     return OK;
 }
 
@@ -329,8 +329,8 @@ static enum err parse_literal(struct parser *p, struct jvalue *ret)
 static enum err parse_child(struct parser *p, uint32_t depth, struct bytes key, struct jvalue *parent,
                             struct jvalue **last)
 {
-    /* A child deeper than node_depth gets no node, and is only counted and validated. parent is NULL if it is itself
-     * too deep to have a node. */
+    /* A child deeper than node_depth gets no node, and is only counted and validated. Only such a child can have a
+     * parent without a node (NULL). */
     if (parent != NULL)
         parent->count++;
     if (depth > p->node_depth)
@@ -488,8 +488,8 @@ static enum err parse_object(struct parser *p, uint32_t depth, struct jvalue *re
 /* Parses a value of any kind, after optional white space. */
 static enum err parse_value(struct parser *p, uint32_t depth, struct jvalue *ret)
 {
-    /* Limit the recursion. The limit is JVALUE_MAX_DEPTH, unless the caller of jvalue_parse has asked for deeper
-     * nodes. */
+    /* Limit the recursion. The limit is JVALUE_MAX_DEPTH. Only a reply of the server may be deeper (node_depth is
+     * JVALUE_REPLY_DEPTH), because it wraps the JSON of requests. The error always names the limit for requests. */
     uint32_t depth_max = MAX(p->node_depth, (uint32_t)JVALUE_MAX_DEPTH);
     if (depth > depth_max)
         return why_set(p->why, ERR_TOO_LARGE, "the body is nested deeper than %d levels", JVALUE_MAX_DEPTH);

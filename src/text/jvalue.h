@@ -50,7 +50,7 @@ MUST_USE enum err jvalue_parse(struct bytes text, uint32_t node_depth, struct ar
                                struct why *why);
 /* Returns a member of an object, or NULL. */
 const struct jvalue *jvalue_find(const struct jvalue *object, const char *key);
-/* Returns raw without white space between tokens, in arena. */
+/* Returns the valid JSON text `raw` without white space between tokens, in arena. */
 struct bytes jvalue_compact(struct bytes raw, struct arena *arena);
 /* Formats the valid JSON text `raw` for people, and appends it to buf: one member or element per line, two spaces of
  * indentation per level, and a final newline. Indentation can make deeply nested text huge, so once buf has
