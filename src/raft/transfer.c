@@ -49,7 +49,7 @@ void transfer_advance(struct raft *raft)
     out_packet(raft, RAFT_TAKE_OVER, raft->transfer_to);
 }
 
-/* Returns the best successor, or 0 if there is none. That is the peer with the most entries among those that may
+/* Returns the best heir, or 0 if there is none. That is the peer with the most entries among those that may
  * lead, have replied lately, are being sent entries normally, and have the log up to at least min_match. */
 static node_id find_heir(const struct raft *raft, raft_index min_match)
 {
