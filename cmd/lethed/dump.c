@@ -107,7 +107,7 @@ static enum err dump_messages(struct dump *dump, uint32_t slot, struct why *why)
         const struct row_message *row = store_iter_message(iter);
         begin_row(line, "message", slot);
         put_channel(line, store_iter_channel(iter));
-        put_u64(line, "seq", store_iter_seq(iter));
+        put_u64(line, "seq", store_iter_number(iter));
 
         /* The id is a string, because many JSON parsers round large numbers. */
         buf_printf(line, ",\"message_id\":\"%" PRIu64 "\"", row->message_id);

@@ -26,7 +26,7 @@ bool subcommand_parse(const struct subcommand *command, int argc, char **argv, i
 /* Prints what is wrong with the command line. Returns LETHED_BAD_CONFIG. */
 int subcommand_refuse(const char *name, const char *text);
 /* Writes text to standard output, and frees it. Returns the exit code. */
-int lethed_print(struct buf *text);
+int lethed_print_and_free(struct buf *text);
 
 /* lethed dump: prints the store of a stopped node as JSON lines. */
 int lethed_dump(int argc, char **argv);

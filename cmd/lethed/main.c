@@ -96,7 +96,7 @@ static int run_printing_action(const struct config *config, enum config_action a
 
     for (size_t i = 0; i < config->warnings.count; i++)
         fprintf(stderr, "lethed: %s\n", config->warnings.items[i]);
-    return lethed_print(&text);
+    return lethed_print_and_free(&text);
 }
 
 /* ---- running ----------------------------------------------------------------------------------- */

@@ -228,7 +228,7 @@ static void update_config_view(struct running *running, const struct config *con
 {
     struct config_view *before = running->config_view;
     running->config_view = config_view_new(running->config, configured);
-    http_show_config(running->http, running->config_view->values, CONFIG_OPTIONS_COUNT);
+    http_set_shown_config(running->http, running->config_view->values, CONFIG_OPTIONS_COUNT);
     config_view_free(before);
 }
 

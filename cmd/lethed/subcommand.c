@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-int lethed_print(struct buf *text)
+int lethed_print_and_free(struct buf *text)
 {
     bool is_written = fwrite(text->data, 1, text->len, stdout) == text->len && fflush(stdout) == 0;
     buf_done(text);
@@ -39,7 +39,7 @@ bool subcommand_parse(const struct subcommand *command, int argc, char **argv, i
         buf_printf(&help, "%s\n", command->usage);
         flags_help(flags, count, &help);
         flags_wrap_help(&help);
-        *ret_code = lethed_print(&help);
+        *ret_code = lethed_print_and_free(&help);
     }
 
     free(flags);

@@ -260,7 +260,7 @@ void backup_feed(struct backup_reader *reader, struct bytes bytes)
         memcpy(extend_input(reader, bytes.len), bytes.data, bytes.len);
 }
 
-void backup_discard(struct backup_reader *reader)
+void backup_discard_input(struct backup_reader *reader)
 {
     reader->input.len = reader->accepted;
 }
@@ -495,7 +495,7 @@ void backup_skip_rows(struct backup_reader *reader, int fd)
         return;
 
     /* Continue at the END frame. Its checksum is seeded with that of the last frame that was skipped. */
-    backup_discard(reader);
+    backup_discard_input(reader);
     reader->checksum = checksum;
     reader->state.bytes += (uint64_t)(end_frame_offset - rows_offset);
     reader->has_jumped = true; /* makes the next read of the file a short one */

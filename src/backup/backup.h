@@ -82,7 +82,7 @@ void backup_feed(struct backup_reader *reader, struct bytes bytes);
  *         ERR_CORRUPT       a frame is damaged, or the writer has given up and sent its reason in a FAILURE frame */
 MUST_USE enum err backup_next(struct backup_reader *reader, struct backup_frame *ret, struct why *why);
 /* Drops the bytes that backup_next has not accepted. Call it before a slot is fed again after a broken stream. */
-void backup_discard(struct backup_reader *reader);
+void backup_discard_input(struct backup_reader *reader);
 /* Reads the next frame from a file or a pipe into *ret. At the end of a complete backup, ret->kind is BACKUP_NO_FRAME.
  * Errors: those of backup_next, and
  *         ERR_CORRUPT  the file is truncated

@@ -15,7 +15,7 @@ enum {
     HEADER_BYTES = FLAGS_AT + 2
 };
 
-bool origin_is_id(struct bytes text)
+bool origin_is_request_id(struct bytes text)
 {
     if (text.len < 1 || text.len > ORIGIN_ID_MAX_BYTES)
         return false;

@@ -13,7 +13,7 @@ enum { ORIGIN_ID_MAX_BYTES = 64, ORIGIN_TRACE_BYTES = 32 };
 #define ORIGIN_ARGS(id, trace) (id)[0] == '\0' ? "-" : (id), (trace)[0] == '\0' ? "" : " trace_id=", (trace)
 
 /* Whether text is a valid request id: 1 to 64 characters of A-Z, a-z, 0-9, '.', '_' and '-'. */
-bool origin_is_id(struct bytes text);
+bool origin_is_request_id(struct bytes text);
 /* Whether text is a valid trace id: 32 lower-case hex digits that are not all 0. */
 bool origin_is_trace(struct bytes text);
 /* Copies the trace id of a `traceparent` header. Returns false, and "", if the header is invalid; the

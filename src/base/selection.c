@@ -141,7 +141,7 @@ void selection_withhold(struct selection *selection)
         withhold(selection, &selection->channel_prefix, SELECTION_CHANNEL_PREFIX);
 }
 
-bool selection_loses_channels(const struct selection *selection)
+bool selection_loses_channel_names(const struct selection *selection)
 {
     struct selection copy = *selection;
     selection_withhold(&copy);

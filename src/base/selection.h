@@ -114,6 +114,6 @@ static inline struct selection selection_of_record(struct channel channel, struc
  * and with forget_channels the channel prefix. Records them in `withheld`. */
 void selection_withhold(struct selection *selection);
 /* Returns whether selection_withhold removes, or has removed, the channel id or the prefix. */
-bool selection_loses_channels(const struct selection *selection);
+bool selection_loses_channel_names(const struct selection *selection);
 
 #endif

@@ -143,7 +143,7 @@ void utf8_append_escaped(struct buf *out, struct bytes text)
     }
 }
 
-struct bytes utf8_skip_mark(struct bytes text)
+struct bytes utf8_skip_bom(struct bytes text)
 {
     const struct bytes mark = bytes_of_string("\xef\xbb\xbf");
     return bytes_has_prefix(text, mark) ? bytes_of(text.data + mark.len, text.len - mark.len) : text;

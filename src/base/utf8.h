@@ -9,7 +9,7 @@
 
 bool utf8_is_valid(struct bytes bytes);
 /* Returns text without the byte order mark that editors on Windows put before it. */
-struct bytes utf8_skip_mark(struct bytes text);
+struct bytes utf8_skip_bom(struct bytes text);
 /* Replaces each byte that is not part of a valid character with '?'. */
 void utf8_repair(uint8_t *data, size_t len);
 /* Returns whether a UTF-8 text has a control character: U+0000 to U+001F, or U+007F to U+009F. Returns false for any

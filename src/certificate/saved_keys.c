@@ -97,12 +97,12 @@ static enum err read_keys(struct bytes text, const char *cluster, struct arena *
 {
     /* If the user has appended keys with >> in Windows PowerShell 5, those lines are in UTF-16. The loop below would
      * silently skip them, so refuse the file. UTF-16 is recognized by its zero bytes. */
-    if (words_have_zero(text))
+    if (words_have_nul(text))
         return why_set(why, ERR_BAD_FORMAT, "the file of keys has a zero byte: some of it may be in UTF-16");
 
     for (size_t line_number = 1; text.len > 0; line_number++) {
         /* Files that were joined can have a byte order mark at the beginning of any line. */
-        struct bytes line = utf8_skip_mark(words_take(&text, '\n'));
+        struct bytes line = utf8_skip_bom(words_take(&text, '\n'));
         if (!bytes_is_equal(take_word(&line), bytes_of_string(cluster)))
             continue;
 

@@ -160,8 +160,8 @@ enum err certificate_verify(struct bytes text, struct arena *arena, struct certi
         return why_set(why, ERR_TOO_LARGE, "a certificate has at most %d bytes", CERTIFICATE_MAX_BYTES);
 
     /* A file that is no JSON object at all gets another error than a forgery does. */
-    text = utf8_skip_mark(text);
-    if (!utf8_is_valid(text) || words_have_zero(text))
+    text = utf8_skip_bom(text);
+    if (!utf8_is_valid(text) || words_have_nul(text))
         return why_set(why, ERR_NOT_SUPPORTED, "the file is not text in UTF-8");
     if (!begins_with_brace(text))
         return why_set(why, ERR_NOT_SUPPORTED, "the file does not begin with '{', so it is no certificate");

@@ -34,7 +34,7 @@ static inline size_t words_count(struct bytes text, char separator)
 }
 
 /* Whether text has a zero byte, as every text in UTF-16 has. */
-static inline bool words_have_zero(struct bytes text)
+static inline bool words_have_nul(struct bytes text)
 {
     return text.len > 0 && memchr(text.data, '\0', text.len) != NULL;
 }

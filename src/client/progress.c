@@ -36,7 +36,7 @@ void client_line_set(struct client_line *line, const char *state, const char *te
     /* Replace control characters, so that the text cannot send commands to the terminal. Our own command,
      * "\r\033[K", erases the previous text and returns to the start of the line. */
     struct buf plain = BUF_INIT;
-    client_append_plain(bytes_of_string(text), &plain);
+    client_append_printable(bytes_of_string(text), &plain);
     fprintf(stderr, line->is_terminal ? "\r\033[K%s" : "%s\n", buf_string(&plain));
     buf_done(&plain);
     fflush(stderr);

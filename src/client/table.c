@@ -82,7 +82,7 @@ static size_t width_of(const char *text)
     return ret;
 }
 
-void client_append_plain(struct bytes text, struct buf *out)
+void client_append_printable(struct bytes text, struct buf *out)
 {
     for (size_t i = 0, len; i < text.len; i += len) {
         uint32_t unsafe;
@@ -97,7 +97,7 @@ void client_append_plain(struct bytes text, struct buf *out)
 void client_table_add(struct client_table *table, struct bytes text)
 {
     struct buf cell = BUF_INIT;
-    client_append_plain(text, &cell);
+    client_append_printable(text, &cell);
     table->cells = alloc_resize(table->cells, table->cells_count + 1, sizeof(*table->cells));
     table->cells[table->cells_count++] = alloc_string_len((const char *)cell.data, cell.len);
     buf_done(&cell);

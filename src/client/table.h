@@ -19,7 +19,7 @@ void client_table_addf(struct client_table *table, const char *format, ...) PRIN
 void client_table_print(const struct client_table *table, struct buf *out);
 
 /* Appends text with '?' for control characters. */
-void client_append_plain(struct bytes text, struct buf *out);
+void client_append_printable(struct bytes text, struct buf *out);
 #define CLIENT_COUNT_SIZE 32
 /* Writes a count with thousands separators, such as "1,234,567", to ret_text. Returns ret_text. */
 const char *client_count_text(uint64_t count, char ret_text[CLIENT_COUNT_SIZE]);

@@ -93,5 +93,5 @@ int ctl_complete(const struct ctl_flag_table *table, int count, char **words)
     } else if (typed_at == name_at + 1) {
         offer_commands(words[name_at], words[typed_at], &out);
     }
-    return ctl_write_take(&out);
+    return ctl_write_and_free(&out);
 }

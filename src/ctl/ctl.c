@@ -110,7 +110,7 @@ int ctl_main(int argc, char **argv)
     if (is_help_flag(argv[1]))
         return ctl_help_for(&table, argc - 2, argv + 2);
     if (strcmp(argv[1], "--version") == 0 || strcmp(argv[1], "version") == 0)
-        return printf("lethectl %s\n", LETHE_VERSION) > 0 ? CTL_OK : CTL_LOCAL;
+        return printf("lethectl %s\n", LETHE_VERSION) > 0 ? CTL_OK : CTL_LOCAL_ERROR;
 
     /* The scripts for shell completion call this hidden command. */
     if (strcmp(argv[1], "__complete") == 0)

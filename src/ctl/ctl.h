@@ -11,7 +11,7 @@ enum ctl_exit {
     CTL_USAGE = 2,         /* wrong command line; nothing was sent */
     CTL_UNREACHABLE = 3,   /* no server could be reached; nothing was applied */
     CTL_UNKNOWN = 4,       /* a write may have been applied */
-    CTL_LOCAL = 5,         /* a local file could not be read or written */
+    CTL_LOCAL_ERROR = 5,   /* a local file could not be read or written */
     CTL_NOT_CONFIRMED = 6, /* confirmation was declined; nothing was sent */
     CTL_NOT_YET = 7,       /* a wait timed out */
     CTL_UNPROVEN = 8       /* a check could not compare everything */

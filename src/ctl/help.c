@@ -18,7 +18,7 @@ const struct ctl_exit_row ctl_exit_rows[] = {
     {CTL_UNREACHABLE, "unreachable",
      "no server could be reached, or a list lacks the reply of a node; nothing was changed"},
     {CTL_UNKNOWN, "unknown", "it is unknown whether a write was applied; check before you repeat it"},
-    {CTL_LOCAL, "local", "a local file could not be read or written"},
+    {CTL_LOCAL_ERROR, "local", "a local file could not be read or written"},
     {CTL_NOT_CONFIRMED, "not confirmed",
      "the confirmation was declined, or there was no terminal to ask; nothing was done"},
     {CTL_NOT_YET, "timeout", "the wait timed out; the operation may still complete"},
@@ -56,7 +56,7 @@ static void append_groups(struct buf *out)
 static int print_and_free(struct buf *text)
 {
     flags_wrap_help(text);
-    return ctl_write_take(text);
+    return ctl_write_and_free(text);
 }
 
 /* Appends what a user probably means by a word that no command begins with: a command of the server program lethed,

@@ -115,5 +115,5 @@ int ctl_help_man(const struct ctl_flag_table *table)
     add_exit_codes(&out);
     add_environment(&out);
     buf_append_string(&out, ".SH SEE ALSO\n.BR lethed (8)\n");
-    return ctl_write_take(&out);
+    return ctl_write_and_free(&out);
 }

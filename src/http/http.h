@@ -26,8 +26,8 @@ struct http_options {
      * HTTP_MIN_BYTES_PER_S. */
     uint32_t body_timeout_ms, reply_timeout_ms;
     uint32_t idle_timeout_ms; /* limit from the end of a reply to the next request */
-    /* The options that GET /v1/admin/config shows. Borrowed until http_stop or http_show_config. If NULL, that route
-     * returns 501. */
+    /* The options that GET /v1/admin/config shows. Borrowed until http_stop or http_set_shown_config. If NULL, that
+     * route returns 501. */
     const struct http_config_value *config;
     uint32_t config_count;
 };
@@ -55,7 +55,7 @@ MUST_USE enum err http_reload_certificate(struct http *http, struct why *why);
 void http_tune(struct http *http, const struct http_options *options);
 /* Sets the reply of GET /v1/admin/config. values is borrowed until http_stop or the next call; the
  * previous values are no longer used. */
-void http_show_config(struct http *http, const struct http_config_value *values, uint32_t count);
+void http_set_shown_config(struct http *http, const struct http_config_value *values, uint32_t count);
 /* A request for /readyz?maintenance=1 asks whether this node can be stopped. It waits until the main thread has
  * checked that the node could start again. http_begin_restart_check returns whether any request waits for that. If
  * so, make the check, and pass its result to http_end_restart_check; result->err is OK if the node could start. */

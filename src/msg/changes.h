@@ -63,7 +63,7 @@ struct msg_reader {
 enum {
     MSG_READERS_MAX = 1024,
     MSG_CHANGE_RANGES_MAX = 65536, /* `deleted` of one channel has fewer ranges than this */
-    MSG_UNREAD_EXACT = 1000,       /* an unread count below this is exact */
+    MSG_UNREAD_EXACT_MAX = 1000,   /* an unread count below this is exact */
     MSG_CHANGE_EDITS_MAX = 1000    /* limit of `edited` for one channel */
 };
 
@@ -109,7 +109,7 @@ struct msg_change {
 
     uint64_t first_seq, last_seq; /* as in struct msg_page */
     uint64_t unread;              /* number of messages above read_seq that are not deleted */
-    bool unread_is_lower_bound;   /* there are more; `unread` is at least MSG_UNREAD_EXACT */
+    bool unread_is_lower_bound;   /* there are more; `unread` is at least MSG_UNREAD_EXACT_MAX */
 
     /*
      * A stream sends a position with each event:

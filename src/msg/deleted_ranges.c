@@ -77,13 +77,13 @@ enum err rows_find_newest(struct channel_rows rows, struct store_value *scratch,
                                                   MSG_SEQ_MAX, /* descending */ true);
     bool is_found = store_iter_next(iter);
     if (is_found)
-        *ret = found_of(store_iter_seq(iter), store_iter_message(iter));
+        *ret = found_of(store_iter_number(iter), store_iter_message(iter));
     enum err err = store_iter_done(iter);
     return err == OK && !is_found ? ERR_NOT_FOUND : err;
 }
 
-enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_value *scratch,
-                          struct found_message *ret)
+enum err rows_find_at_or_before(struct channel_rows rows, uint64_t seq, struct store_value *scratch,
+                                struct found_message *ret)
 {
     const struct row_channel *row = rows.row;
 
@@ -144,11 +144,11 @@ bool deleted_ranges_next_message(struct deleted_ranges *deleted_ranges, struct s
 
     if (!store_iter_next(messages))
         return false;
-    *seq = store_iter_seq(messages) + 1;
+    *seq = store_iter_number(messages) + 1;
     return true;
 }
 
-bool deleted_ranges_reach(struct deleted_ranges *deleted_ranges, uint64_t seq)
+bool deleted_ranges_advance_to(struct deleted_ranges *deleted_ranges, uint64_t seq)
 {
     /* Step forward, and seek once if that has not been enough after STEPS_MAX steps. */
     for (uint32_t steps = 0; deleted_ranges->is_valid && deleted_ranges->at.end < seq; steps++) {
@@ -163,7 +163,7 @@ bool deleted_ranges_reach(struct deleted_ranges *deleted_ranges, uint64_t seq)
 
 bool deleted_ranges_has(struct deleted_ranges *deleted_ranges, uint64_t seq)
 {
-    return deleted_ranges_reach(deleted_ranges, seq) && deleted_ranges->at.start <= seq;
+    return deleted_ranges_advance_to(deleted_ranges, seq) && deleted_ranges->at.start <= seq;
 }
 
 enum err deleted_ranges_close(struct deleted_ranges *deleted_ranges)

@@ -50,8 +50,8 @@ struct found_message {
  * ERR_NOT_FOUND. `scratch` is a buffer for the reads. */
 MUST_USE enum err rows_find_newest(struct channel_rows rows, struct store_value *scratch, struct found_message *ret);
 /* Finds the last message at or before seq. `scratch` is a buffer for the reads. ERR_NOT_FOUND: there is none. */
-MUST_USE enum err rows_find_before(struct channel_rows rows, uint64_t seq, struct store_value *scratch,
-                                   struct found_message *ret);
+MUST_USE enum err rows_find_at_or_before(struct channel_rows rows, uint64_t seq, struct store_value *scratch,
+                                         struct found_message *ret);
 
 struct deleted_ranges {
     struct store_iter *iter; /* owned; NULL: the channel has no deleted range to visit */
@@ -66,8 +66,8 @@ void deleted_ranges_open(struct deleted_ranges *ret, struct channel_rows rows, s
  * `messages`. */
 bool deleted_ranges_next_message(struct deleted_ranges *deleted_ranges, struct store_iter *messages, uint64_t *seq);
 /* Moves `at` to the first deleted range that ends at seq or later. False: there is none. seq must not decrease. */
-bool deleted_ranges_reach(struct deleted_ranges *deleted_ranges, uint64_t seq);
-/* Calls deleted_ranges_reach, and returns whether seq is deleted. */
+bool deleted_ranges_advance_to(struct deleted_ranges *deleted_ranges, uint64_t seq);
+/* Calls deleted_ranges_advance_to, and returns whether seq is deleted. */
 bool deleted_ranges_has(struct deleted_ranges *deleted_ranges, uint64_t seq);
 /* Errors: as store_iter_done. The results of the functions above are only valid if this returns OK. */
 MUST_USE enum err deleted_ranges_close(struct deleted_ranges *deleted_ranges);

@@ -56,7 +56,7 @@ MUST_USE enum err msg_apply(struct msg *msg, uint32_t slot, uint64_t index, uint
 /* Applies an EMPTY or CONFIG entry: only sets the applied index. */
 MUST_USE enum err msg_apply_nothing(struct msg *msg, uint32_t slot, uint64_t index, uint64_t term, struct why *why);
 /* Returns whether an entry was applied in spite of a damaged row since the last call, and clears this flag. */
-bool msg_has_passed_damage(struct msg *msg);
+bool msg_take_damage_flag(struct msg *msg);
 /* Writes the open batch, without sync. It includes the digests and applied indexes of the slots it changes. */
 MUST_USE enum err msg_apply_flush(struct msg *msg, struct why *why);
 
@@ -74,7 +74,8 @@ struct msg_missing {
 /* Call this before msg_apply, so that applying a command need not wait for the disk. Looks up the rows that the command
  * needs, in memory only, and changes nothing but caches. `encoded` is empty for an entry without a command. The open
  * batch must be empty, and the slot must not be receiving a copy from another node (an install).
- * Errors: ERR_WOULD_WAIT (some rows are only on disk; pass *ret to msg_read_missing), and those of msg_check_needed */
+ * Errors: ERR_WOULD_WAIT (some rows are only on disk; pass *ret to msg_read_missing), and those of
+ * msg_check_needed_rows */
 MUST_USE enum err msg_look_ahead(struct msg *msg, uint32_t slot, struct bytes encoded, struct msg_missing *ret,
                                  struct why *why);
 /* Loads rows from disk into the store's cache, so that the apply thread need not wait for them. Call it after
@@ -83,7 +84,7 @@ MUST_USE enum err msg_look_ahead(struct msg *msg, uint32_t slot, struct bytes en
  * Several threads can divide the work: `shares` is their number, and `share` (from 0) says which of them is calling.
  * shares is at most MAX(missing->count, 1).
  * Thread: any.
- * Errors: as msg_check_needed */
+ * Errors: as msg_check_needed_rows */
 MUST_USE enum err msg_read_missing(struct msg *msg, uint32_t slot, struct bytes encoded,
                                    const struct msg_missing *missing, uint32_t share, uint32_t shares, struct why *why);
 
@@ -154,7 +155,7 @@ MUST_USE enum err msg_preview_delete(struct msg *msg, const struct msg_delete_re
  * Reads the rows that an encoded command needs, to find damage before the command is logged. A committed command that
  * cannot be applied would stop its slot. Errors: ERR_CORRUPT, ERR_DISK_FAILED, and those of command_decode
  */
-MUST_USE enum err msg_check_needed(struct msg *msg, uint32_t slot, struct bytes encoded, struct why *why);
+MUST_USE enum err msg_check_needed_rows(struct msg *msg, uint32_t slot, struct bytes encoded, struct why *why);
 /* Returns whether an encoded command edits a message of a blocked user. The leader then refuses it at once, so that the
  * new payload never reaches the log. Returns false if finding out would mean waiting for the disk. That is safe,
  * because the edit is checked again when it is applied. */

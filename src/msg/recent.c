@@ -86,7 +86,7 @@ struct recent *recent_new(uint32_t slot_count, uint32_t capacity)
 void recent_free(struct recent *recent)
 {
     for (uint32_t i = 0; i < recent->slot_count; i++) {
-        recent_begin(recent, i, /* applied_index */ 0); /* frees the channel ids of the changes */
+        recent_reset(recent, i, /* applied_index */ 0); /* frees the channel ids of the changes */
         free(recent->rings[i].changes);
         free(recent->rings[i].chains);
         pthread_mutex_destroy(&recent->rings[i].lock);
@@ -94,7 +94,7 @@ void recent_free(struct recent *recent)
     free(recent);
 }
 
-void recent_begin(struct recent *recent, uint32_t slot, uint64_t applied_index)
+void recent_reset(struct recent *recent, uint32_t slot, uint64_t applied_index)
 {
     struct change_ring *ring = lock_ring(recent, slot);
     while (ring->first < ring->end)

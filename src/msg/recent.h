@@ -28,7 +28,7 @@ struct recent *recent_new(uint32_t slot_count, uint32_t capacity);
 void recent_free(struct recent *recent);
 
 /* Removes all changes of the slot, and starts recording with the entry after applied_index. */
-void recent_begin(struct recent *recent, uint32_t slot, uint64_t applied_index);
+void recent_reset(struct recent *recent, uint32_t slot, uint64_t applied_index);
 /* Records a new message. Its slot and log index are part of message_id. */
 void recent_add_message(struct recent *recent, uint64_t message_id, struct channel channel, uint64_t seq);
 void recent_add_delete(struct recent *recent, uint32_t slot, uint64_t index, struct channel channel);

@@ -179,7 +179,7 @@ struct msg_channels_query {
      * If a channel's last message is damaged, report the last readable one instead of failing. Also for
      * MSG_QUERY_CHANNEL. Not sent to other nodes.
      */
-    bool takes_damaged;
+    bool accepts_damaged;
 };
 
 struct msg_channels {

@@ -74,7 +74,7 @@ static struct net_peer *find_peer_by_name(const struct net *net, const char *nam
         struct net_peer *peer = net->peers[i];
         if (strcmp(peer->name, name) != 0)
             continue;
-        if (incarnation != 0 && COUNT_OF(peer->incarnation) == incarnation)
+        if (incarnation != 0 && COUNT_GET(peer->incarnation) == incarnation)
             return peer;
         if (ret == NULL || !peer->is_leaving)
             ret = peer;
@@ -242,7 +242,7 @@ static enum err check_data_directory(struct net *net, const struct net_peer *pee
 {
     const char *sender = hello->name;
     /* What the peer has reported in its last accepted HELLO. */
-    uint64_t seen_incarnation = COUNT_OF(peer->incarnation), seen_boot = COUNT_OF(peer->boot);
+    uint64_t seen_incarnation = COUNT_GET(peer->incarnation), seen_boot = COUNT_GET(peer->boot);
 
     /* The directory has another random id, so it was emptied or exchanged. seen_incarnation is 0 if this node knows no
      * directory of the peer yet. */
@@ -290,7 +290,7 @@ static enum err check_data_directory(struct net *net, const struct net_peer *pee
 /* Returns whether the HELLO has the incarnation, start counter and nonce that this node knows already. */
 static bool is_known_start(const struct net_peer *peer, const struct hello *hello)
 {
-    return COUNT_OF(peer->incarnation) == hello->incarnation && COUNT_OF(peer->boot) == hello->boot &&
+    return COUNT_GET(peer->incarnation) == hello->incarnation && COUNT_GET(peer->boot) == hello->boot &&
            peer->has_nonce && memcmp(peer->nonce, hello->nonce, sizeof(peer->nonce)) == 0;
 }
 
@@ -409,17 +409,18 @@ static enum err admit_non_member(struct net *net, const struct hello *hello, str
     return net_count_refusal(net, NET_REFUSAL_NO_MEMBER, ERR_WRONG_IDENTITY);
 }
 
-/* Tells the owner that a node of some cluster has connected and regards this node as a member (on_called). A blank node
- * thus learns that a cluster exists, and does not create another one. is_compatible: check_compatible has passed. */
+/* Tells the owner that a node of some cluster has connected and regards this node as a member (on_contacted). A blank
+ * node thus learns that a cluster exists, and does not create another one. is_compatible: check_compatible has
+ * passed. */
 static void report_caller(struct net *net, const struct hello *hello, bool is_compatible)
 {
     bool is_probe = hello->to == 0; /* it only asks which node listens here */
-    if (is_probe || cluster_identity_is_none(&hello->identity) || net->events.on_called == NULL)
+    if (is_probe || cluster_identity_is_none(&hello->identity) || net->events.on_contacted == NULL)
         return;
 
     /* A restore may rename the nodes, so a relative may fail check_compatible. The owner must still learn of it. */
     if (is_compatible || cluster_identity_is_relative(&net->identity, &hello->identity))
-        net->events.on_called(hello->node, hello->name, &hello->identity, net->events.arg);
+        net->events.on_contacted(hello->node, hello->name, &hello->identity, net->events.arg);
 }
 
 enum err net_greet_check(struct net_link *link, const struct hello *hello, const struct net_peer *expected,

@@ -33,7 +33,7 @@ void net_loop_poll_again(struct net_loop *loop);
 typedef atomic_uint_fast64_t net_count;
 #define COUNT(counter, more) atomic_fetch_add_explicit(&(counter), (more), memory_order_relaxed)
 #define COUNT_SET(counter, value) atomic_store_explicit(&(counter), (value), memory_order_relaxed)
-#define COUNT_OF(counter) atomic_load_explicit(&(counter), memory_order_relaxed)
+#define COUNT_GET(counter) atomic_load_explicit(&(counter), memory_order_relaxed)
 
 /* ---- peer.c: connections to and from a peer ------------------------------------------------------ */
 

@@ -103,8 +103,8 @@ static void check_newer_peers(struct net *net)
         /* While a newer peer is connected, keep reminding the user of this module that the table may be outdated.
          * The peer belongs to this cluster, so its cluster identity is this node's. */
         bool is_connected = peer->in[index_of_lane(HELLO_LANE_MAIN)] != NULL;
-        if (is_connected && net->events.on_called != NULL)
-            net->events.on_called(peer->id, peer->name, &net->identity, net->events.arg);
+        if (is_connected && net->events.on_contacted != NULL)
+            net->events.on_contacted(peer->id, peer->name, &net->identity, net->events.arg);
 
         /* Do not drop the peer while a thread resolves its host name. That thread cannot be stopped, so a node that
          * reconnects again and again could otherwise pile up any number of threads. */
@@ -552,7 +552,7 @@ void net_flush(struct net *net)
 uint64_t net_heard_ms(const struct net *net, node_id id)
 {
     const struct net_peer *peer = net_find_peer(net, id);
-    return peer == NULL || !peer->is_up ? 0 : COUNT_OF(peer->heard_ms);
+    return peer == NULL || !peer->is_up ? 0 : COUNT_GET(peer->heard_ms);
 }
 
 bool net_can_send(const struct net *net, node_id to)
@@ -571,18 +571,18 @@ static void get_peer_status(struct net_peer *peer, struct net_peer_status *ret)
     ret->can_send = atomic_load(&peer->status_can_send);
     ret->can_receive = atomic_load(&peer->status_can_receive);
 
-    ret->heard_ms = COUNT_OF(peer->heard_ms);
-    ret->round_trip_us = COUNT_OF(peer->round_trip_us);
-    ret->incarnation = COUNT_OF(peer->incarnation);
-    ret->boot = COUNT_OF(peer->boot);
-    ret->sent_bytes = COUNT_OF(peer->sent_bytes);
-    ret->received_bytes = COUNT_OF(peer->received_bytes);
-    ret->sent_packets = COUNT_OF(peer->sent_packets);
-    ret->received_packets = COUNT_OF(peer->received_packets);
-    ret->dropped = COUNT_OF(peer->dropped);
-    ret->waiting_bytes = COUNT_OF(peer->waiting_bytes);
-    ret->connects = COUNT_OF(peer->connects);
-    ret->garbage = COUNT_OF(peer->garbage);
+    ret->heard_ms = COUNT_GET(peer->heard_ms);
+    ret->round_trip_us = COUNT_GET(peer->round_trip_us);
+    ret->incarnation = COUNT_GET(peer->incarnation);
+    ret->boot = COUNT_GET(peer->boot);
+    ret->sent_bytes = COUNT_GET(peer->sent_bytes);
+    ret->received_bytes = COUNT_GET(peer->received_bytes);
+    ret->sent_packets = COUNT_GET(peer->sent_packets);
+    ret->received_packets = COUNT_GET(peer->received_packets);
+    ret->dropped = COUNT_GET(peer->dropped);
+    ret->waiting_bytes = COUNT_GET(peer->waiting_bytes);
+    ret->connects = COUNT_GET(peer->connects);
+    ret->garbage = COUNT_GET(peer->garbage);
 
     memcpy(ret->address, peer->address, sizeof(ret->address));
     memcpy(ret->http_address, peer->info.http_address, sizeof(ret->http_address));
@@ -598,12 +598,12 @@ void net_get_status(struct net *net, struct net_status *ret)
     ret->peers_count = net->peers_count;
     mutex_unlock(&net->lock);
 
-    ret->accepted = COUNT_OF(net->accepted);
-    ret->accept_refused = COUNT_OF(net->accept_refused);
-    ret->garbage = COUNT_OF(net->garbage);
-    ret->timeouts = COUNT_OF(net->timeouts);
-    ret->refused_there = COUNT_OF(net->refused_there);
+    ret->accepted = COUNT_GET(net->accepted);
+    ret->accept_refused = COUNT_GET(net->accept_refused);
+    ret->garbage = COUNT_GET(net->garbage);
+    ret->timeouts = COUNT_GET(net->timeouts);
+    ret->refused_there = COUNT_GET(net->refused_there);
     ret->certificate_expiry_s = net->tls == NULL ? 0 : net_tls_expiry_s(net->tls);
     for (unsigned i = 0; i < NET_REFUSALS; i++)
-        ret->refused_here[i] = COUNT_OF(net->refused_here[i]);
+        ret->refused_here[i] = COUNT_GET(net->refused_here[i]);
 }

@@ -90,7 +90,7 @@ struct net_events {
      * that the cluster exists, and that it must not create a new one. The handshake may still be refused. If that node
      * is not a member here, the call is repeated several times a second while it stays connected. Must not call
      * functions of this module. May be NULL. */
-    void (*on_called)(node_id from, const char *name, const struct cluster_identity *identity, void *arg);
+    void (*on_contacted)(node_id from, const char *name, const struct cluster_identity *identity, void *arg);
     /* Called when this node refuses a blank node because the member with its name is known to have a different data
      * directory. May replace the text of `why`. Must not call functions of this module. May be NULL. */
     void (*on_blank)(node_id member, struct why *why, void *arg);

@@ -473,7 +473,7 @@ void net_peer_free(struct net_peer *peer)
 
 void net_peer_update(struct net_peer *peer, const struct net_member *member)
 {
-    uint64_t known_incarnation = COUNT_OF(peer->incarnation);
+    uint64_t known_incarnation = COUNT_GET(peer->incarnation);
     peer->is_leaving = member->is_leaving;
 
     /* The table decides which data directory (incarnation) the peer must have. 0 means unknown. */
@@ -485,7 +485,7 @@ void net_peer_update(struct net_peer *peer, const struct net_member *member)
     }
 
     /* A handshake may already have shown a later start of the peer than the table has. Never go back. */
-    if (member->boot > COUNT_OF(peer->boot))
+    if (member->boot > COUNT_GET(peer->boot))
         copy_boot_and_nonce(peer, member);
 
     if (strcmp(peer->address, member->address) == 0)
@@ -590,7 +590,7 @@ static void note_hello(struct net_peer *peer, const struct hello *hello, uint16_
 
 void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, const struct hello *hello, uint16_t version)
 {
-    bool is_restarted = COUNT_OF(peer->boot) != hello->boot;
+    bool is_restarted = COUNT_GET(peer->boot) != hello->boot;
 
     /* A new link replaces the old one, which the peer has given up. */
     enum hello_lane lane = hello->lane;
@@ -614,7 +614,7 @@ void net_peer_attach_incoming(struct net_peer *peer, struct net_link *link, cons
      * has restarted since, that link is dead, even if no error has shown it yet. */
     for (unsigned i = 0; i < NET_OUTLETS; i++) {
         struct net_outlet *outlet = &peer->outlets[i];
-        if (outlet->state == NET_OUTLET_OPEN && outlet->boot != COUNT_OF(peer->boot))
+        if (outlet->state == NET_OUTLET_OPEN && outlet->boot != COUNT_GET(peer->boot))
             outlet_restart(outlet);
     }
 

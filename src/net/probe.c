@@ -69,7 +69,7 @@ static void on_connected(struct net_link *link)
     struct buf buf = BUF_INIT;
 
     /* The HELLO names no receiver. A node that finds itself named would conclude that it is a member of this node's
-     * cluster (on_called in net.h). */
+     * cluster (on_contacted in net.h). */
     net_fill_hello(link->net, /* to */ NULL, HELLO_LANE_MAIN, &hello);
     hello_encode(&buf, &hello);
     net_link_write(link, buf_bytes(&buf));

@@ -179,7 +179,7 @@ static enum err read_config_rows(struct group *group, struct loaded_slot *loaded
     enum err decode_err = OK;
     while (decode_err == OK && store_iter_next(iter)) {
         struct raft_config_at at;
-        at.pos.index = store_iter_seq(iter);
+        at.pos.index = store_iter_number(iter);
 
         /* The entry of this row is not applied yet, so after a crash the row may not match the log. Remove the row.
          * load_configs writes it again if the log has the entry. */
@@ -441,7 +441,7 @@ static void create_core(struct node *node, struct group *group, const struct nod
     group->durable_seq = status.durable_seq;
     group->role = status.role;
     group->leader = status.leader;
-    group_set_voters(group, &status.config);
+    group_update_reliance(group, &status.config);
 
     if (status.amnesia) {
         log_warn("node",
@@ -492,8 +492,8 @@ static enum err boot_group(struct node *node, struct group *group, const struct 
         /* The only member need not wait for an election timeout. */
         if (group_is_alone(group))
             raft_campaign(group->raft);
-        group_dirty(group);
-        group_touch(group);
+        group_mark_dirty(group);
+        group_mark_stats_stale(group);
     }
 
     store_value_done(&loaded.value);

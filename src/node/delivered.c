@@ -46,7 +46,7 @@ static void group_persisted(struct group *group, uint64_t seq)
     group->durable_seq = seq;
     raft_persisted(group->raft, seq);
     send_held_packets(group);
-    group_dirty(group);
+    group_mark_dirty(group);
 }
 
 /* Records that the group's entries up to `index` are applied, and wakes the readers and calls that wait for that. */
@@ -61,11 +61,11 @@ static void group_applied(struct group *group, raft_index index)
         group->node->view_due = true;
     group->applied = index;
     raft_applied(group->raft, index);
-    group_dirty(group);
-    group_touch(group);
+    group_mark_dirty(group);
+    group_mark_stats_stale(group);
 
     notifications_applied(group);
-    read_applied(group);
+    read_on_applied(group);
 }
 
 /* Tells a call the outcome of the command that it has put into the log. `entry` has just been applied. Normally it
@@ -217,12 +217,12 @@ static void process_write_part(struct node *node, struct node_disk_job *job)
     for (uint32_t i = 0; i < write->compactions_count; i++)
         group_log_compacted(node_group(node, write->compactions[i].slot), write->compactions[i].to);
     for (uint32_t i = 0; i < job->installed_count; i++)
-        receiver_is_durable(node_group(node, job->installed[i].slot), job->installed[i].target);
+        receiver_on_durable(node_group(node, job->installed[i].slot), job->installed[i].target);
     return_tasks_to_owners(&job->write_tasks);
 
     /* A *renewal* rewrites the files of the Raft log, so that no removed entry stays on disk. It takes several jobs, so
-     * request the next one, unless the node is stopping (was_drained). */
-    if (write->continues_renewal && !node->was_drained)
+     * request the next one, unless the node is stopping (has_begun_drain). */
+    if (write->continues_renewal && !node->has_begun_drain)
         disk_continue_renewal(node);
 
     disk_write_clear(write);

@@ -87,7 +87,7 @@ static enum err apply_entry(struct node *node, slot_id slot, struct disk_entry *
 
     /* A delete can succeed although the row of one of its messages is damaged. Report the damage, so that it is
      * repaired. */
-    if (msg_has_passed_damage(node->msg))
+    if (msg_take_damage_flag(node->msg))
         damage_found(node, slot);
 
     /* A CHECK command makes all replicas verify their rows as of this entry. So write the open batch, and take a

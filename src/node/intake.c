@@ -26,8 +26,8 @@ call_handler *const node_call_table[NODE_CALL_KINDS] = {
     [NODE_CALL_CHECK] = check_slot,
     [NODE_CALL_MEMBER] = member_change,
     [NODE_CALL_PLACEMENT] = member_placement,
-    [NODE_CALL_ANNOUNCE] = member_announcement,
-    [NODE_CALL_GONE] = replica_has_left,
+    [NODE_CALL_ANNOUNCE] = member_handle_announcement,
+    [NODE_CALL_GONE] = replica_answer_has_left,
     [NODE_CALL_JOB] = node_request_call,
 };
 
@@ -68,8 +68,8 @@ void node_receive(struct node *node, const struct raft_packet *packet)
     if (!raft_has_update(group->raft))
         group_release_payloads(group);
 
-    group_dirty(group);
-    group_touch(group);
+    group_mark_dirty(group);
+    group_mark_stats_stale(group);
 }
 
 void node_receive_request(struct node *node, node_id from, const struct call_request *request)
@@ -161,8 +161,8 @@ void node_peer_down(struct node *node, node_id id, bool is_gone)
         raft_unreachable(group->raft, id);
         if (is_gone && group->leader == id)
             raft_forget_leader(group->raft);
-        group_dirty(group);
-        group_touch(group);
+        group_mark_dirty(group);
+        group_mark_stats_stale(group);
     }
 }
 
@@ -181,7 +181,7 @@ void node_peer_up(struct node *node, node_id id, const struct node_peer_hello *h
 
     for (uint32_t i = 0; i < node->groups_count; i++) {
         raft_reachable(node->groups[i].raft, id);
-        group_dirty(&node->groups[i]);
+        group_mark_dirty(&node->groups[i]);
     }
 }
 

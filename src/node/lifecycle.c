@@ -303,8 +303,8 @@ struct raft *node_group_raft(struct node *node, slot_id slot)
 
 void node_group_touch(struct node *node, slot_id slot)
 {
-    group_dirty(node_group(node, slot));
-    group_touch(node_group(node, slot));
+    group_mark_dirty(node_group(node, slot));
+    group_mark_stats_stale(node_group(node, slot));
 }
 
 struct store *node_store(struct node *node)

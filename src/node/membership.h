@@ -28,7 +28,7 @@ enum node_member_what {
     NODE_MEMBER_CANCEL,  /* cancels the operation with this revision, if it is running */
     /* After an upgrade: raises the feature level of the cluster, which then refuses older builds */
     NODE_MEMBER_FINALIZE,
-    NODE_MEMBER_WHATS
+    NODE_MEMBER_CHANGE_KINDS
 };
 
 struct node_member_change {

@@ -249,7 +249,7 @@ struct node_call_private {
     uint64_t started_us;
     uint64_t wait_until_ms;    /* end of the wait for a leader; 0: the call has not waited yet */
     struct prefetch *prefetch; /* owned; the running prefetch of the call's rows */
-    uint8_t fetches;           /* prefetches so far (checked_has_rows) */
+    uint8_t fetches;           /* prefetches so far (checked_ensure_rows) */
     bool is_checked;           /* a prefetch of its rows has ended */
     bool is_admitted;          /* counts towards submit_max_commands */
     bool is_remote;            /* from another node */

@@ -380,7 +380,7 @@ static void follow_new_config(struct group *group)
 {
     struct raft_status status;
     raft_status(group->raft, &status);
-    group_set_voters(group, &status.config);
+    group_update_reliance(group, &status.config);
     members_config_changed(group);
 }
 
@@ -417,7 +417,7 @@ void ready_report_commits(struct node *node)
         struct group *group = CONTAINER_OF(list_first(&node->commits_due), struct group, commit_due);
         list_remove(&group->commit_due);
         raft_send_commit(group->raft);
-        group_dirty(group);
+        group_mark_dirty(group);
     }
 }
 
@@ -426,7 +426,7 @@ void ready_report_commits(struct node *node)
  * the CPU cache. */
 static void evict_replicated_entries(struct group *group)
 {
-    raft_index replicated_index = raft_shared(group->raft);
+    raft_index replicated_index = raft_shared_index(group->raft);
     tail_evict(&group->tail, MIN(replicated_index, group->applying));
 }
 
@@ -472,7 +472,7 @@ static void carry_out_update(struct group *group)
     assert(group->base.index <= group->last.index);
     assert(group->applied <= group->applying);
     assert((group->role == RAFT_LEADER) == (group->leader == node->options.id));
-    group_touch(group);
+    group_mark_stats_stale(group);
 }
 
 /* ---- the size of all log tails --------------------------------------------------------------- */
@@ -505,7 +505,7 @@ void ready_run(struct node *node)
     bool is_out_of_time = false;
     for (struct list *item = list_first(&node->dirty); item != NULL && !node->is_failed;
          item = list_first(&node->dirty)) {
-        if (disk_is_full(node) || is_out_of_time)
+        if (disk_job_is_full(node) || is_out_of_time)
             break;
 
         struct group *group = CONTAINER_OF(item, struct group, dirty);

@@ -305,7 +305,7 @@ void stats_publish(struct node *node)
     mutex_unlock(&node->view_lock);
 }
 
-/* The callback for checked_has_rows in stats_slot_call: reads the counts of the slot (channels, delete records),
+/* The callback for checked_ensure_rows in stats_slot_call: reads the counts of the slot (channels, delete records),
  * only to bring their rows into memory. The result is not needed. */
 static void prefetch_counts(struct node *node, slot_id slot, uint64_t arg)
 {
@@ -321,12 +321,12 @@ void stats_slot_call(struct group *group, struct node_call *call)
         return;
 
     /* node_get_slot will read stored rows, but the loop must not wait for the disk. If the rows are not in memory,
-     * checked_has_rows has another thread load them, and returns false. This function is then called again. */
-    if (!checked_has_rows(group, call, prefetch_counts, /* arg */ 0))
+     * checked_ensure_rows has another thread load them, and returns false. This function is then called again. */
+    if (!checked_ensure_rows(group, call, prefetch_counts, /* arg */ 0))
         return;
 
     /* Publish the group first, because node_get_slot reads its view. */
-    group_touch(group);
+    group_mark_stats_stale(group);
     publish_groups(group->node);
     call->admin = alloc_zero(sizeof(*call->admin));
     call->admin->has_slot = node_get_slot(group->node, group->slot, &call->admin->slot);

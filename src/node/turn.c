@@ -28,21 +28,21 @@ static void tick_groups(struct node *node, unsigned ticks)
             continue;
         }
         raft_tick(node->groups[i].raft, ticks);
-        group_dirty(&node->groups[i]);
+        group_mark_dirty(&node->groups[i]);
     }
 }
 
 static void run_work_of_each_second(struct node *node)
 {
     node->driver->second_ms = node->now_ms;
-    peers_second(node);
+    peers_each_second(node);
     disk_want_upkeep(node);
-    upkeep_second(node);
-    delete_jobs_second(node);
-    proofs_second(node);
-    checks_second(node);
-    check_job_second(node);
-    members_second(node);
+    upkeep_each_second(node);
+    delete_jobs_each_second(node);
+    proofs_each_second(node);
+    checks_each_second(node);
+    check_job_each_second(node);
+    members_each_second(node);
     outage_log_changes(node);
 }
 
@@ -147,9 +147,9 @@ void node_turn(struct node *node)
     }
 
     /* Another thread sets `draining` to stop the node. The first turn that sees it begins to hand over the leaderships,
-     * and asks running checks of the data to end. was_drained records that this has begun. */
-    if (atomic_load_explicit(&node->draining, memory_order_relaxed) && !node->was_drained) {
-        node->was_drained = true;
+     * and asks running checks of the data to end. has_begun_drain records that this has begun. */
+    if (atomic_load_explicit(&node->draining, memory_order_relaxed) && !node->has_begun_drain) {
+        node->has_begun_drain = true;
         route_drain(node);
         checks_end(node);
     }
@@ -205,8 +205,8 @@ uint64_t node_next_deadline_ms(const struct node *node)
         return UINT64_MAX;
 
     /* If a core has output left, the next turn is due at once. The exception is when the writes collected for the disk
-     * thread have reached their limit (disk_is_full), because a turn then takes no output. */
-    if (!list_is_empty(&node->dirty) && !disk_is_full(node))
+     * thread have reached their limit (disk_job_is_full), because a turn then takes no output. */
+    if (!list_is_empty(&node->dirty) && !disk_job_is_full(node))
         return 0;
 
     /* Otherwise wait for the earliest of: the next tick, the time to send a commit index to followers, and the timeout
@@ -231,7 +231,7 @@ bool node_is_drained(const struct node *node)
 {
     if (node->is_failed)
         return true;
-    if (!node->was_drained) /* the loop has not begun to drain yet */
+    if (!node->has_begun_drain) /* the loop has not begun to drain yet */
         return false;
 
     bool has_open_calls = calls_next_deadline_ms(node) != UINT64_MAX; /* every call has a deadline */

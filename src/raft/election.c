@@ -130,13 +130,13 @@ void election_start(struct raft *raft, bool pre, bool transfer)
     state_become_candidate(raft, pre);
     raft->campaign_transfer = transfer;
     request_votes(raft);
-    /* This node's own pre-vote counts at once. Its real vote counts only when durable (election_own_vote). */
+    /* This node's own pre-vote counts at once. Its real vote counts only when durable (election_count_own_vote). */
     if (pre)
         election_count(raft, raft->self, /* yes */ true);
 }
 
 /* Counts a candidate's vote for itself, if that vote is durable by now. Called after each finished write. */
-void election_own_vote(struct raft *raft)
+void election_count_own_vote(struct raft *raft)
 {
     bool is_vote_durable = !raft->hard_dirty && raft->hard_seq <= raft->durable_seq;
     if (raft->role == RAFT_CANDIDATE && is_vote_durable)

@@ -145,7 +145,7 @@ struct raft_packet *out_reply(struct raft *raft, uint8_t kind, const struct raft
 uint16_t out_unfit_flags(const struct raft *raft); /* RAFT_AMNESIA, RAFT_DAMAGED and RAFT_UNABLE, for replies */
 void out_entry(struct raft *raft, const struct raft_entry *entry);
 void out_truncate(struct raft *raft, raft_index from);
-void out_read(struct raft *raft, uint64_t tag, raft_index index, enum err err);
+void out_read_result(struct raft *raft, uint64_t tag, raft_index index, enum err err);
 /* Lists the peer in the next update as needing an install. */
 void out_install_need(struct raft *raft, const struct progress *p);
 void out_free_arrays(struct outbox *out);
@@ -170,7 +170,7 @@ uint64_t state_current_tick(const struct raft *raft);
 void state_hear_commit(struct raft *raft, const struct raft_packet *heartbeat);
 void state_applied(struct raft *raft); /* call it after raft->applied has increased */
 void state_set_commit(struct raft *raft, raft_index commit);
-void state_check_amnesia(struct raft *raft); /* ends amnesia if the log has caught up */
+void state_try_end_amnesia(struct raft *raft); /* ends amnesia if the log has caught up */
 
 /* ---- election.c ------------------------------------------------------------------------------ */
 /* Whether this node may campaign now: it is a voter, is willing to lead, is healthy, and its whole log is durable. */
@@ -178,7 +178,7 @@ bool election_is_fit(const struct raft *raft);
 /* Starts a pre-vote or an election, if this node may campaign. transfer: the leader has asked for the election. */
 void election_start(struct raft *raft, bool pre, bool transfer);
 void election_tick(struct raft *raft);
-void election_own_vote(struct raft *raft); /* call it when the hard state is durable */
+void election_count_own_vote(struct raft *raft); /* call it when the hard state is durable */
 void election_check_quorum(struct raft *raft);
 /* Counts one voter's answer. When the result is decided, moves on to the election, the leadership, or back to
  * follower. */
@@ -210,11 +210,12 @@ bool member_is_member(const struct raft_config *config, node_id id);
 bool member_is_joint(const struct raft_config *config);
 bool member_is_valid(const struct raft_config *config);
 /* Computes the first configuration of a change from `from` to target. It is joint if more than one voter changes. */
-void member_enter(const struct raft_config *from, const struct raft_config *target, struct raft_config *ret_config);
+void member_enter_config(const struct raft_config *from, const struct raft_config *target,
+                         struct raft_config *ret_config);
 /* Computes the configuration that ends a joint one. */
-void member_leave(const struct raft_config *joint, struct raft_config *ret_config);
+void member_leave_joint(const struct raft_config *joint, struct raft_config *ret_config);
 /* Records the configuration of a new CONFIG entry. It takes effect at once. */
-void member_push(struct raft *raft, struct raft_pos pos, const struct raft_config *config);
+void member_push_config(struct raft *raft, struct raft_pos pos, const struct raft_config *config);
 /* Drops the configurations of the entries from `from` on, which are being removed from the log. */
 void member_truncate(struct raft *raft, raft_index from);
 void member_compact(struct raft *raft, raft_index to);

@@ -260,7 +260,7 @@ void raft_log_install(struct raft_log *log, struct raft_pos target)
     log->durable = 0; /* nothing counts as durable until the write that ends the install has finished */
 }
 
-void raft_log_ticket(struct raft_log *log, uint64_t seq, raft_index high)
+void raft_log_issue_ticket(struct raft_log *log, uint64_t seq, raft_index high)
 {
     /* If the ring is full, move its elements to the start of one with twice the size. */
     if (log->pending_count == log->pending_capacity) {

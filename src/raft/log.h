@@ -56,7 +56,7 @@ void raft_log_install(struct raft_log *log, struct raft_pos target);
 
 /* Adds a pending write: once the disk write with the ticket `seq` has finished, all entries up to `high` are
  * durable. */
-void raft_log_ticket(struct raft_log *log, uint64_t seq, raft_index high);
+void raft_log_issue_ticket(struct raft_log *log, uint64_t seq, raft_index high);
 void raft_log_persisted(struct raft_log *log, uint64_t seq);
 /* Returns the ticket that makes the entry durable: 0 if it is durable, UINT64_MAX if no ticket covers it yet. */
 uint64_t raft_log_ticket_of(const struct raft_log *log, raft_index index);

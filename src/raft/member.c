@@ -138,7 +138,8 @@ static void copy_voters_and_learners(struct raft_config *to, const struct raft_c
         insert_sorted(to->learners, &to->learners_count, from->learners[i]);
 }
 
-void member_enter(const struct raft_config *from, const struct raft_config *target, struct raft_config *ret_config)
+void member_enter_config(const struct raft_config *from, const struct raft_config *target,
+                         struct raft_config *ret_config)
 {
     struct raft_config next;
     copy_voters_and_learners(&next, target);
@@ -164,7 +165,7 @@ void member_enter(const struct raft_config *from, const struct raft_config *targ
     *ret_config = next;
 }
 
-void member_leave(const struct raft_config *joint, struct raft_config *ret_config)
+void member_leave_joint(const struct raft_config *joint, struct raft_config *ret_config)
 {
     struct raft_config next;
     copy_voters_and_learners(&next, joint);
@@ -174,7 +175,7 @@ void member_leave(const struct raft_config *joint, struct raft_config *ret_confi
 }
 
 /* ---- the history -------------------------------------------------------------------------------- */
-void member_push(struct raft *raft, struct raft_pos pos, const struct raft_config *config)
+void member_push_config(struct raft *raft, struct raft_pos pos, const struct raft_config *config)
 {
     if (raft->configs_count == raft->configs_capacity) {
         raft->configs_capacity = raft->configs_capacity == 0 ? 2 : raft->configs_capacity * 2;
@@ -340,7 +341,7 @@ enum err raft_change_config(struct raft *raft, const struct raft_config *target)
         return ERR_IGNORED;
 
     struct raft_config next;
-    member_enter(member_config(raft), target, &next);
+    member_enter_config(member_config(raft), target, &next);
     propose_config(raft, &next);
     return OK;
 }
@@ -367,7 +368,7 @@ void member_after_commit(struct raft *raft)
         if (!replicate_has_own_term_commit(raft))
             return; /* a leader changes the configuration only after it has committed an entry of its term */
         struct raft_config next;
-        member_leave(config, &next);
+        member_leave_joint(config, &next);
         propose_config(raft, &next);
         return;
     }

@@ -138,7 +138,7 @@ void out_truncate(struct raft *raft, raft_index from)
 
 /* Lists the result of a linearizable read in the next update. tag is the driver's id of the read. If err is OK, the
  * driver may serve the read once `index` is applied. */
-void out_read(struct raft *raft, uint64_t tag, raft_index index, enum err err)
+void out_read_result(struct raft *raft, uint64_t tag, raft_index index, enum err err)
 {
     struct outbox *out = filling(raft);
     out->reads = grow_if_full(out->reads, out->reads_count, &out->reads_capacity, sizeof(*out->reads));
@@ -265,7 +265,7 @@ static void assign_ticket(struct raft *raft, const struct outbox *out, struct ra
     /* New entries and the end of an install both change the log. Tell the log which ticket stores the change, so that
      * its entries count as durable when the driver reports this write as finished. */
     if (has_entries || out->installed)
-        raft_log_ticket(&raft->log, raft->seq, raft->log.last);
+        raft_log_issue_ticket(&raft->log, raft->seq, raft->log.last);
 }
 
 /* Sets the update's flags for what has changed since the last update: role, leader, configuration, and the start

@@ -220,7 +220,7 @@ void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32
 
 /* Measures how long the peer takes to catch up. A round ends when the peer has all entries that the leader had at
  * its start. The next round then begins, with `last`, the leader's last index, as its goal. */
-void progress_round(struct progress *p, raft_index last, uint64_t tick)
+void progress_end_round(struct progress *p, raft_index last, uint64_t tick)
 {
     if (p->match < p->round_end)
         return;

@@ -85,7 +85,7 @@ void progress_sent(struct progress *p, raft_index first, raft_index last, uint64
 void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32_t bytes);
 
 /* Ends a catch-up round if the peer has all entries that existed at its start. */
-void progress_round(struct progress *p, raft_index last, uint64_t tick);
+void progress_end_round(struct progress *p, raft_index last, uint64_t tick);
 
 void progress_check(const struct progress *p, const struct raft_options *options);
 

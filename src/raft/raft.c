@@ -55,9 +55,9 @@ static void load_configs(struct raft *raft, const struct raft_boot *boot)
 {
     assert(boot->configs_count > 0);
     for (uint32_t i = 0; i < boot->configs_count; i++)
-        member_push(raft, boot->configs[i].pos, &boot->configs[i].config);
+        member_push_config(raft, boot->configs[i].pos, &boot->configs[i].config);
     member_compact(raft, raft->log.base.index);
-    raft->config_changed = false; /* member_push has set it, but the driver knows these configurations already */
+    raft->config_changed = false; /* member_push_config has set it, but the driver knows these configurations already */
 }
 
 /* Checks at the start whether the disk has lost something that this node had acknowledged to others.
@@ -223,12 +223,12 @@ void raft_persisted(struct raft *raft, uint64_t seq)
     raft_log_persisted(&raft->log, seq);
 
     /* This node's own vote and its own entries count only once they are durable (R4). */
-    election_own_vote(raft);
+    election_count_own_vote(raft);
     if (raft->role == RAFT_LEADER)
         replicate_advance_commit(raft);
 
     /* Amnesia ends when the lost entries are durable again, which this write may have achieved. */
-    state_check_amnesia(raft);
+    state_try_end_amnesia(raft);
 }
 
 void raft_applied(struct raft *raft, raft_index index)

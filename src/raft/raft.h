@@ -209,7 +209,7 @@ bool raft_is_voter(const struct raft *raft, node_id id); /* in a joint configura
 bool raft_is_disk_low(const struct raft *raft);
 /* On a leader, returns the last index that all recently active peers have. On other nodes, returns the last index of
  * the log. */
-raft_index raft_shared(const struct raft *raft);
+raft_index raft_shared_index(const struct raft *raft);
 /* Term of an entry; 0 if it is not in the log. */
 raft_term raft_term_at(const struct raft *raft, raft_index index);
 /* For tests: asserts the invariants of the group. */

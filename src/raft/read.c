@@ -36,7 +36,7 @@
 static void answer_read(struct raft *raft, const struct read_wait *wait, raft_index index, enum err err)
 {
     if (wait->from == raft->self) {
-        out_read(raft, wait->tag, index, err);
+        out_read_result(raft, wait->tag, index, err);
         return;
     }
 
@@ -222,9 +222,9 @@ enum err recv_read_reply(struct raft *raft, const struct raft_packet *packet)
             continue;
 
         if (packet->flags & RAFT_REFUSED)
-            out_read(raft, reads->forwards[i].tag, /* index */ 0, ERR_NO_LEADER);
+            out_read_result(raft, reads->forwards[i].tag, /* index */ 0, ERR_NO_LEADER);
         else
-            out_read(raft, reads->forwards[i].tag, packet->commit, OK);
+            out_read_result(raft, reads->forwards[i].tag, packet->commit, OK);
 
         reads->forwards_count--;
         memmove(reads->forwards + i, reads->forwards + i + 1, (reads->forwards_count - i) * sizeof(*reads->forwards));
@@ -247,7 +247,7 @@ void read_refuse_forwards(struct raft *raft)
 {
     struct raft_reads *reads = &raft->reads;
     for (uint32_t i = 0; i < reads->forwards_count; i++)
-        out_read(raft, reads->forwards[i].tag, /* index */ 0, ERR_NO_LEADER);
+        out_read_result(raft, reads->forwards[i].tag, /* index */ 0, ERR_NO_LEADER);
     reads->forwards_count = 0;
 }
 
@@ -259,7 +259,7 @@ void read_tick(struct raft *raft)
     uint32_t expired_count = 0;
     while (expired_count < reads->forwards_count &&
            raft->tick - reads->forwards[expired_count].tick >= raft->options.election_ticks) {
-        out_read(raft, reads->forwards[expired_count].tag, /* index */ 0, ERR_NO_LEADER);
+        out_read_result(raft, reads->forwards[expired_count].tag, /* index */ 0, ERR_NO_LEADER);
         expired_count++;
     }
 

@@ -113,7 +113,7 @@ static void append_entry(struct raft *raft, const struct raft_entry *entry)
     raft_log_append(&raft->log, entry->pos.term, entry->size_bytes);
     out_entry(raft, entry);
     if (entry->kind == RAFT_ENTRY_CONFIG)
-        member_push(raft, entry->pos, entry->config);
+        member_push_config(raft, entry->pos, entry->config);
 }
 
 /* Adds the entries of an APPEND to the log. Skips entries that the log has, truncates the log at the first entry
@@ -218,7 +218,7 @@ enum err recv_append(struct raft *raft, const struct raft_packet *packet)
     if (matched_index > raft->verified)
         raft->verified = matched_index;
     follow_commit(raft, packet->commit);
-    state_check_amnesia(raft);
+    state_try_end_amnesia(raft);
 
     /* merge_entries leaves out new entries if this node is too far behind with applying. Such an APPEND gets no reply,
      * and the leader sends the entries again after a heartbeat. */
@@ -421,7 +421,7 @@ static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
     raft->replicate_wanted = true;
 
     /* Measure how long the peer takes to catch up. */
-    progress_round(p, raft->log.last, raft->tick);
+    progress_end_round(p, raft->log.last, raft->tick);
 
     if (match_grew) {
         replicate_advance_commit(raft);

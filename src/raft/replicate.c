@@ -79,7 +79,7 @@ void replicate_append(struct raft *raft, struct raft_entry *entries, uint32_t co
         raft_log_append(&raft->log, raft->term, entry->size_bytes);
         out_entry(raft, entry);
         if (entry->kind == RAFT_ENTRY_CONFIG)
-            member_push(raft, entry->pos, entry->config);
+            member_push_config(raft, entry->pos, entry->config);
     }
 
     raft->verified = raft->log.last; /* how far this log equals the leader's, which is this node */

@@ -228,12 +228,12 @@ void state_set_commit(struct raft *raft, raft_index commit)
         return;
     assert(commit <= raft->log.last);
     raft->commit = commit;
-    state_check_amnesia(raft);
+    state_try_end_amnesia(raft);
 }
 
 /* Ends amnesia if the log again has everything that this node may have acknowledged (R19). raft->promised is the
  * last entry that it is known to have acknowledged and lost. */
-void state_check_amnesia(struct raft *raft)
+void state_try_end_amnesia(struct raft *raft)
 {
     if (!raft->amnesia || raft->suspect || raft->leader == 0)
         return;

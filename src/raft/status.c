@@ -71,7 +71,7 @@ static bool is_active(const struct raft *raft, const struct progress *p)
     return p->active || (p->boot != 0 && raft->tick - p->heard_tick < raft->options.election_ticks);
 }
 
-raft_index raft_shared(const struct raft *raft)
+raft_index raft_shared_index(const struct raft *raft)
 {
     raft_index ret = raft->log.last;
     if (raft->role != RAFT_LEADER)

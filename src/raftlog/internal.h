@@ -66,7 +66,7 @@ void record_put_segment(struct buf *buf, uint32_t generation, uint64_t secret, u
 uint32_t record_get_owner(const uint8_t head[SEGMENT_HEAD_BYTES]);
 /* Returns the generation in a segment header. Returns 0 if the file is not in use, or if the header is invalid; the
  * latter sets *ret_is_damaged. */
-uint32_t record_get_segment(const uint8_t head[SEGMENT_HEAD_BYTES], uint64_t *ret_secret, bool *ret_is_damaged);
+uint32_t record_get_generation(const uint8_t head[SEGMENT_HEAD_BYTES], uint64_t *ret_secret, bool *ret_is_damaged);
 /* Returns the format version of a segment header, or 0 if its checksum is wrong. Every version must keep the version
  * and the checksum at the same offsets. */
 uint32_t record_get_version(const uint8_t head[SEGMENT_HEAD_BYTES]);

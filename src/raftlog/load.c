@@ -245,7 +245,7 @@ static enum err open_segment(struct raftlog *log, uint32_t number, bool *has_dam
     }
 
     bool is_damaged;
-    segment.generation = record_get_segment(head, &segment.secret, &is_damaged);
+    segment.generation = record_get_generation(head, &segment.secret, &is_damaged);
     if (is_damaged) {
         *has_damaged_header = true;
         discard_file(log, &segment);

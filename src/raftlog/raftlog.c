@@ -485,13 +485,13 @@ static bool take_unneeded(struct raftlog *log, struct segment *ret)
         *ret = log->segments[0];
 
         /* The file may be kept as the spare and reused. Its old entries then stay on the disk until they are
-         * overwritten. raftlog_get_files must report the oldest generation that is still on the disk, so save the
+         * overwritten. raftlog_get_generations must report the oldest generation that is still on the disk, so save the
          * file's first generation in `origin`. A file that was reused before has its origin already. */
         if (ret->origin == 0)
             ret->origin = ret->generation;
 
         /* The caller makes a reusable file the spare, but only after the lock is released. Set spare_origin now, so
-         * that raftlog_get_files on another thread does not miss the file in between. */
+         * that raftlog_get_generations on another thread does not miss the file in between. */
         if (is_reusable(log, ret))
             log->spare_origin = ret->origin;
 
@@ -513,8 +513,8 @@ static enum err drop_spare(struct raftlog *log, struct why *why)
     log->files->ops->close(spare.file);
     enum err err = log->files->ops->remove(log->files, spare.number, why);
 
-    /* raftlog_get_files reports the oldest generation whose data may still be on disk. spare_origin was that generation
-     * for the deleted file, so clear it. */
+    /* raftlog_get_generations reports the oldest generation whose data may still be on disk. spare_origin was that
+     * generation for the deleted file, so clear it. */
     mutex_lock(&log->lock);
     log->spare_origin = 0;
     mutex_unlock(&log->lock);
@@ -1105,7 +1105,7 @@ uint64_t raftlog_bytes(struct raftlog *log)
     return ret;
 }
 
-void raftlog_get_files(struct raftlog *log, uint32_t *ret_oldest, uint32_t *ret_newest)
+void raftlog_get_generations(struct raftlog *log, uint32_t *ret_oldest, uint32_t *ret_newest)
 {
     mutex_lock(&log->lock);
     bool is_empty = log->segments_count == 0;

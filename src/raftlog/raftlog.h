@@ -115,7 +115,7 @@ uint64_t raftlog_index_bytes(struct raftlog *log); /* memory that the index of t
  *
  * Each file gets the next generation (1, 2, 3 and so on) when the log begins to write to it. A file that is reused, or
  * kept for reuse, may still hold bytes from its first use. So *ret_oldest counts it with its first generation. */
-void raftlog_get_files(struct raftlog *log, uint32_t *ret_oldest, uint32_t *ret_newest);
+void raftlog_get_generations(struct raftlog *log, uint32_t *ret_oldest, uint32_t *ret_newest);
 /* Returns the index of the slot's last entry in the oldest file, so that the caller can free that file by compacting
  * or moving the slot's entries. Returns 0 if the slot has no entry there. Also returns 0 if there is little to gain:
  * the files are not much larger than entries_bytes, the size of the entries of all slots. */

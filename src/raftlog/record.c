@@ -313,7 +313,7 @@ uint32_t record_get_owner(const uint8_t head[SEGMENT_HEAD_BYTES])
     return first == second ? first : 0;
 }
 
-uint32_t record_get_segment(const uint8_t head[SEGMENT_HEAD_BYTES], uint64_t *ret_secret, bool *ret_is_damaged)
+uint32_t record_get_generation(const uint8_t head[SEGMENT_HEAD_BYTES], uint64_t *ret_secret, bool *ret_is_damaged)
 {
     static const uint8_t zeros[COPY_BYTES];
 

@@ -119,7 +119,7 @@ MUST_USE enum err store_open_on(struct engine *engine, const struct store_option
 uint64_t engine_no_wait_section(void);
 enum err engine_would_wait(void); /* makes store_would_have_waited true, and returns ERR_WOULD_WAIT */
 void engine_begin_read(void);     /* call before each get or iterator move; see store_count_reads */
-void engine_note_read(void);      /* call after each get or iterator move */
+void engine_end_read(void);       /* call after each get or iterator move */
 
 extern const char *const engine_family_names[STORE_FAMILIES];
 

@@ -13,10 +13,10 @@
 #include "sys/thread.h"
 
 /* The advice that ends each error message about lost acknowledged data. */
-#define STORE_RESYNC                                                                                                   \
+#define STORE_RESYNC_TEXT                                                                                              \
     "if the other nodes serve, move the data directory aside and start again; otherwise use 'lethed restore'"
 /* The beginning of each error message about a write-ahead log that is damaged, cut or missing. */
-#define STORE_LOST_WAL "the disk has lost a part of the write-ahead log (db/*.log): "
+#define STORE_LOST_WAL_TEXT "the disk has lost a part of the write-ahead log (db/*.log): "
 
 enum {
     POINT_DELETES_MAX = 100, /* this many rows or more are removed with one range tombstone, not one by one */

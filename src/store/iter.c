@@ -715,7 +715,7 @@ void store_iter_seek(struct store_iter *iter, uint64_t seq)
 }
 
 /* ---- current row -------------------------------------------------------------------------------- */
-uint64_t store_iter_seq(const struct store_iter *iter)
+uint64_t store_iter_number(const struct store_iter *iter)
 {
     return iter->seq;
 }

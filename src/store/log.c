@@ -155,7 +155,7 @@ enum err store_renew_log(struct store *store, bool begins, bool *ret_has_more, s
 
 void store_get_log_files(struct store *store, uint32_t *ret_oldest, uint32_t *ret_newest)
 {
-    raftlog_get_files(store->log, ret_oldest, ret_newest);
+    raftlog_get_generations(store->log, ret_oldest, ret_newest);
 }
 
 bool store_has_damaged_log(const struct store *store)
@@ -221,8 +221,8 @@ static enum err fit_slot(struct store *store, uint32_t slot, bool accepts_loss, 
     raftlog_get_bounds(store->log, slot, &bounds);
     uint64_t lost_index = raftlog_find_lost(store->log, slot, applied->index);
     if (lost_index != 0 && !accepts_loss)
-        return why_set(why, ERR_LOG_TOO_SHORT, "slot %u: entry %" PRIu64 " of the Raft log is damaged; " STORE_RESYNC,
-                       slot, lost_index);
+        return why_set(why, ERR_LOG_TOO_SHORT,
+                       "slot %u: entry %" PRIu64 " of the Raft log is damaged; " STORE_RESYNC_TEXT, slot, lost_index);
 
     if (applied->index < bounds.base || applied->index == 0) {
         /* The log has no applied entry to compare. Either the slot has applied nothing yet, or an unfinished install
@@ -288,7 +288,7 @@ enum err store_open_log(struct store *store, const struct store_options *options
     if (err == ERR_NOT_FOUND && options->read_only)
         return OK;
     if (err == ERR_NOT_FOUND)
-        return why_set(why, ERR_LOG_TOO_SHORT, "the Raft log of '%s' is missing; " STORE_RESYNC, engine->name);
+        return why_set(why, ERR_LOG_TOO_SHORT, "the Raft log of '%s' is missing; " STORE_RESYNC_TEXT, engine->name);
 
     /* If the database had to be created, this should be a new node, with a Raft log that was never used. A used log, or
      * one with another database's identity (ERR_WRONG_IDENTITY), shows that the node had a database and lost it. */
@@ -296,7 +296,7 @@ enum err store_open_log(struct store *store, const struct store_options *options
         bool was_used = err == ERR_WRONG_IDENTITY || (err == OK && was_log_used(store));
         if (was_used)
             return why_set(why, ERR_LOG_TOO_SHORT,
-                           "the disk has lost data: there is a Raft log, but no database; " STORE_RESYNC);
+                           "the disk has lost data: there is a Raft log, but no database; " STORE_RESYNC_TEXT);
     }
     if (err != OK)
         return err;

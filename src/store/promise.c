@@ -30,7 +30,7 @@
  * Terms: A *slot* is a shard of the channels, with a Raft log of its own. A *row* is here the promise of one slot.
  * The *incarnation* is a random number that identifies the data directory. The *cover* says up to which point of the
  * Raft log the promises are known to be synced. A page is *dirty* if its rows have changed since it was last written.
- * The *engine* does the I/O (engine.h). STORE_RESYNC is the advice that ends an error message about lost data. */
+ * The *engine* does the I/O (engine.h). STORE_RESYNC_TEXT is the advice that ends an error message about lost data. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -173,7 +173,7 @@ static enum err decode_head(struct bytes file, struct promise_head *ret, struct 
     uint32_t crc = reader_le32(&reader);
 
     if (reader.failed || !bytes_is_equal(magic, bytes_of(HEAD_MAGIC, HEAD_MAGIC_BYTES)) || crc != crc32c(checksummed))
-        return why_set(why, ERR_LOG_TOO_SHORT, "the header of the promise file is damaged; " STORE_RESYNC);
+        return why_set(why, ERR_LOG_TOO_SHORT, "the header of the promise file is damaged; " STORE_RESYNC_TEXT);
     if (version != FILE_VERSION)
         return why_set(why, ERR_WRONG_FORMAT,
                        "the promise file has format %u, this version knows %d: run the version "
@@ -184,7 +184,8 @@ static enum err decode_head(struct bytes file, struct promise_head *ret, struct 
     /* The file must reach the offset at which one more page would begin. */
     bool has_all_pages = is_count_valid && file.len >= place_offset(pages_of(ret->slot_count), 0);
     if (!has_all_pages)
-        return why_set(why, ERR_LOG_TOO_SHORT, "the promise file is truncated to %zu bytes; " STORE_RESYNC, file.len);
+        return why_set(why, ERR_LOG_TOO_SHORT, "the promise file is truncated to %zu bytes; " STORE_RESYNC_TEXT,
+                       file.len);
     return OK;
 }
 
@@ -227,7 +228,7 @@ static enum err load_page(struct promise *promise, struct bytes file, uint32_t p
             page->newest = (uint8_t)place;
     }
     if (page->numbers[page->newest] == 0) /* all three records are invalid */
-        return why_set(why, ERR_LOG_TOO_SHORT, "the promise file is damaged for slots %u to %u; " STORE_RESYNC,
+        return why_set(why, ERR_LOG_TOO_SHORT, "the promise file is damaged for slots %u to %u; " STORE_RESYNC_TEXT,
                        page_index * PAGE_SLOTS, page_index * PAGE_SLOTS + PAGE_SLOTS - 1);
 
     /* The loop has read only the numbers. Now read the rows of the newest record. */
@@ -435,7 +436,7 @@ static enum err write_page(struct promise *promise, uint32_t page_index, struct 
 
     uint64_t record_number = page->numbers[page->newest] + 1;
     if (record_number > RECORD_NUMBER_MAX) /* decode_record would reject the record */
-        return why_set(why, ERR_CORRUPT, "the promise file has an invalid number; " STORE_RESYNC);
+        return why_set(why, ERR_CORRUPT, "the promise file has an invalid number; " STORE_RESYNC_TEXT);
 
     buf_clear(&promise->record);
     encode_record(&promise->record, promise->incarnation, page_index, record_number,

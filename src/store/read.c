@@ -60,7 +60,7 @@ void engine_begin_read(void)
     advance_read_count(/* step */ 0);
 }
 
-void engine_note_read(void)
+void engine_end_read(void)
 {
     advance_read_count(/* step */ 1);
 }
@@ -288,9 +288,9 @@ static enum err find_before(struct store *store, const struct store_snapshot *sn
     return close_err == OK ? err : close_err;
 }
 
-enum err store_find_message_before(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                                   struct channel channel, uint64_t seq, struct store_value *value, uint64_t *ret_seq,
-                                   struct row_message *ret)
+enum err store_find_message_at_or_before(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                         struct channel channel, uint64_t seq, struct store_value *value,
+                                         uint64_t *ret_seq, struct row_message *ret)
 {
     struct store_key key;
     enum err err = find_before(store, snapshot, STORE_MESSAGES, slot, channel, seq, &key, &value->raw);
@@ -305,8 +305,8 @@ enum err store_find_message_before(struct store *store, const struct store_snaps
     return key_channel_seq_parse(key_bytes(&key), &found_slot, &found, ret_seq) ? OK : ERR_CORRUPT;
 }
 
-enum err store_find_deleted_before(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                                   struct channel channel, uint64_t seq, struct row_deleted *ret)
+enum err store_find_deleted_at_or_before(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
+                                         struct channel channel, uint64_t seq, struct row_deleted *ret)
 {
     struct store_key key;
     struct buf raw = BUF_INIT;

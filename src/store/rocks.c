@@ -224,11 +224,11 @@ static enum err convert_open_error(char *error, const char *path, struct why *wh
                       "that wrote it",
                       path);
     else if (strstr(error, "SST file is ahead of WALs") != NULL)
-        err = why_set(why, ERR_LOG_TOO_SHORT, STORE_LOST_WAL "it ends before the tables do; " STORE_RESYNC);
+        err = why_set(why, ERR_LOG_TOO_SHORT, STORE_LOST_WAL_TEXT "it ends before the tables do; " STORE_RESYNC_TEXT);
     else if (strstr(error, "No space left on device") != NULL)
         err = why_set(why, ERR_DISK_FULL, "the disk of '%s' is full: free some space and start again", path);
     else if (is_corruption(error) || strstr(error, "Column family not found") != NULL)
-        err = why_set(why, ERR_LOG_TOO_SHORT, "the database is damaged: %.100s; " STORE_RESYNC, error);
+        err = why_set(why, ERR_LOG_TOO_SHORT, "the database is damaged: %.100s; " STORE_RESYNC_TEXT, error);
     else
         err = why_set(why, ERR_DISK_FAILED, "%s", error);
 
@@ -399,7 +399,7 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
     tune_thread_once();
     rocks_key(&full_key, family, key);
 
-    /* Make the read. sample_begin and sample_end measure its use of the cache. engine_begin_read and engine_note_read
+    /* Make the read. sample_begin and sample_end measure its use of the cache. engine_begin_read and engine_end_read
      * mark its beginning and end, so that other threads can see if it hangs. rocks_time_reads detects a slow disk. */
     struct sample sample = sample_begin(/* is_lookup */ true);
     engine_begin_read();
@@ -407,7 +407,7 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
         rocksdb_get_pinned_cf(rocks->db, special_options != NULL ? special_options : rocks->default_read_options,
                               handle_of(engine, family), chars_of_key(&full_key), full_key.len, &error);
     sample_end(rocks, sample);
-    engine_note_read();
+    engine_end_read();
     rocks_time_reads();
 
     if (special_options != NULL)
@@ -562,7 +562,7 @@ static void iter_move(struct engine_iter *iter, enum move move, const struct roc
         engine_begin_read();
         move_raw_iter(it->raw, move, seek_key);
         sample_end(it->rocks, sample);
-        engine_note_read();
+        engine_end_read();
     }
 
     copy_position(it);
@@ -657,7 +657,7 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
     if (err != OK)
         return err;
     if (!rocks_may_flush(rocks))
-        return rocks_no_space(why);
+        return rocks_fail_no_space(why);
 
     /* A flush adds a table, and can trigger a compaction. So first update three settings: whether compactions may run
      * (depends on free space), the size of tables (on the amount written), and the size of the block cache (on the
@@ -773,7 +773,7 @@ static enum err rocks_compact(struct engine *engine, enum store_family family, s
     uint64_t errors_before = rocks_background_errors(rocks);
     enum err err = rocks_check_damage(rocks, why);
     if (err == OK)
-        err = rocks_flush_if_space(rocks, why);
+        err = rocks_flush_or_fail(rocks, why);
     if (err != OK)
         return err;
 

@@ -189,7 +189,7 @@ bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t 
 void rocks_switch_compactions(struct rocks *rocks);
 /* Returns whether `bytes` are free in addition to the reserve: the disk space that store_keep_free protects. */
 bool rocks_has_space(struct rocks *rocks, uint64_t bytes);
-enum err rocks_no_space(struct why *why); /* sets why, and returns ERR_DISK_FULL */
+enum err rocks_fail_no_space(struct why *why); /* sets why, and returns ERR_DISK_FULL */
 /* Like rocks_has_space, for new rows of this size. Also counts their second copy (log and table), a flush, and a
  * compaction that is running. */
 bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes);
@@ -197,7 +197,7 @@ bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes);
 bool rocks_may_flush(struct rocks *rocks);
 uint64_t rocks_flush_bytes(struct rocks *rocks); /* returns the most bytes that a flush would write now */
 /* Flushes and waits, but only if the reserve stays free. Errors: ERR_DISK_FULL, and as rocks_flush */
-MUST_USE enum err rocks_flush_if_space(struct rocks *rocks, struct why *why);
+MUST_USE enum err rocks_flush_or_fail(struct rocks *rocks, struct why *why);
 /* Runs a manual compaction of the tables with keys from start to end, both included, and waits for it. One compaction
  * does not always drop all deleted rows, so a caller that needs them gone must check, and repeat it.
  * Thread: one at a time.

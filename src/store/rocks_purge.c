@@ -359,7 +359,7 @@ static enum err force_flush(struct rocks *rocks, struct why *why)
     struct engine_batch *batch = ops->batch_new(&rocks->engine);
     enum err err = ops->write(&rocks->engine, batch, /* sync */ false, why);
     ops->batch_free(batch);
-    return err == OK ? rocks_flush_if_space(rocks, why) : err;
+    return err == OK ? rocks_flush_or_fail(rocks, why) : err;
 }
 
 /* Does stage 4: notes the number of the current MANIFEST, and makes RocksDB begin one that lists none of the old
@@ -402,7 +402,7 @@ static enum err rewrite_tables(struct rocks *rocks, struct store_purge *purge, e
      * gone. */
     enum err err = find_newest_file(rocks, "", ".log", &purge->log, why);
     if (err == OK)
-        err = rocks_flush_if_space(rocks, why);
+        err = rocks_flush_or_fail(rocks, why);
     if (err != OK)
         return err;
 

@@ -207,7 +207,7 @@ enum err rocks_test_purge(struct rocks *rocks, struct why *why)
     char *dir = store_path_in(rocks->dir, STORE_PURGE_TEST);
     enum err err = file_remove_tree(dir, why);
     if (err == OK)
-        err = rocks_has_space(rocks, SCRATCH_BYTES) ? run_test_in(rocks, dir, why) : rocks_no_space(why);
+        err = rocks_has_space(rocks, SCRATCH_BYTES) ? run_test_in(rocks, dir, why) : rocks_fail_no_space(why);
 
     enum err cleanup_err = file_remove_tree(dir, err == OK ? why : NULL);
     free(dir);
@@ -221,7 +221,7 @@ enum err rocks_test_purge(struct rocks *rocks, struct why *why)
     /* The test could not be completed. If the disk is full now, report that as the cause. Any other error becomes
      * ERR_IO, so that no caller mistakes it for damage to the real database. */
     if (err == ERR_DISK_FULL || !rocks_has_space(rocks, SCRATCH_BYTES))
-        return rocks_no_space(why);
+        return rocks_fail_no_space(why);
     (void)why_wrap(why, "cannot test the purge");
     return ERR_IO;
 }

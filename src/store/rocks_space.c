@@ -206,7 +206,7 @@ static void run_manual_compaction(struct rocks *rocks, enum rocks_column_family 
     rocksdb_compactoptions_destroy(options);
 }
 
-enum err rocks_no_space(struct why *why)
+enum err rocks_fail_no_space(struct why *why)
 {
     return why_set(why, ERR_DISK_FULL, "the disk has too little free space: free some");
 }
@@ -216,7 +216,7 @@ enum err rocks_compact_keys(struct rocks *rocks, enum rocks_column_family cf, st
 {
     struct rocks_space *space = &rocks->space;
     if (!rocks_has_space(rocks, /* beyond the reserve */ 0))
-        return rocks_no_space(why);
+        return rocks_fail_no_space(why);
 
     /* Have the watching thread check the free space while the compaction runs. */
     mutex_lock(&space->lock);
@@ -234,13 +234,13 @@ enum err rocks_compact_keys(struct rocks *rocks, enum rocks_column_family cf, st
         rocksdb_enable_manual_compaction(rocks->db);
     space->has_manual_compaction = space->has_aborted = false;
     mutex_unlock(&space->lock);
-    return was_aborted ? rocks_no_space(why) : OK;
+    return was_aborted ? rocks_fail_no_space(why) : OK;
 }
 
-enum err rocks_flush_if_space(struct rocks *rocks, struct why *why)
+enum err rocks_flush_or_fail(struct rocks *rocks, struct why *why)
 {
     if (!rocks_has_space(rocks, rocks_flush_bytes(rocks)))
-        return rocks_no_space(why);
+        return rocks_fail_no_space(why);
     return rocks_flush(&rocks->engine, /* wait */ true, why);
 }
 

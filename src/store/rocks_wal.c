@@ -125,11 +125,13 @@ enum err rocks_read_last_batch(struct engine *engine, uint64_t *ret_number, stru
         const char *name = rocks_column_family_names[cf];
         enum err err = read_markers(rocks_of(engine), cf, &markers[cf]);
         if (err == ERR_CORRUPT)
-            return why_set(why, ERR_LOG_TOO_SHORT, "a table of column family '%s' is damaged; " STORE_RESYNC, name);
+            return why_set(why, ERR_LOG_TOO_SHORT, "a table of column family '%s' is damaged; " STORE_RESYNC_TEXT,
+                           name);
         if (err != OK)
             return why_set(why, err, "cannot read column family '%s'", name);
         if (has_gap(&markers[cf]))
-            return why_set(why, ERR_LOG_TOO_SHORT, STORE_LOST_WAL "column family '%s' has a gap; " STORE_RESYNC, name);
+            return why_set(why, ERR_LOG_TOO_SHORT,
+                           STORE_LOST_WAL_TEXT "column family '%s' has a gap; " STORE_RESYNC_TEXT, name);
     }
 
     /* Every batch leaves a marker in both column families, so both must end with the same batch. The messages are
@@ -137,7 +139,8 @@ enum err rocks_read_last_batch(struct engine *engine, uint64_t *ret_number, stru
     uint64_t of_messages = markers[ROCKS_DEFAULT].highest, of_delete_log = markers[ROCKS_DELETE_LOG].highest;
     if (of_messages != of_delete_log)
         return why_set(why, ERR_LOG_TOO_SHORT,
-                       STORE_LOST_WAL "messages end at batch %" PRIu64 ", the delete log at %" PRIu64 "; " STORE_RESYNC,
+                       STORE_LOST_WAL_TEXT "messages end at batch %" PRIu64 ", the delete log at %" PRIu64
+                                           "; " STORE_RESYNC_TEXT,
                        of_messages, of_delete_log);
     *ret_number = of_messages;
     return OK;

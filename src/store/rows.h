@@ -182,7 +182,7 @@ struct row_delete_job {
     uint8_t state;          /* enum delete_job_state */
     struct bytes job;       /* the job's id, the same in all slots */
     /* Which messages the job deletes. When the job ends, the user id and channel id are removed from it
-     * (job_withhold), and so is the channel prefix if the job forgets channels. The user id stays while
+     * (job_withhold_names), and so is the channel prefix if the job forgets channels. The user id stays while
      * `blocks` is set. */
     struct selection selection;
     bool blocks;      /* new messages from the job's single user are refused */

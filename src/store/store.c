@@ -18,7 +18,7 @@
  * stores them, so that a start notices if the Raft log has lost them. That file is synced later than the Raft log,
  * and its *cover* says up to which place in the Raft log it is complete. A slot is *suspect* if it may have lost
  * acknowledged data that the promise file does not show. The *write-ahead log* (wal) is RocksDB's own log of
- * numbered batches of rows, and is not the Raft log. STORE_RESYNC is the advice that ends an error message about
+ * numbered batches of rows, and is not the Raft log. STORE_RESYNC_TEXT is the advice that ends an error message about
  * lost data. */
 #include "store/store.h"
 
@@ -78,7 +78,7 @@ static enum err read_raw_row(struct store *store, enum store_family family, cons
 static enum err explain_read_failure(struct why *why, enum err err, const char *what)
 {
     if (err == ERR_CORRUPT)
-        return why_set(why, ERR_LOG_TOO_SHORT, "%s is damaged; " STORE_RESYNC, what);
+        return why_set(why, ERR_LOG_TOO_SHORT, "%s is damaged; " STORE_RESYNC_TEXT, what);
     if (err == ERR_WRONG_FORMAT)
         return why_set(why, err,
                        "%s has a format that this version does not know: run the version that wrote "
@@ -245,7 +245,7 @@ enum err store_check_promise(struct store *store, uint32_t slot, struct why *why
     if (is_behind(&promised, &state, last_index, last_term))
         return why_set(why, ERR_LOG_TOO_SHORT,
                        "slot %u: term %" PRIu64 ", log end (%" PRIu64 ", %" PRIu64 "); promised: term %" PRIu64
-                       ", (%" PRIu64 ", %" PRIu64 "). Writes were lost; " STORE_RESYNC,
+                       ", (%" PRIu64 ", %" PRIu64 "). Writes were lost; " STORE_RESYNC_TEXT,
                        slot, state.term, last_index, last_term, promised.term, promised.last_index, promised.last_term);
     return OK;
 }
@@ -465,7 +465,8 @@ static enum err check_batches(struct engine *engine, struct promise *promise, ui
     uint64_t last_batch = *ret_last, synced_batch = promise_get_synced_batch(promise);
     if (last_batch < synced_batch)
         return why_set(why, ERR_LOG_TOO_SHORT,
-                       STORE_LOST_WAL "it ends at batch %" PRIu64 ", but %" PRIu64 " was synced; " STORE_RESYNC,
+                       STORE_LOST_WAL_TEXT "it ends at batch %" PRIu64 ", but %" PRIu64
+                                           " was synced; " STORE_RESYNC_TEXT,
                        last_batch, synced_batch);
     return OK;
 }
@@ -493,7 +494,7 @@ static enum err check_and_cut_wal(struct store *store, const struct store_option
      * none of them was synced, and only the promise file can tell. */
     if (!has_promise && rocks_of(engine)->has_gap)
         return why_set(why, ERR_LOG_TOO_SHORT,
-                       STORE_LOST_WAL "it has a gap, and the promise file is missing; " STORE_RESYNC);
+                       STORE_LOST_WAL_TEXT "it has a gap, and the promise file is missing; " STORE_RESYNC_TEXT);
 
     /* The promise file is created after the database. So if the open fails and that file is missing, a crash may just
      * have interrupted the creation. Return OK then, and leave the decision to the open for writing that follows. */
@@ -619,7 +620,7 @@ static enum err check_nothing_promised(struct engine *engine, struct why *why)
         return OK;
     return why_set(why, ERR_LOG_TOO_SHORT,
                    "the disk has lost data: the database is empty, but the promise file is "
-                   "not; " STORE_RESYNC);
+                   "not; " STORE_RESYNC_TEXT);
 }
 
 /* Sets store->identity from the options and creates the promise file, for a database that is new or was not
@@ -675,8 +676,8 @@ static enum err open_identity(struct store *store, struct store_options *options
     /* The promise file is created before the identity, so a missing one was lost. If losses are acceptable,
      * record_start later marks all slots as suspect, and creates a new file. */
     if (!engine->ops->has_promise(engine) && !options->accept_short_log)
-        return why_set(why, ERR_LOG_TOO_SHORT, "the promise file of '%s' is missing: put it back, or, " STORE_RESYNC,
-                       engine->name);
+        return why_set(why, ERR_LOG_TOO_SHORT,
+                       "the promise file of '%s' is missing: put it back, or, " STORE_RESYNC_TEXT, engine->name);
     return OK;
 }
 
@@ -686,7 +687,7 @@ static enum err open_engine(struct engine *engine, const struct store_options *o
     bool is_there = engine->ops->has_database(engine);
     if (!is_there && engine->ops->has_promise(engine))
         return why_set(why, ERR_LOG_TOO_SHORT,
-                       "the disk has lost data: there is a promise file, but no database; " STORE_RESYNC);
+                       "the disk has lost data: there is a promise file, but no database; " STORE_RESYNC_TEXT);
     if (!is_there && (!options->create || options->read_only))
         return why_set(why, ERR_NOT_FOUND, "there is no database in '%s'", engine->name);
 

@@ -160,7 +160,7 @@ MUST_USE enum err store_move_log(struct store *store, uint32_t slot, struct why 
  * otherwise raftlog_continue_renewal. *ret_has_more is true if the work has paused and needs another call. */
 MUST_USE enum err store_renew_log(struct store *store, bool begins, bool *ret_has_more, struct why *why);
 /* Returns the generations of the oldest and the newest data in the files of the Raft log. Each file gets the next
- * generation when it becomes a part of the log; see raftlog_get_files. */
+ * generation when it becomes a part of the log; see raftlog_get_generations. */
 void store_get_log_files(struct store *store, uint32_t *ret_oldest, uint32_t *ret_newest);
 /* Returns the index of the last stored entry. Unlike store_log_bounds, it does not stop at a lost entry.
  * store_get_entry can read the entries after such a gap. */
@@ -361,13 +361,15 @@ MUST_USE enum err store_has_same_request(struct store *store, const struct store
                                          const struct row_delete_record *request, uint64_t from_index, bool *ret);
 /* Finds the channel's message with the highest seq <= `seq`, and sets *ret_seq to its seq. The search can be slow after
  * many deletes, because RocksDB steps over every removed row on the way. So a caller that has a valid row of the
- * channel should use rows_find_before (msg/inner.h). */
-MUST_USE enum err store_find_message_before(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                                            struct channel channel, uint64_t seq, struct store_value *value,
-                                            uint64_t *ret_seq, struct row_message *ret);
+ * channel should use rows_find_at_or_before (msg/inner.h). */
+MUST_USE enum err store_find_message_at_or_before(struct store *store, const struct store_snapshot *snapshot,
+                                                  uint32_t slot, struct channel channel, uint64_t seq,
+                                                  struct store_value *value, uint64_t *ret_seq,
+                                                  struct row_message *ret);
 /* Finds the deleted range with the highest start <= `seq`. The search can be slow after many deletes. */
-MUST_USE enum err store_find_deleted_before(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
-                                            struct channel channel, uint64_t seq, struct row_deleted *ret);
+MUST_USE enum err store_find_deleted_at_or_before(struct store *store, const struct store_snapshot *snapshot,
+                                                  uint32_t slot, struct channel channel, uint64_t seq,
+                                                  struct row_deleted *ret);
 
 /* ---- iterators ------------------------------------------------------------------------------
  *     while (store_iter_next(it)) { ... use store_iter_x(it) ... }   err = store_iter_done(it);
@@ -430,7 +432,7 @@ void store_iter_expect_deleted_range(struct store_iter *iter, struct range delet
 /* Makes an iterator of messages, channels or a user's channels continue after a row with a wrong checksum.
  * store_iter_done still returns ERR_CORRUPT. A damaged block of a table still ends the iteration. */
 void store_iter_skip_damaged(struct store_iter *iter);
-uint64_t store_iter_seq(const struct store_iter *iter); /* the row's seq, first deleted seq, or log index */
+uint64_t store_iter_number(const struct store_iter *iter); /* the row's seq, first deleted seq, or log index */
 struct channel store_iter_channel(const struct store_iter *iter);
 const struct row_message *store_iter_message(struct store_iter *iter);
 const struct row_edit *store_iter_edit(struct store_iter *iter);
@@ -438,7 +440,7 @@ const struct row_channel *store_iter_channel_row(struct store_iter *iter);
 const struct row_deleted *store_iter_deleted_row(struct store_iter *iter);
 const struct row_delete_record *store_iter_delete_record(struct store_iter *iter);
 const struct raftlog_entry *store_iter_entry(struct store_iter *iter);
-/* Returns the current Raft configuration of the iterator. store_iter_seq returns its log index. */
+/* Returns the current Raft configuration of the iterator. store_iter_number returns its log index. */
 struct bytes store_iter_config(struct store_iter *iter, uint64_t *ret_term);
 const struct row_dedup *store_iter_dedup_row(struct store_iter *iter, uint64_t *ret_generation, struct hash128 *ret_id);
 const struct row_user_channel *store_iter_user_channel_row(struct store_iter *iter, struct bytes *ret_from_uid);

@@ -23,14 +23,14 @@ json_t *jtree_u64(uint64_t value)
     return value <= INT64_MAX ? json_integer((json_int_t)value) : json_real((double)value);
 }
 
-json_t *jtree_known(bool is_known, uint64_t value)
+json_t *jtree_u64_if_known(bool is_known, uint64_t value)
 {
     return is_known ? jtree_u64(value) : json_null();
 }
 
 json_t *jtree_nonzero(uint64_t value)
 {
-    return jtree_known(value != 0, value);
+    return jtree_u64_if_known(value != 0, value);
 }
 
 json_t *jtree_real(double value, int decimals)

@@ -15,10 +15,10 @@
 #include "base/why.h"
 
 /* ---- making values --------------------------------------------------------------------------- */
-json_t *jtree_u64(uint64_t value);                  /* above INT64_MAX: the nearest real */
-json_t *jtree_known(bool is_known, uint64_t value); /* null if it is not known */
-json_t *jtree_nonzero(uint64_t value);              /* null for 0 */
-json_t *jtree_real(double value, int decimals);     /* rounded; null if it is not finite */
+json_t *jtree_u64(uint64_t value);                         /* above INT64_MAX: the nearest real */
+json_t *jtree_u64_if_known(bool is_known, uint64_t value); /* null if it is not known */
+json_t *jtree_nonzero(uint64_t value);                     /* null for 0 */
+json_t *jtree_real(double value, int decimals);            /* rounded; null if it is not finite */
 json_t *jtree_u64s(const uint64_t *values, size_t count);
 /* In a string, '?' replaces each byte that is not part of a valid UTF-8 character. */
 json_t *jtree_bytes(struct bytes text);

@@ -29,7 +29,7 @@ size_t call_max_body_bytes(void)
 /* Whether the request id and the trace id are valid or empty. */
 static bool has_valid_origin(const struct call_request *request)
 {
-    if (request->request_id.len > 0 && !origin_is_id(request->request_id))
+    if (request->request_id.len > 0 && !origin_is_request_id(request->request_id))
         return false;
     return request->trace_id.len == 0 || origin_is_trace(request->trace_id);
 }

@@ -322,7 +322,7 @@ MUST_USE enum err command_decode(struct bytes encoded, struct arena *arena, stru
 uint8_t command_kind_of(struct bytes encoded);
 
 /* Whether commands of this kind store payloads. */
-static inline bool command_stores(uint8_t kind)
+static inline bool command_stores_payloads(uint8_t kind)
 {
     return kind == COMMAND_APPEND || kind == COMMAND_EDIT;
 }

@@ -71,7 +71,8 @@ static void probe_placement(struct bytes bytes)
         return;
     demand(placement->nodes_count <= NODE_MEMBERS_MAX && placement->moves_count <= SLOTS_MAX);
     demand(placement->earlier_count <= NODE_OPERATIONS_EARLIER_MAX);
-    demand(placement->operation.state <= NODE_OPERATION_CANCELLED && placement->operation.what < NODE_MEMBER_WHATS);
+    demand(placement->operation.state <= NODE_OPERATION_CANCELLED &&
+           placement->operation.what < NODE_MEMBER_CHANGE_KINDS);
     for (uint32_t i = 0; i < placement->nodes_count; i++)
         (void)is_full(placement->nodes[i].zone, sizeof(placement->nodes[i].zone));
     for (uint32_t i = 0; i < placement->moves_count; i++) {
@@ -86,7 +87,7 @@ static void probe_change(struct bytes bytes)
     struct node_member_change change;
     if (!placement_read_change(bytes, &change))
         return;
-    demand(change.what < NODE_MEMBER_WHATS && (change.id > 0 || change.what == NODE_MEMBER_ADD) &&
+    demand(change.what < NODE_MEMBER_CHANGE_KINDS && (change.id > 0 || change.what == NODE_MEMBER_ADD) &&
            change.id <= WIRE_NODE_ID_MAX);
     struct blob *again = node_member_encode(&change);
     demand(bytes_is_equal(blob_bytes(again), bytes));

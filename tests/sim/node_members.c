@@ -154,14 +154,14 @@ enum step verb_member(struct world *world, const struct words *words)
     struct machine *machine = world_machine(world, at);
     if (!machine_is_live(machine))
         return STEP_NOTHING;
-    struct node_member_change change = {.what = NODE_MEMBER_WHATS,
+    struct node_member_change change = {.what = NODE_MEMBER_CHANGE_KINDS,
                                         .id = words_number(words, "id", 1),
                                         .replaces = words_number(words, "replaces", 0),
                                         .replica_count = (uint8_t)words_number(words, "replicas", 0)};
     for (size_t i = 0; i < ARRAY_LEN(names); i++)
         if (strcmp(names[i], words->word[2]) == 0)
             change.what = (enum node_member_what)i;
-    if (change.what == NODE_MEMBER_WHATS || world_machine(world, change.id) == NULL)
+    if (change.what == NODE_MEMBER_CHANGE_KINDS || world_machine(world, change.id) == NULL)
         return STEP_UNKNOWN;
     /* A lost disk is noticed after a while. Reducing a slot to two replicas meanwhile would be a
      * second fault. */

@@ -170,9 +170,9 @@ static bool has_old_delete_record(struct machine *machine, const struct node_slo
 
     /* After `quiet days=`, a job or an erasure can be old when it is proven. It then stays for its certificate. */
     if (is_old && options->delete_log_retention_ms > NODE_PROVEN_KEEP_MS)
-        is_old = !find_awaited(machine, view->slot, store_iter_seq(iter), NODE_PROVEN_KEEP_MS).is_proven;
+        is_old = !find_awaited(machine, view->slot, store_iter_number(iter), NODE_PROVEN_KEEP_MS).is_proven;
     if (is_old)
-        is_old = !keeps_job_for_others(machine, view->slot, state.requested_floor, store_iter_seq(iter));
+        is_old = !keeps_job_for_others(machine, view->slot, state.requested_floor, store_iter_number(iter));
     return store_iter_done(iter) == OK && (state.above_floor_count > options->delete_log_max_records ||
                                            (is_old && !awaits_lost_node(machine->world, view->slot)));
 }

@@ -125,7 +125,7 @@ static bool is_disguised(const struct search *search, struct bytes file, size_t 
 {
     uint64_t secret = 0;
     bool is_damaged, ret = false;
-    uint64_t place = place_of(record_get_segment(file.data, &secret, &is_damaged), at);
+    uint64_t place = place_of(record_get_generation(file.data, &secret, &is_damaged), at);
     struct record record;
     struct buf copy = BUF_INIT;
     buf_append(&copy, file.data + at, file.len - at);
@@ -264,7 +264,8 @@ bool has_late_proof(struct world *world, slot_id slot)
     return unproven.unapplied != 0 || is_erased || is_purged;
 }
 
-/* The disk does not know at which log index a name was removed. So this checks only a slot that is purged up to its end. */
+/* The disk does not know at which log index a name was removed. So this checks only a slot that is purged up to its
+ * end. */
 static void check_names(const struct search *search)
 {
     struct machine *machine = search->machine;
@@ -308,7 +309,8 @@ static void on_any(struct bytes key, uint64_t version, void *arg)
     search->others += ((uint32_t)key.data[0] << 8 | key.data[1]) == search->slot;
 }
 
-/* The log index of the last delete or edit that has removed a text, among the entries up to `to` that the node has applied. */
+/* The log index of the last delete or edit that has removed a text, among the entries up to `to` that the node has
+ * applied. */
 static uint64_t last_delete(struct machine *machine, slot_id slot, raft_index to)
 {
     const struct witness_slot *model = &machine->world->sim->witness->slots[slot];
@@ -359,8 +361,8 @@ bool has_purged_all(struct machine *machine, slot_id slot)
                MAX(last_delete(machine, slot, UINT64_MAX), last_marker(machine, slot));
 }
 
-/* Whether the slot has a job that a hold has stopped. With a short retention of the delete log, the slot renews it every
- * few seconds, and each renewal leaves another marker. */
+/* Whether the slot has a job that a hold has stopped. With a short retention of the delete log, the slot renews it
+ * every few seconds, and each renewal leaves another marker. */
 static bool renews_jobs(struct machine *machine, slot_id slot)
 {
     return machine->world->options.node.delete_log_retention_ms <= DEADLINE_MOST_MS &&

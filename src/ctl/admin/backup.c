@@ -87,7 +87,7 @@ static int write_frame(struct download *download, struct bytes frame)
     struct why why = {0};
     if (download->ctl->flags.file == NULL)
         return ctl_write(frame);
-    return file_output_write(&download->output, frame, &why) == OK ? CTL_OK : ctl_fail(CTL_LOCAL, "%s", why.text);
+    return file_output_write(&download->output, frame, &why) == OK ? CTL_OK : ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
 }
 
 /* Called by the HTTP client for each piece of a slot's download. The reader collects the pieces into frames, and
@@ -173,7 +173,7 @@ static bool fetch_from(struct download *download, size_t server, bool *ret_is_re
         download->failures[server]++;
 
     /* A broken stream can leave half a frame in the reader. Drop it before the next request. */
-    backup_discard(download->reader);
+    backup_discard_input(download->reader);
     client_reply_done(&reply);
     *ret_is_refused = is_refused;
     return is_done;
@@ -268,7 +268,7 @@ static int read_existing_head(const char *path, struct backup_head *ret)
 
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
-        return ctl_fail(CTL_LOCAL, "cannot read '%s': %s", path, strerror(errno));
+        return ctl_fail(CTL_LOCAL_ERROR, "cannot read '%s': %s", path, strerror(errno));
 
     struct backup_reader *reader = backup_reader_new();
     struct backup_frame begin_frame;
@@ -347,7 +347,7 @@ static int fetch_to_file(struct download *download, const char *path)
     if (code != CTL_OK)
         return code;
     if (file_output_open(path, 0600, &download->output, &why) != OK)
-        return ctl_fail(CTL_LOCAL, "%s", why.text);
+        return ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
 
     code = fetch_all(download);
 
@@ -356,7 +356,7 @@ static int fetch_to_file(struct download *download, const char *path)
     if (code == CTL_OK)
         code = check_no_newer_backup(download, path, old_backup_ms);
     if (code == CTL_OK && file_output_commit(&download->output, &why) != OK)
-        code = ctl_fail(CTL_LOCAL, "%s", why.text);
+        code = ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
     file_output_abort(&download->output); /* does nothing after a commit */
     return code;
 }

@@ -49,7 +49,7 @@ int manifest_show(const struct ctl *ctl, const json_t *manifest)
         return ctl_write_tree(ctl, manifest, /* list */ NULL);
 
     buf_printf(&out, "%s backup of cluster '", jtree_get_text(manifest, "kind", ""));
-    client_append_plain(bytes_of_string(jtree_get_text(manifest, "cluster_name", "")), &out);
+    client_append_printable(bytes_of_string(jtree_get_text(manifest, "cluster_name", "")), &out);
     buf_printf(&out, "' (%s)\n%s up to ", jtree_get_text(manifest, "cluster_id", ""),
                manifest_is_full(manifest) ? "complete" : "together with its full backup, complete");
 
@@ -59,7 +59,7 @@ int manifest_show(const struct ctl *ctl, const json_t *manifest)
                client_plural(jtree_get_u64(manifest, "channel_count", 0), "channel").text,
                client_plural(jtree_get_u64(manifest, "message_count", 0), "message").text,
                client_size_text(jtree_get_u64(manifest, "bytes", 0), size));
-    return ctl_write_take(&out);
+    return ctl_write_and_free(&out);
 }
 
 int manifest_write(const json_t *manifest, const char *path)
@@ -70,10 +70,10 @@ int manifest_write(const json_t *manifest, const char *path)
     buf_put_u8(&text, '\n');
 
     if (strcmp(path, "-") == 0)
-        return ctl_write_take(&text);
+        return ctl_write_and_free(&text);
     enum err err = file_write_atomic(path, buf_bytes(&text), 0600, &why);
     buf_done(&text);
-    return err == OK ? CTL_OK : ctl_fail(CTL_LOCAL, "%s", why.text);
+    return err == OK ? CTL_OK : ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
 }
 
 uint64_t manifest_index(const json_t *manifest, uint32_t slot)
@@ -115,7 +115,7 @@ static int read_backup(const char *path, bool checks_rows, json_t **ret)
     /* With dup, fd can be closed in both cases. */
     int fd = strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
-        return ctl_fail(CTL_LOCAL, "cannot read '%s': %s", path, strerror(errno));
+        return ctl_fail(CTL_LOCAL_ERROR, "cannot read '%s': %s", path, strerror(errno));
 
     struct backup_reader *reader = backup_reader_new();
     const struct backup_state *state = backup_reader_state(reader);

@@ -62,7 +62,7 @@ static int show_compacted_totals(const json_t *items)
 
     map_free(nodes, NULL);
     buf_done(&skipped);
-    return ctl_write_take(&out);
+    return ctl_write_and_free(&out);
 }
 
 /* Prints the reply to `raft-log compact`: the totals, or with --wide or --slot, a row for each replica. */
@@ -86,7 +86,7 @@ static int show_compacted(struct ctl *ctl, const json_t *root)
     struct buf out = BUF_INIT;
     client_table_print(table, &out);
     client_table_free(table);
-    return ctl_write_take(&out);
+    return ctl_write_and_free(&out);
 }
 
 /* Sends a command's POST request, and frees `body`. Prints the reply as JSON if -o asks for that, and otherwise with
@@ -177,7 +177,7 @@ static int show_collected(struct ctl *ctl, const json_t *root)
     buf_printf(&out, "%s: %zu unchanged, %zu held back by a node\n", client_plural(json_array_size(items), "slot").text,
                unchanged_count, held_back_count);
     client_table_free(table);
-    return ctl_write_take(&out);
+    return ctl_write_and_free(&out);
 }
 
 int ctl_run_delete_log_collect(struct ctl *ctl)
@@ -209,7 +209,7 @@ static int show_full_sync(struct ctl *ctl, const json_t *root)
                "--slot %" PRIu64 "\n",
                jtree_get_u64(root, "slot", 0), jtree_get_u64(root, "node", 0), jtree_get_u64(root, "slot", 0));
     (void)ctl;
-    return ctl_write_take(&out);
+    return ctl_write_and_free(&out);
 }
 
 /* Runs `full-sync SLOT NODE`, which replaces that node's replica of the slot with a copy from the slot's leader. */

@@ -164,7 +164,7 @@ static int show_placement(struct ctl *ctl, const json_t *root)
         return ctl_write_tree(ctl, root, /* list */ NULL);
     struct buf out = BUF_INIT;
     append_placement(root, &out);
-    return ctl_write_take(&out);
+    return ctl_write_and_free(&out);
 }
 
 int ctl_run_placement_show(struct ctl *ctl)

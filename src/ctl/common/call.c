@@ -233,10 +233,10 @@ int ctl_write(struct bytes bytes)
 
     bool is_written = (bytes.len == 0 || fwrite(bytes.data, 1, bytes.len, stdout) == bytes.len) && fflush(stdout) == 0;
     buf_done(&safe);
-    return is_written ? CTL_OK : ctl_fail(CTL_LOCAL, "cannot write to standard output");
+    return is_written ? CTL_OK : ctl_fail(CTL_LOCAL_ERROR, "cannot write to standard output");
 }
 
-int ctl_write_take(struct buf *text)
+int ctl_write_and_free(struct buf *text)
 {
     int code = ctl_write(buf_bytes(text));
     buf_done(text);
@@ -265,7 +265,7 @@ int ctl_write_json(const struct ctl *ctl, struct bytes json, const char *list)
 {
     struct buf text = BUF_INIT;
     ctl_append_json(ctl, json, list, &text);
-    return ctl_write_take(&text);
+    return ctl_write_and_free(&text);
 }
 
 void ctl_append_tree(const struct ctl *ctl, const json_t *tree, const char *list, struct buf *out)
@@ -384,7 +384,7 @@ static int write_ndjson_item(const json_t *item, void *arg)
     (void)arg;
     jtree_append(&line, item);
     buf_put_u8(&line, '\n');
-    return ctl_write_take(&line);
+    return ctl_write_and_free(&line);
 }
 
 int ctl_write_lines(struct ctl *ctl, const char *path, const char *list)

@@ -168,18 +168,18 @@ int ctl_get_quietly_within(struct ctl *ctl, const char *path, uint32_t timeout_m
  * CTL_UNREACHABLE if there is one. */
 int ctl_report_unreachable(const json_t *root);
 /* Returns why a node is not ready or has sent no report, or NULL if it is ready. A report is what a node says about
- * itself. `cluster` is the reply to CTL_CLUSTER_REPORTS, and `node` one of its nodes. The text is borrowed from
+ * itself. `cluster` is the reply to CTL_CLUSTER_REPORTS_PATH, and `node` one of its nodes. The text is borrowed from
  * them. */
 const char *ctl_node_problem(const json_t *cluster, const json_t *node);
-#define CTL_CLUSTER_REPORTS "/v1/cluster?reports=true"
+#define CTL_CLUSTER_REPORTS_PATH "/v1/cluster?reports=true"
 /* Sends a write with a JSON body (NULL: none), and never repeats it. Frees the body. The caller frees *ret_json, the
  * JSON of the reply. *ret_location (may be NULL) gets the header Location. Prints errors. */
 int ctl_send(struct ctl *ctl, enum client_method method, const char *path, json_t *body, struct buf *ret_location,
              json_t **ret_json);
 /* Writes bytes to stdout unchanged, except that control characters are escaped if stdout is a terminal. If the write
- * fails, prints an error and returns CTL_LOCAL. */
+ * fails, prints an error and returns CTL_LOCAL_ERROR. */
 int ctl_write(struct bytes bytes);
-int ctl_write_take(struct buf *text); /* like ctl_write, and frees text */
+int ctl_write_and_free(struct buf *text); /* like ctl_write, and frees text */
 /* Appends a JSON document in the output format that the user has chosen. With `-o json`, it is indented. With `-o
  * ndjson` (one JSON value per line), `list` names an array in the document, such as "jobs", and only its items are
  * appended, one per line. If `list` is NULL, the whole document becomes one line. */

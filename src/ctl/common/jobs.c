@@ -145,7 +145,7 @@ static int show_started(struct ctl *ctl, const json_t *root)
     if (ctl->is_json)
         return ctl_write_tree(ctl, root, /* list */ NULL);
     buf_printf(&out, "%s\n", jtree_get_text(root, "id", "?"));
-    return ctl_write_take(&out);
+    return ctl_write_and_free(&out);
 }
 
 int ctl_job_run(struct ctl *ctl, enum client_method method, const char *path, json_t *body, json_t **ret_job)
@@ -310,7 +310,7 @@ static int show_check(struct ctl *ctl, const json_t *job)
         ctl_append_tree(ctl, job, /* list */ NULL, &out);
     else
         append_check(items, ctl->flags.is_wide, &out);
-    int code = ctl_write_take(&out);
+    int code = ctl_write_and_free(&out);
     if (code != CTL_OK)
         return code;
 
@@ -370,14 +370,14 @@ static int show_job(struct ctl *ctl, const json_t *job)
     const json_t *items = json_object_get(job, "items");
     const char *kind = jtree_get_text(job, "kind", "");
     if (json_array_size(items) == 0)
-        return ctl_write_take(&out);
+        return ctl_write_and_free(&out);
     if (strcmp(kind, "check") == 0)
         append_check(items, /* is_wide */ false, &out);
     else if (strcmp(kind, "compaction") == 0)
         append_compaction(items, &out);
     else
         append_slots(items, /* is_wide */ false, &out);
-    return ctl_write_take(&out);
+    return ctl_write_and_free(&out);
 }
 
 /* Adds a job to the table of `job list`. */

@@ -11,7 +11,7 @@ enum { USERS_FILE_MAX_BYTES = 2 * SELECTION_USERS_MAX_BYTES }; /* leaves room fo
 /* Returns a line without what editors on Windows add: a byte order mark before it, and a carriage return after it. */
 static struct bytes strip_bom_and_cr(struct bytes line)
 {
-    line = utf8_skip_mark(line);
+    line = utf8_skip_bom(line);
     if (line.len > 0 && line.data[line.len - 1] == '\r')
         line.len--;
     return line;
@@ -41,7 +41,7 @@ static int read_users(const char *path, json_t **ret_users)
     struct why why = {0};
     int code = CTL_OK;
     if (file_read(path, USERS_FILE_MAX_BYTES, &text, &why) != OK)
-        code = ctl_fail(CTL_LOCAL, "%s", why.text);
+        code = ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
     else if (text.len == 0)
         code = ctl_fail(CTL_USAGE, "%s names no user", path);
 

@@ -18,7 +18,7 @@ int ctl_write_table_take(struct client_table *table)
     struct buf out = BUF_INIT;
     client_table_print(table, &out);
     client_table_free(table);
-    return ctl_write_take(&out);
+    return ctl_write_and_free(&out);
 }
 
 void ctl_add_number(struct client_table *table, uint64_t value)
@@ -151,9 +151,9 @@ void ctl_append_consumers(const json_t *object, struct buf *out)
 {
     JTREE_EACH (consumer, json_object_get(object, "consumers")) {
         buf_append_string(out, "consumer ");
-        client_append_plain(bytes_of_string(jtree_get_text(consumer, "name", "?")), out);
+        client_append_printable(bytes_of_string(jtree_get_text(consumer, "name", "?")), out);
         buf_append_string(out, ": ");
-        client_append_plain(bytes_of_string(jtree_get_text(consumer, "state", "?")), out);
+        client_append_printable(bytes_of_string(jtree_get_text(consumer, "state", "?")), out);
         buf_put_u8(out, '\n');
     }
 }

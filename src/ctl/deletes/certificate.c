@@ -62,8 +62,8 @@ static uint64_t count_replicas(const json_t *cluster)
     return MIN(nodes, wanted);
 }
 
-/* Returns the output of `key list -o json`, which the caller frees. `cluster` is the reply to CTL_CLUSTER_REPORTS. A
- * node that has not reported its key is left out. */
+/* Returns the output of `key list -o json`, which the caller frees. `cluster` is the reply to CTL_CLUSTER_REPORTS_PATH.
+ * A node that has not reported its key is left out. */
 static json_t *keys_json(const json_t *cluster)
 {
     json_t *keys = json_array();
@@ -97,7 +97,7 @@ static int show_keys(const json_t *root)
 int ctl_run_key_list(struct ctl *ctl)
 {
     json_t *cluster = NULL;
-    int code = ctl_get(ctl, CTL_CLUSTER_REPORTS, &cluster);
+    int code = ctl_get(ctl, CTL_CLUSTER_REPORTS_PATH, &cluster);
     if (code == CTL_OK && jtree_get_text(cluster, "cluster_id", NULL) == NULL)
         code = ctl_fail(CTL_UNREACHABLE, "the node is not part of a cluster yet");
     if (code == CTL_OK) {
@@ -136,7 +136,7 @@ static bool is_blank(uint8_t c)
 /* Returns text without what an editor adds: a byte order mark, and white space at both ends. */
 static struct bytes trim(struct bytes text)
 {
-    text = utf8_skip_mark(text);
+    text = utf8_skip_bom(text);
     size_t from = 0, to = text.len;
     while (from < to && is_blank(text.data[from]))
         from++;
@@ -157,9 +157,9 @@ int ctl_read_salt(const char *path, struct buf *salt)
     if (err == OK && certificate_is_salt(trim(buf_bytes(&text))))
         buf_append_bytes(salt, trim(buf_bytes(&text)));
     else if (err == OK)
-        code = ctl_fail(CTL_LOCAL, "%s must have only %d hex digits", buf_string(&name), CERTIFICATE_SALT_DIGITS);
+        code = ctl_fail(CTL_LOCAL_ERROR, "%s must have only %d hex digits", buf_string(&name), CERTIFICATE_SALT_DIGITS);
     else if (err != ERR_NOT_FOUND)
-        code = ctl_fail(CTL_LOCAL, "%s", why.text);
+        code = ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
 
     buf_done(&name);
     buf_done(&text);
@@ -341,7 +341,7 @@ static void append_heading(const struct ctl *ctl, const struct finding *finding,
     if (finding->verdict == VERDICT_VALID)
         summary_append_claim(&finding->certificate, out);
     else
-        client_append_plain(bytes_of_string(finding->why.text), out);
+        client_append_printable(bytes_of_string(finding->why.text), out);
     buf_append_string(out, ".\n");
 }
 
@@ -383,7 +383,7 @@ static int write_finding_text(const struct ctl *ctl, const struct finding *findi
 
     if (finding->is_parsed && ctl->flags.is_verbose)
         summary_append_details(certificate, &out);
-    return ctl_write_take(&out);
+    return ctl_write_and_free(&out);
 }
 
 /* Prints the finding as JSON. It includes `document`, the text of the certificate, if finding->is_parsed. */
@@ -424,7 +424,7 @@ int ctl_read_keys(const struct ctl *ctl, struct buf *keys)
     const char *file = ctl->flags.keys;
     struct why why = {.text = ""};
     if (file != NULL && file_read(file, KEYS_MAX_BYTES, keys, &why) != OK)
-        return ctl_fail(CTL_LOCAL, "%s", why.text);
+        return ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
     return CTL_OK;
 }
 
@@ -434,7 +434,7 @@ int ctl_verify_certificate(struct ctl *ctl, const char *path, struct bytes keys,
     struct why why = {.text = ""};
     if (file_read(path, CERTIFICATE_MAX_BYTES, &document, &why) != OK) {
         buf_done(&document);
-        return ctl_fail(CTL_LOCAL, "%s", why.text);
+        return ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
     }
 
     /* Check the signatures, the names and the keys, until a check fails and changes finding.verdict. The keys come

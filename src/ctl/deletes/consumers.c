@@ -27,7 +27,7 @@ static void add_row(struct client_table *table, const json_t *consumer)
 static void append_cursor(const json_t *consumer, struct buf *out)
 {
     buf_append_string(out, "cursor: ");
-    client_append_plain(bytes_of_string(jtree_get_text(consumer, "cursor", "?")), out);
+    client_append_printable(bytes_of_string(jtree_get_text(consumer, "cursor", "?")), out);
     buf_put_u8(out, '\n');
 }
 

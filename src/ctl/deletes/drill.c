@@ -174,7 +174,7 @@ static int send_values(const struct drill *drill, size_t first, size_t count, si
 static int search_dir(struct ctl_search *search, const char *dir, struct ctl_found *ret)
 {
     struct why why = {.text = ""};
-    return ctl_search_run(search, dir, ret, &why) == OK ? CTL_OK : ctl_fail(CTL_LOCAL, "%s", why.text);
+    return ctl_search_run(search, dir, ret, &why) == OK ? CTL_OK : ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
 }
 
 static json_t *found_json(const char *dir, const struct ctl_found *found)

@@ -16,7 +16,7 @@ static void append_filter(const json_t *hold, struct buf *out)
         buf_printf(out, "%u/", (unsigned)jtree_get_u64(hold, "channel_type", 0));
     else
         buf_append_string(out, "*/");
-    client_append_plain(bytes_of_string(id != NULL ? id : jtree_get_text(hold, "channel_prefix", "")), out);
+    client_append_printable(bytes_of_string(id != NULL ? id : jtree_get_text(hold, "channel_prefix", "")), out);
     if (id == NULL)
         buf_put_u8(out, '*');
 }
@@ -107,7 +107,7 @@ static int show_dry_run(struct ctl *ctl, const json_t *counts)
     buf_append_string(&out, "would hold ");
     append_counts(counts, &out);
     buf_put_u8(&out, '\n');
-    return ctl_write_take(&out);
+    return ctl_write_and_free(&out);
 }
 
 /* Prints the result of `hold set`. `hold` is the server's reply. The text says how many messages the hold covers, so
@@ -131,7 +131,7 @@ static int show_new_hold(struct ctl *ctl, const json_t *hold)
     buf_put_u8(&out, '\n');
 
     json_decref(counts);
-    return ctl_write_take(&out);
+    return ctl_write_and_free(&out);
 }
 
 int ctl_run_hold_set(struct ctl *ctl)

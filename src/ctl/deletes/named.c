@@ -26,7 +26,7 @@ static int show_reply(const struct ctl *ctl, const struct ctl_named_kind *kind, 
 
     if (list == NULL && kind->print_details != NULL)
         kind->print_details(root, &out);
-    return ctl_write_take(&out);
+    return ctl_write_and_free(&out);
 }
 
 int ctl_named_call(struct ctl *ctl, const struct ctl_named_kind *kind, enum client_method method, json_t *body,

@@ -30,7 +30,7 @@
 
 static void append_user_argument(const struct ctl *ctl, struct buf *out)
 {
-    client_append_plain(bytes_of_string(ctl->words[0]), out);
+    client_append_printable(bytes_of_string(ctl->words[0]), out);
 }
 
 /* Appends " of NAME" if the command names a user. */
@@ -39,7 +39,7 @@ static void append_sender(const struct ctl *ctl, struct buf *out)
     const char *name = ctl->words_count > 0 ? ctl->words[0] : ctl->flags.from_uid;
     if (name != NULL) {
         buf_append_string(out, " of ");
-        client_append_plain(bytes_of_string(name), out);
+        client_append_printable(bytes_of_string(name), out);
     }
 }
 
@@ -50,7 +50,7 @@ static void append_examples(const json_t *counts, struct buf *out)
     for (size_t i = 0; i < json_array_size(examples); i++) {
         const json_t *channel = json_array_get(examples, i);
         buf_printf(out, "%s%u/", i == 0 ? ": " : ", ", (unsigned)jtree_get_u64(channel, "channel_type", 0));
-        client_append_plain(bytes_of_string(jtree_get_text(channel, "channel_id", "?")), out);
+        client_append_printable(bytes_of_string(jtree_get_text(channel, "channel_id", "?")), out);
     }
     if (examples != NULL && json_array_size(examples) < jtree_get_u64(counts, "channel_count", 0))
         buf_append_string(out, ", ...");
@@ -275,7 +275,7 @@ static int make_and_save_salt(const char *file, struct buf *salt)
 
     buf_done(&path);
     buf_done(&line);
-    return err == OK ? CTL_OK : ctl_fail(CTL_LOCAL, "%s", why.text);
+    return err == OK ? CTL_OK : ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
 }
 
 /* Requests the certificate until the server no longer replies 409 (not purged yet), and shows the detail of each 409
@@ -322,7 +322,7 @@ static int save_certificate(struct ctl *ctl, struct bytes job_path, uint64_t dea
 
     int code = wait_for_certificate(ctl, buf_string(&path), deadline_ms, &reply);
     if (code == CTL_OK && file_write_atomic(ctl->flags.file, buf_bytes(&reply.body), 0644, &why) != OK)
-        code = ctl_fail(CTL_LOCAL, "%s", why.text);
+        code = ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
 
     client_reply_done(&reply);
     buf_done(&path);
@@ -382,10 +382,10 @@ static int run_erase_job(struct ctl *ctl, json_t *selector, const char *salt)
     if (code != CTL_OK && can_be_continued(code, start_reply, job)) {
         /* The job is not known as held, failed or cancelled. The command was only interrupted, for example by a lost
          * connection. If the job has started, exit with "not finished yet", because a code such as CTL_UNREACHABLE
-         * promises that nothing was changed. Only a failure to write the certificate file (CTL_LOCAL) keeps its
+         * promises that nothing was changed. Only a failure to write the certificate file (CTL_LOCAL_ERROR) keeps its
          * code. */
         bool has_job_started = start_reply != NULL;
-        if (has_job_started && code != CTL_LOCAL)
+        if (has_job_started && code != CTL_LOCAL_ERROR)
             code = CTL_NOT_YET;
         ctl_fail(code, "repeat this command to continue the erasure");
     }
@@ -435,7 +435,7 @@ static int check_erase_flags(const struct ctl *ctl)
     if (flags->before != NULL && flags->before[0] == '-')
         return ctl_fail(CTL_USAGE, "--before must be a fixed time here, so that the command can be repeated");
     if (file_is_there(flags->file))
-        return ctl_fail(CTL_LOCAL,
+        return ctl_fail(CTL_LOCAL_ERROR,
                         "%s exists: check it with 'certificate verify', or give another --file for a new erasure",
                         flags->file);
     return CTL_OK;

@@ -58,7 +58,7 @@ static void append_delete(const struct msg_delete_record *record, struct buf *ou
     /* If the channel has been removed together with its name ("forgotten"), the channel id in the record is empty. */
     begin_line("Channel:", out);
     buf_printf(out, "%u/", record->channel.type);
-    client_append_plain(record->channel.id.len > 0 ? record->channel.id : bytes_of_string("(forgotten)"), out);
+    client_append_printable(record->channel.id.len > 0 ? record->channel.id : bytes_of_string("(forgotten)"), out);
 
     begin_line("What:", out);
     if (delete_is_edit(&record->origin))
@@ -94,7 +94,7 @@ static void append_users(const struct certificate_job *job, const struct selecti
     } else {
         /* from_uid is a list of names. Each step takes one name off the front of `users`. */
         for (struct bytes users = named->from_uid, name; selection_next_user(&users, &name);) {
-            client_append_plain(name, out);
+            client_append_printable(name, out);
             if (users.len > 0) /* one name per line, because a name can have a comma */
                 begin_line("", out);
         }
@@ -121,7 +121,8 @@ static void append_channels(const struct selection *selection, const struct sele
         buf_printf(out, " of type %d", type_filter_get(selection->channel_type));
     if (selects_by_id || selects_by_prefix) {
         buf_append_string(out, selects_by_id ? " whose id is " : " whose id begins with ");
-        client_append_plain(name.len > 0 ? name : bytes_of_string("a name that the certificate does not have"), out);
+        client_append_printable(name.len > 0 ? name : bytes_of_string("a name that the certificate does not have"),
+                                out);
     }
     if (selection->forget_channels)
         buf_append_string(out, "; those that became empty were removed");
@@ -146,14 +147,14 @@ static void append_job(const struct certificate *certificate, const struct selec
 
     append_channels(&job->selection, named, out);
     begin_line("Job:", out);
-    client_append_plain(job->id, out);
+    client_append_printable(job->id, out);
 }
 
 /* Appends a line with a label and a text that the client may have left empty. */
 static void append_optional_line(const char *label, struct bytes text, struct buf *out)
 {
     begin_line(label, out);
-    client_append_plain(text.len > 0 ? text : bytes_of_string("not recorded"), out);
+    client_append_printable(text.len > 0 ? text : bytes_of_string("not recorded"), out);
 }
 
 /* Appends the certificate's own sentences on what can remain of the messages, such as copies in backups. */
@@ -162,7 +163,7 @@ static void append_remains(const struct certificate *certificate, struct buf *ou
     buf_append_string(out, "\n\nWhat remains:\n");
     for (uint32_t i = 0; i < certificate->remains_count; i++) {
         buf_append_string(out, "- ");
-        client_append_plain(certificate->remains[i], out);
+        client_append_printable(certificate->remains[i], out);
         buf_put_u8(out, '\n');
     }
 }
@@ -214,7 +215,7 @@ void summary_append_details(const struct certificate *certificate, struct buf *o
     struct client_table *table = client_table_new(headings, ARRAY_LEN(headings));
 
     buf_append_string(out, "\ncluster ");
-    client_append_plain(bytes_of_string(first->cluster), out);
+    client_append_printable(bytes_of_string(first->cluster), out);
     buf_put_u8(out, '\n');
     for (uint32_t i = 0; i < first->removed_count; i++)
         buf_printf(out, "node %" PRIu64 " was removed, and states nothing\n", first->removed[i]);

@@ -62,12 +62,12 @@ static int show_event(const struct feed_printer *printer, const char *kind, cons
         buf_append_bytes(&out, buf_bytes(&printer->line));
     } else {
         append_event(printer->ctl, kind, data, &text);
-        client_append_plain(buf_bytes(&text), &out);
+        client_append_printable(buf_bytes(&text), &out);
     }
 
     buf_done(&text);
     buf_put_u8(&out, '\n');
-    return ctl_write_take(&out);
+    return ctl_write_and_free(&out);
 }
 
 /* Handles the complete line in printer->line. A `cursor` event says where to resume, and is shown only with -o
@@ -215,9 +215,9 @@ int ctl_run_changes(struct ctl *ctl)
     if (printer.code == CTL_OK && !ctl->is_ndjson) {
         struct buf out = BUF_INIT;
         buf_append_string(&out, "cursor   ");
-        client_append_plain(buf_bytes(&printer.cursor), &out);
+        client_append_printable(buf_bytes(&printer.cursor), &out);
         buf_put_u8(&out, '\n');
-        printer.code = ctl_write_take(&out);
+        printer.code = ctl_write_and_free(&out);
     }
 
     buf_done(&printer.cursor);

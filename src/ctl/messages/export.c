@@ -49,7 +49,7 @@ static int write_pending(struct export *export)
     if (export->file.fd < 0)
         code = ctl_write(buf_bytes(&export->pending));
     else if (file_output_write(&export->file, buf_bytes(&export->pending), &why) != OK)
-        code = ctl_fail(CTL_LOCAL, "%s", why.text);
+        code = ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
     buf_clear(&export->pending);
     return code;
 }
@@ -284,7 +284,7 @@ static int open_output(struct export *export, struct ctl *ctl)
     struct why why = {0};
     *export = (struct export){.ctl = ctl, .file.fd = -1};
     if (ctl->flags.file != NULL && file_output_open(ctl->flags.file, 0600, &export->file, &why) != OK)
-        return ctl_fail(CTL_LOCAL, "%s", why.text);
+        return ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
     client_progress_start(&export->progress, "export", "messages", /* total */ 0, ctl->flags.is_quiet);
     return CTL_OK;
 }
@@ -302,7 +302,7 @@ static int close_output(struct export *export, int code)
         (void)write_pending(export);
 
     if (code == CTL_OK && export->file.fd >= 0 && file_output_commit(&export->file, &why) != OK)
-        code = ctl_fail(CTL_LOCAL, "%s", why.text);
+        code = ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
     file_output_abort(&export->file); /* does nothing after a commit */
 
     buf_done(&export->pending);

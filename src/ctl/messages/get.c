@@ -330,7 +330,7 @@ static int write_output(struct ctl *ctl, struct get_output *output)
                    client_plural(output->count, "message").text, output->first_seq, output->last_seq,
                    output->has_more ? "; for more, use --limit or export" : "");
 
-    int code = ctl_write_take(&out);
+    int code = ctl_write_and_free(&out);
     buf_done(&json);
     return code;
 }

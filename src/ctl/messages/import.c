@@ -51,7 +51,7 @@ static void start_workers(struct import *import, size_t count)
         arena_init(&worker->arena);
 
         if (thread_start(&worker->thread, "import", import_run_worker, worker) != OK) {
-            import_stop(import, ctl_fail(CTL_LOCAL, "cannot start a thread"));
+            import_stop(import, ctl_fail(CTL_LOCAL_ERROR, "cannot start a thread"));
             break;
         }
     }
@@ -107,7 +107,7 @@ static int open_input(struct ctl *ctl, struct import *import)
     if (strcmp(name, "-") != 0) {
         import->in = fopen(name, "re");
         if (import->in == NULL || file_size(name, &size, NULL) != OK)
-            return ctl_fail(CTL_LOCAL, "cannot read '%s': %s", name, strerror(errno));
+            return ctl_fail(CTL_LOCAL_ERROR, "cannot read '%s': %s", name, strerror(errno));
     }
 
     /* The size of standard input is unknown, so its progress is counted in lines. */

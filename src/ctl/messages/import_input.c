@@ -433,7 +433,7 @@ static void fail_line(struct import *import, const struct import_target *target,
             alloc_grow(import->strays.lines, import->strays.count, &import->strays.capacity, sizeof(uint64_t));
         import->strays.lines[import->strays.count++] = import->line;
     }
-    import_fail_lines(import, import->line, import->line, CTL_LOCAL, why->text);
+    import_fail_lines(import, import->line, import->line, CTL_LOCAL_ERROR, why->text);
 }
 
 /* Keeps a setting until the messages are stored, because it could delete or refuse them. target: the channel whose
@@ -462,7 +462,7 @@ static bool apply_hold(struct import *import, struct bytes text)
     json_t *hold = NULL;
     struct ctl_setting setting = {.client = import->ctl->client, .is_dry_run = import_is_dry_run(import)};
     struct why why = {0};
-    int code = CTL_LOCAL; /* the exit code if the text cannot be parsed */
+    int code = CTL_LOCAL_ERROR; /* the exit code if the text cannot be parsed */
 
     if (jtree_parse(text, &hold, &why) == OK) {
         setting.line = hold;
@@ -584,7 +584,7 @@ void import_read_all(struct import *import)
     }
 
     if (len < 0 && !feof(import->in))
-        import_stop(import, ctl_fail(CTL_LOCAL, "cannot read: %s", strerror(errno)));
+        import_stop(import, ctl_fail(CTL_LOCAL_ERROR, "cannot read: %s", strerror(errno)));
 
     /* No later timestamp can come, so the lines that still wait are sent or reported. */
     for (struct import_target *target = import->first_target; target != NULL; target = target->next)

@@ -117,7 +117,7 @@ static int write_totals_text(const struct import *import, uint64_t elapsed_ms)
 
     buf_printf(&out, " in %.1f s (%s/s), %" PRIu64 " already existed, %" PRIu64 " failed\n", (double)elapsed_ms / 1000,
                client_count_text(counts[STORED] * 1000 / elapsed_ms, rate), counts[KNOWN], counts[FAILED]);
-    return ctl_write_take(&out);
+    return ctl_write_and_free(&out);
 }
 
 /* Tells the user how many messages were not stored exactly as the input has them, and why. These are the outcomes from

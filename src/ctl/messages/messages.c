@@ -26,7 +26,7 @@ static int read_stdin(struct buf *out)
             return ctl_fail(CTL_USAGE, "standard input has more than %d bytes", STDIN_MAX_BYTES);
         buf_append(out, chunk, len);
     }
-    return ferror(stdin) ? ctl_fail(CTL_LOCAL, "cannot read standard input") : CTL_OK;
+    return ferror(stdin) ? ctl_fail(CTL_LOCAL_ERROR, "cannot read standard input") : CTL_OK;
 }
 
 /* ---- send ------------------------------------------------------------------------------------ */
@@ -95,7 +95,7 @@ static int show_sent(struct ctl *ctl, struct client_reply *reply)
         buf_printf(&out, "seq %" PRIu64 ", id %s%s\n", client_json_u64(json, "message_seq", 0),
                    client_json_text(json, "message_id", "?"),
                    client_json_bool(json, "duplicate", false) ? ", already stored" : "");
-        code = ctl_write_take(&out);
+        code = ctl_write_and_free(&out);
     }
 
     client_json_free(json);
@@ -179,7 +179,7 @@ static int show_edited(struct ctl *ctl, struct client_reply *reply)
                    is_purging ? ", purge pending" : "", jtree_get_text(json, "delete_id", "?"));
 
     json_decref(json);
-    return ctl_write_take(&out);
+    return ctl_write_and_free(&out);
 }
 
 /* Runs `edit CHANNEL SEQ PAYLOAD`, which replaces the payload of a stored message. */

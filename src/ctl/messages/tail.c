@@ -38,12 +38,12 @@ static void write_message(struct tail_printer *tail, const struct jvalue *messag
         clock_format(client_json_u64(message, "timestamp", 0), time);
         buf_printf(&line, "%8" PRIu64 "  %s  %-12s  ", seq, time, client_json_text(message, "from_uid", ""));
         ctl_append_payload(message, tail->ctl->flags.is_wide, &line);
-        client_append_plain(buf_bytes(&line), &out);
+        client_append_printable(buf_bytes(&line), &out);
         buf_done(&line);
     }
 
     buf_append_string(&out, "\n");
-    tail->code = ctl_write_take(&out);
+    tail->code = ctl_write_and_free(&out);
 }
 
 /* Shows a message, unless its seq was shown already. */
@@ -69,7 +69,7 @@ static void show_gap(struct tail_printer *tail, const struct ctl_item *gap)
         ctl_append_range(gap->start, gap->end, &seqs);
         buf_printf(&out, "%8s  (%s)\n", buf_string(&seqs), gap->gap);
     }
-    tail->code = ctl_write_take(&out);
+    tail->code = ctl_write_and_free(&out);
     buf_done(&seqs);
 }
 

@@ -77,7 +77,7 @@ static void count_unknown(const struct ctl_replica *replica, void *arg)
     *count += !replica->is_known;
 }
 
-/* Returns whether every node in `cluster`, the reply to CTL_CLUSTER_REPORTS, is ready. If not, writes the first
+/* Returns whether every node in `cluster`, the reply to CTL_CLUSTER_REPORTS_PATH, is ready. If not, writes the first
  * problem to *why. */
 static bool are_nodes_ready(const json_t *cluster, struct buf *why)
 {
@@ -117,7 +117,7 @@ static bool check_health(struct ctl *ctl, struct buf *why)
      * `cluster` stays NULL. are_nodes_ready then finds no problem, all counts are 0, and `status` decides the
      * result. */
     json_t *cluster = NULL;
-    int status = ctl_get_quietly(ctl, CTL_CLUSTER_REPORTS, &cluster);
+    int status = ctl_get_quietly(ctl, CTL_CLUSTER_REPORTS_PATH, &cluster);
     if (!are_nodes_ready(cluster, why)) {
         json_decref(cluster);
         return false;

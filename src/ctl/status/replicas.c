@@ -87,9 +87,9 @@ json_t *ctl_replica_json(const struct ctl_replica *replica)
                          {"total_bytes", jtree_u64(replica->transfer_total)}, {"eta_ms", jtree_u64(replica->eta_ms)});
     return JTREE_OBJECT({"slot", jtree_u64(replica->slot)}, {"node", jtree_u64(replica->node)},
                         {"role", jtree_text(replica->role)}, {"state", jtree_text(replica->state)},
-                        {"match_index", jtree_known(replica->is_known, replica->match_index)},
-                        {"applied_index", jtree_known(replica->is_known, replica->applied_index)},
-                        {"lag_count", jtree_known(replica->is_known, replica->lag)},
+                        {"match_index", jtree_u64_if_known(replica->is_known, replica->match_index)},
+                        {"applied_index", jtree_u64_if_known(replica->is_known, replica->applied_index)},
+                        {"lag_count", jtree_u64_if_known(replica->is_known, replica->lag)},
                         {"checked", jtree_text(replica->checked)}, {"transfer", transfer});
 }
 

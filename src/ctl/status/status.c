@@ -42,7 +42,7 @@ struct replica_totals {
 
 struct overview {
     struct ctl *ctl;
-    json_t *cluster, *slots;        /* owned: the replies to CTL_CLUSTER_REPORTS and /v1/slots */
+    json_t *cluster, *slots;        /* owned: the replies to CTL_CLUSTER_REPORTS_PATH and /v1/slots */
     json_t *nodes;                  /* borrowed from cluster */
     json_t *alarms, *jobs;          /* owned: the replies to /v1/alarms and /v1/jobs; NULL: unknown */
     int alarms_status, jobs_status; /* the HTTP status of these two replies; 0: no valid reply */
@@ -124,7 +124,7 @@ static void assess_health(struct overview *overview)
 static int overview_fetch(struct ctl *ctl, struct overview *overview)
 {
     *overview = (struct overview){.ctl = ctl};
-    int code = ctl_get(ctl, CTL_CLUSTER_REPORTS, &overview->cluster);
+    int code = ctl_get(ctl, CTL_CLUSTER_REPORTS_PATH, &overview->cluster);
     if (code == CTL_OK)
         code = ctl_get(ctl, "/v1/slots", &overview->slots);
     if (code != CTL_OK)
@@ -384,7 +384,7 @@ static void append_nodes(const struct overview *overview, struct buf *out)
         const char *problem = ctl_node_problem(overview->cluster, node);
         if (problem != NULL) {
             buf_printf(out, "node %" PRIu64 ": ", id);
-            client_append_plain(bytes_of_string(problem), out);
+            client_append_printable(bytes_of_string(problem), out);
             buf_append_string(out, "\n");
         }
     }
@@ -484,7 +484,7 @@ static json_t *overview_json(const struct overview *overview)
                                  {"degraded", jtree_u64(overview->degraded_slots)});
     json_t *replicas = JTREE_OBJECT({"total", jtree_u64(totals->replicas - placeholders)},
                                     {"up_to_date", jtree_u64(totals->up_to_date)},
-                                    {"max_lag", jtree_known(placeholders == 0, totals->max_lag)});
+                                    {"max_lag", jtree_u64_if_known(placeholders == 0, totals->max_lag)});
 
     return JTREE_OBJECT({"healthy", json_boolean(overview->is_healthy)},
                         {"cluster_name", jtree_text(jtree_get_text(overview->cluster, "cluster_name", ""))},
@@ -534,7 +534,7 @@ int ctl_run_status(struct ctl *ctl)
             buf_append_string(&out, "\n");
 
         code = refresh(ctl, &out);
-        int write_code = ctl_write_take(&out);
+        int write_code = ctl_write_and_free(&out);
         if (write_code != CTL_OK)
             return write_code;
 

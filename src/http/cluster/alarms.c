@@ -51,7 +51,7 @@ static json_t *overdue_json(node_id node, const char *work, const struct node_ov
     json_array_append_new(blocked_by, jtree_text(item->blocked_by));
 
     return JTREE_OBJECT({"id", id_json(node, work)}, {"work", jtree_text(work)}, {"node", jtree_u64(node)},
-                        {"slot", jtree_known(item->slot >= 0, (uint64_t)item->slot)},
+                        {"slot", jtree_u64_if_known(item->slot >= 0, (uint64_t)item->slot)},
                         {"overdue_ms", jtree_u64(item->ms)}, {"blocked_by", blocked_by});
 }
 

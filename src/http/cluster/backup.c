@@ -193,7 +193,7 @@ void backup_run(struct request *req)
     if (err == OK && !has_slot)
         err = check_holds_all(node, &why);
     if (err == OK)
-        err = request_become_reader(req, &why); /* counts towards the limit on streams */
+        err = request_admit_reader(req, &why); /* counts towards the limit on streams */
     if (err != OK) {
         reply_problem(req, err, &why);
         return;

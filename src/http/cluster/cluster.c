@@ -50,7 +50,7 @@ static json_t *peer_json(const struct node_peer *peer)
                         {"version", jtree_nonempty(peer->version)},
                         {"feature_level", jtree_nonzero(peer->feature_level)}, {"leaving", json_boolean(peer->leaving)},
                         {"zone", jtree_text(peer->zone)}, {"refused", is_refused ? jtree_text(peer->refusal) : NULL},
-                        {"last_contact_ms", jtree_known(had_contact, peer->last_contact_ms)});
+                        {"last_contact_ms", jtree_u64_if_known(had_contact, peer->last_contact_ms)});
 }
 
 static json_t *peers_json(const struct node_cluster *cluster)
@@ -157,13 +157,14 @@ static json_t *replica_json(const struct node_replica *replica)
 
     /* In these two states the replica receives a copy of the slot's changed rows, or of all rows. */
     bool has_transfer = replica->state == NODE_DELTA || replica->state == NODE_FULL;
-    return JTREE_OBJECT(
-        {"node", jtree_u64(replica->node)}, {"role", jtree_text(role_of(replica))},
-        {"match_index", jtree_known(!replica->unheard, replica->match_index)},
-        {"applied_index", jtree_known(!replica->unheard, replica->applied_index)},
-        {"state", jtree_text(states[replica->state])}, {"lag_count", jtree_known(!replica->unheard, replica->lag)},
-        {"checked", jtree_text(checked[replica->checked])}, {"checked_index", jtree_nonzero(replica->checked_index)},
-        {"transfer", has_transfer ? copy_progress_json(replica) : NULL});
+    return JTREE_OBJECT({"node", jtree_u64(replica->node)}, {"role", jtree_text(role_of(replica))},
+                        {"match_index", jtree_u64_if_known(!replica->unheard, replica->match_index)},
+                        {"applied_index", jtree_u64_if_known(!replica->unheard, replica->applied_index)},
+                        {"state", jtree_text(states[replica->state])},
+                        {"lag_count", jtree_u64_if_known(!replica->unheard, replica->lag)},
+                        {"checked", jtree_text(checked[replica->checked])},
+                        {"checked_index", jtree_nonzero(replica->checked_index)},
+                        {"transfer", has_transfer ? copy_progress_json(replica) : NULL});
 }
 
 /* Returns the applied log index that a reply shows: normally the slot's current one. GET /v1/slots/{slot}/local
@@ -191,11 +192,11 @@ static json_t *slot_json(const struct node_slot *slot, bool is_local_route, cons
                         {"applied_index", jtree_u64(shown_applied_index(slot, is_local_route))},
                         {"first_index", jtree_u64(slot->first_index)}, {"last_index", jtree_u64(slot->last_index)},
                         {"log_count", jtree_u64(slot->log_count)}, {"log_bytes", jtree_u64(slot->log_bytes)},
-                        {"delete_log_floor", jtree_known(slot->has_counts, slot->delete_log_floor)},
-                        {"delete_log_count", jtree_known(slot->has_counts, slot->delete_log_count)},
+                        {"delete_log_floor", jtree_u64_if_known(slot->has_counts, slot->delete_log_floor)},
+                        {"delete_log_count", jtree_u64_if_known(slot->has_counts, slot->delete_log_count)},
                         {"digest", slot->has_counts ? jtree_text(digest) : json_null()},
-                        {"digest_index", jtree_known(slot->has_counts, slot->digest_index)},
-                        {"channel_count", jtree_known(slot->has_counts, slot->channels)},
+                        {"digest_index", jtree_u64_if_known(slot->has_counts, slot->digest_index)},
+                        {"channel_count", jtree_u64_if_known(slot->has_counts, slot->channels)},
                         {"replica_state", jtree_text(node_slot_state_slug(slot))},
                         {"undecided", json_boolean(slot->undecided)}, {"degraded", json_boolean(slot->degraded)},
                         {"view", jtree_text(view_name)}, {"replicas", replicas});
@@ -447,7 +448,7 @@ void slots_check_stop(struct request *req, request_handler *on_safe)
 static void reply_with_slot(struct request *req, const struct node_slot *slot, bool is_local_route,
                             const char *view_name)
 {
-    reply_set_applied(req, shown_applied_index(slot, is_local_route));
+    reply_set_applied_header(req, shown_applied_index(slot, is_local_route));
     reply_json_take(req, 200, slot_json(slot, is_local_route, view_name));
 }
 

@@ -79,7 +79,7 @@ static void on_begun_everywhere(struct request *req)
 static void on_begun_in_slot_0(struct request *req)
 {
     struct beginning *beginning = req->state;
-    if (slot_commands_check_busy(&req->call) != OK) {
+    if (slot_commands_fail_if_busy(&req->call) != OK) {
         reply_call_error(req, &req->call);
         return;
     }

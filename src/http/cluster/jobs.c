@@ -85,7 +85,7 @@ static json_t *summary_json(const struct job_view *job)
     json_t *json = JTREE_OBJECT(
         {"id", jtree_text(job->id)}, {"kind", jtree_text(job->kind)},
         {"state", jtree_text(node_job_state_slug(job->state))}, {"node", jtree_nonzero(job->node)},
-        {"slot", jtree_known(job->slot >= 0, (uint64_t)job->slot)},
+        {"slot", jtree_u64_if_known(job->slot >= 0, (uint64_t)job->slot)},
         {"progress", jtree_real((double)thousandths / 1000, /* decimals */ 3)}, {"eta_ms", jtree_nonzero(job->eta_ms)},
         {"cancellable", json_boolean(is_cancellable)}, {"created_at", jtree_nonzero(job->created_ms)},
         {"started_at", jtree_nonzero(job->started_ms)}, {"ended_at", jtree_nonzero(job->ended_ms)},
@@ -117,7 +117,7 @@ static json_t *item_json(const struct job_view *job, uint32_t *at)
                                                   {"reason", jtree_nonempty(node_item->reason)}));
     }
 
-    return JTREE_OBJECT({"slot", jtree_known(!is_family, item->slot)},
+    return JTREE_OBJECT({"slot", jtree_u64_if_known(!is_family, item->slot)},
                         {"family", is_family ? jtree_text(item->family) : NULL},
                         {"result", has_own_result ? jtree_text(item->result) : NULL},
                         {"reason", has_own_result ? jtree_nonempty(item->reason) : NULL},
@@ -306,7 +306,7 @@ void jobs_set_location(struct request *req, const char *id)
     buf_done(&location);
 }
 
-void jobs_accept(struct request *req, const char *id)
+void jobs_reply_accepted(struct request *req, const char *id)
 {
     jobs_set_location(req, id);
     reply_json_take(req, 202, JTREE_OBJECT({"id", jtree_text(id)}));

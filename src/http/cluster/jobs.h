@@ -11,7 +11,7 @@ struct jvalue;
 /* Sets the Location header of the reply to /v1/jobs/<id>. */
 void jobs_set_location(struct request *req, const char *id);
 /* Replies with 202 Accepted, the id of a job that has begun, and its Location. */
-void jobs_accept(struct request *req, const char *id);
+void jobs_reply_accepted(struct request *req, const char *id);
 /* If the body's "node" names another node, asks that node to start the job (`what` and `text` are as for
  * jobs_prepare_ask), and returns true; this function then also takes care of the reply. Returns false if the caller
  * must start the job on this node. Also returns false if "node" is invalid, with the error in *ret_err and why. */

@@ -100,7 +100,7 @@ static void on_owner_began(struct request *req)
 {
     struct bytes id;
     if (take_answer_or_reply_error(req, &id))
-        jobs_accept(req, arena_string(&req->arena, id));
+        jobs_reply_accepted(req, arena_string(&req->arena, id));
 }
 
 bool jobs_begin_elsewhere(struct request *req, const struct jvalue *body, enum node_job_ask what, struct bytes text,
@@ -187,7 +187,7 @@ void check_run(struct request *req)
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        jobs_accept(req, id);
+        jobs_reply_accepted(req, id);
 }
 
 /* POST /v1/admin/compactions: starts a job that rewrites the files of a node's store, so that deleted data takes no
@@ -215,5 +215,5 @@ void compaction_run(struct request *req)
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        jobs_accept(req, id);
+        jobs_reply_accepted(req, id);
 }

@@ -37,7 +37,7 @@ static const char *kind_of(const struct node_operation *operation)
     case NODE_MEMBER_PLAN:
     case NODE_MEMBER_CANCEL:
     case NODE_MEMBER_FINALIZE:
-    case NODE_MEMBER_WHATS:
+    case NODE_MEMBER_CHANGE_KINDS:
         break;
     }
     return "place_slots";

@@ -39,11 +39,12 @@ static void write_compacted(struct buf *out, uint32_t slot, const struct node_ad
     for (uint32_t i = 0; i < admin->items_count; i++) {
         const struct node_admin_item *item = &admin->items[i];
         bool has_answered = item->first_before != 0; /* 0: the node did not answer */
-        jtree_append_take(out, JTREE_OBJECT({"slot", jtree_u64(slot)}, {"node", jtree_u64(item->node)},
-                                            {"first_index_before", jtree_known(has_answered, item->first_before)},
-                                            {"first_index_after", jtree_known(has_answered, item->first_after)},
-                                            {"applied_index", jtree_known(has_answered, item->applied)},
-                                            {"skipped_reason", jtree_nonempty(item->skipped_reason)}));
+        jtree_append_take(out,
+                          JTREE_OBJECT({"slot", jtree_u64(slot)}, {"node", jtree_u64(item->node)},
+                                       {"first_index_before", jtree_u64_if_known(has_answered, item->first_before)},
+                                       {"first_index_after", jtree_u64_if_known(has_answered, item->first_after)},
+                                       {"applied_index", jtree_u64_if_known(has_answered, item->applied)},
+                                       {"skipped_reason", jtree_nonempty(item->skipped_reason)}));
     }
 }
 

@@ -34,7 +34,7 @@ static void send_file(struct request *req, const struct ui_file *file)
     reply_header(req, "Referrer-Policy", "no-referrer");
     reply_header(req, "Cache-Control", "no-cache");
 
-    if (reply_is_unchanged(req))
+    if (reply_if_unchanged(req))
         return;
     reply_static(req, file->media, file->content);
 }

@@ -482,7 +482,7 @@ static void reply_after_commands(struct request *req)
 
     /* The header Lethe-Applied-Index is a position in one slot's log, so a batch for several slots does not get it. */
     if (req->calls_count == 1)
-        reply_set_applied(req, req->calls[0].applied_index);
+        reply_set_applied_header(req, req->calls[0].applied_index);
 
     /* The reply is a single error if all commands have failed, or any message of an atomic batch. Otherwise it lists
      * the result of each message. */

@@ -91,9 +91,9 @@ static void reply_channel(struct request *req)
 
     etag_set_channel(req, &channel);
 
-    /* reply_is_unchanged replies with 304 if the client already has this ETag. Skip that for a held channel: the body
+    /* reply_if_unchanged replies with 304 if the client already has this ETag. Skip that for a held channel: the body
      * can have the name of the hold, and that name can change while the ETag stays the same. */
-    if (channel.hold.len == 0 && reply_is_unchanged(req))
+    if (channel.hold.len == 0 && reply_if_unchanged(req))
         return;
 
     write_channel(req, &req->out, &channel, req->call.leader, /* is_listed */ false);

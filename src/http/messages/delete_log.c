@@ -264,7 +264,7 @@ static void take_record(struct request *req)
     if (reply_calls_error(req))
         return;
 
-    reply_set_applied(req, req->call.applied_index);
+    reply_set_applied_header(req, req->call.applied_index);
     struct msg_answer answer;
     enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     state->record = answer.record;
@@ -513,7 +513,7 @@ static enum err write_slot_records(struct request *req, struct slot_scan *scan, 
     state->query.since_index = found.more ? found.next_index : 0; /* 0: start of the next slot */
     scan->more = found.more;
     if (state->is_one_slot)
-        reply_set_applied(req, found.applied_index);
+        reply_set_applied_header(req, found.applied_index);
     return OK;
 }
 

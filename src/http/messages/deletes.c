@@ -339,7 +339,7 @@ static void reply_after_commands(struct request *req)
     const struct delete_state *state = req->state;
     struct msg_result *result = req->call.result;
     enum err_kind kind = err_kind(req->call.err);
-    reply_set_applied(req, req->call.applied_index);
+    reply_set_applied_header(req, req->call.applied_index);
 
     /* Messages may be deleted despite an error: the failed part may have been applied after all, as after a timeout or
      * an internal error (ERR_KIND_BROKEN), or earlier parts were. The client must then learn what remains. */
@@ -358,7 +358,7 @@ static void reply_after_commands(struct request *req)
      * The body of the reply then has no log index. Change the header Lethe-Applied-Index to the command's index, so
      * that the client still knows which state the reply describes. */
     if (!result->deleted.logged)
-        reply_set_applied(req, result->log_index);
+        reply_set_applied_header(req, result->log_index);
 
     if (result->deleted.err != OK)
         reply_refusal(req, result->deleted.err, /* no text */ &(struct why){.err = OK}, &result->deleted);
@@ -413,7 +413,7 @@ static void delete_resolved(struct request *req)
         err = check_if_match(req, &state->if_match, &why);
     if (err == OK)
         err = preview->err;
-    reply_set_applied(req, answer.applied_index);
+    reply_set_applied_header(req, answer.applied_index);
 
     /* Suppose that this client deletes seqs 1 to 10, and an earlier delete has already removed them. An undo of the
      * earlier delete must not bring them back. So this request's demand must be recorded, and that takes a command even

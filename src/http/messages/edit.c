@@ -158,7 +158,7 @@ static void reply_edited(struct request *req, const struct msg_edit_result *resu
 static void reply_after_command(struct request *req)
 {
     struct msg_result *result = req->call.result; /* NULL if the call has failed */
-    reply_set_applied(req, req->call.applied_index);
+    reply_set_applied_header(req, req->call.applied_index);
     if (reply_calls_error(req))
         return;
 
@@ -184,7 +184,7 @@ static void check_and_send_edit(struct request *req)
 
     enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     /* Error replies also get the header Lethe-Applied-Index. If the answer has no index, use that of the call. */
-    reply_set_applied(req, answer.applied_index != 0 ? answer.applied_index : req->call.applied_index);
+    reply_set_applied_header(req, answer.applied_index != 0 ? answer.applied_index : req->call.applied_index);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;

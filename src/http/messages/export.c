@@ -128,7 +128,7 @@ static void begin_stream(struct request *req)
     enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     struct msg_channel channel = answer.channel;
     if (err == OK)
-        err = request_become_reader(req, &why); /* fails if too many streams are open */
+        err = request_admit_reader(req, &why); /* fails if too many streams are open */
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
@@ -144,7 +144,7 @@ static void begin_stream(struct request *req)
     if (export->next_seq_to_send > export->end_seq)
         export->next_seq_to_send = 0;
 
-    reply_set_applied(req, channel.applied_index);
+    reply_set_applied_header(req, channel.applied_index);
 
     /* Unless the client wants only local reads, another node may read the pages if this one cannot. */
     export->reader.may_forward = export->options.consistency != NODE_LOCAL;

@@ -739,7 +739,7 @@ void feed_run(struct request *req)
     struct feed *feed = req->state = arena_zero(&req->arena, sizeof(*feed));
     enum err err = read_query(req, feed, &why);
     if (err == OK)
-        err = request_become_reader(req, &why); /* fails if too many streams are open */
+        err = request_admit_reader(req, &why); /* fails if too many streams are open */
     if (err != OK) {
         reply_problem(req, err, &why);
         return;

@@ -526,9 +526,9 @@ static void take_page(struct request *req)
     if (continue_search(req, state, &page))
         return;
 
-    reply_set_applied(req, page.applied_index);
+    reply_set_applied_header(req, page.applied_index);
     set_page_etag(req, &page);
-    if (reply_is_unchanged(req))
+    if (reply_if_unchanged(req))
         return;
     reply_page(req, state, &page);
 }
@@ -600,7 +600,7 @@ static void reply_message(struct request *req)
     enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
     /* Tell the client how fresh the result is, also after an error. If the answer does not know the log index at which
      * it was read, use that of the READ. */
-    reply_set_applied(req, answer.applied_index != 0 ? answer.applied_index : req->call.applied_index);
+    reply_set_applied_header(req, answer.applied_index != 0 ? answer.applied_index : req->call.applied_index);
     if (err != OK) {
         refuse_message(req, err, &why, answer.delete_index);
         return;
@@ -608,7 +608,7 @@ static void reply_message(struct request *req)
 
     struct msg_message message = answer.message;
     etag_set_message(req, &message, req->accepts == MEDIA_RAW);
-    if (reply_is_unchanged(req))
+    if (reply_if_unchanged(req))
         return;
 
     if (req->accepts == MEDIA_RAW) {

@@ -100,7 +100,7 @@ void retention_get_run(struct request *req)
 static void reply_after_command(struct request *req)
 {
     const struct limits_request *limits = req->state;
-    reply_set_applied(req, req->call.applied_index);
+    reply_set_applied_header(req, req->call.applied_index);
     if (reply_calls_error(req))
         return;
     msg_result_free(req->call.result);

@@ -138,7 +138,7 @@ static enum err add_count(struct request *req, struct slot_scan *scan, struct wh
     return err;
 }
 
-void rules_update_count(struct request *req, const struct msg_rules_query *query, request_handler *next)
+void rules_update_dry_run(struct request *req, const struct msg_rules_query *query, request_handler *next)
 {
     struct rules_update *update = req->state;
     update->query = *query;

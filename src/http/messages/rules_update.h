@@ -14,11 +14,11 @@ struct rules_update {
     struct slot_scan scan;      /* for the caller; must be the first member */
     struct retention_rules all; /* as read from slot 0; in the request's arena */
     /* Runs after each read of `all`. It replies, starts the scan, or calls rules_update_propose, rules_update_copy
-     * or rules_update_count. */
+     * or rules_update_dry_run. */
     request_handler *decide;
     request_handler *done; /* runs when all slots have `all`, or a later revision */
 
-    /* For rules_update_count: */
+    /* For rules_update_dry_run: */
     struct msg_rules_query query;
     struct msg_rules counted;              /* the sums of all slots; without `rules` */
     uint8_t next_id[CHANNEL_ID_MAX_BYTES]; /* holds counted.next.id */
@@ -36,6 +36,6 @@ void rules_update_propose(struct request *req);
 void rules_update_copy(struct request *req);
 /* Makes a dry run: asks all slots what they would delete, adds that up in update->counted, and runs next. The
  * strings of the query must live as long as the request. */
-void rules_update_count(struct request *req, const struct msg_rules_query *query, request_handler *next);
+void rules_update_dry_run(struct request *req, const struct msg_rules_query *query, request_handler *next);
 
 #endif

@@ -320,7 +320,7 @@ static void begin_job(struct request *req)
      * But some jobs remove the channel id or prefix from their selector when they end, because it can be personal data.
      * Such a job reads the consumers now. note_excluded_consumers records which ones need not confirm, and then begins
      * the job. */
-    if (selection_loses_channels(&deletion->command.delete_job.selection))
+    if (selection_loses_channel_names(&deletion->command.delete_job.selection))
         confirmations_ask(req, note_excluded_consumers);
     else
         begin_in_slots(req);

@@ -188,7 +188,7 @@ static void begin_stream(struct request *req)
         return;
     }
 
-    enum err err = request_become_reader(req, &why);
+    enum err err = request_admit_reader(req, &why);
     if (err != OK)
         reply_problem(req, err, &why);
     else

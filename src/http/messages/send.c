@@ -56,7 +56,7 @@ static void send_done(struct request *req)
 {
     const struct send *send = req->state;
     struct msg_result *result = req->call.result;
-    reply_set_applied(req, req->call.applied_index);
+    reply_set_applied_header(req, req->call.applied_index);
     if (reply_calls_error(req))
         return;
 

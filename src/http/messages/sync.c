@@ -511,7 +511,7 @@ static void wait_for_changes(struct request *req, struct sync *sync)
     uint32_t count = 0;
 
     /* The first wait counts the request towards the server's limit on requests that stay open (req->is_reader). */
-    if (!req->is_reader && request_become_reader(req, &why) != OK) {
+    if (!req->is_reader && request_admit_reader(req, &why) != OK) {
         reply_problem(req, why.err, &why);
         return;
     }

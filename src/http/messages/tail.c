@@ -228,13 +228,13 @@ static void begin_stream(struct request *req)
     if (err == OK)
         err = set_start_position(req, tail, &answer, &why);
     if (err == OK)
-        err = request_become_reader(req, &why);
+        err = request_admit_reader(req, &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
 
-    reply_set_applied(req, answer.applied_index);
+    reply_set_applied_header(req, answer.applied_index);
 
     /* Set up the two queries that write_next_part repeats: one for changes, and one for `head` events. */
     tail->source.queries[CHANGES_QUERY] =

@@ -125,6 +125,6 @@ bool read_options_channel(struct request *req, struct msg_channel *ret)
     }
 
     *ret = answer.channel;
-    reply_set_applied(req, ret->applied_index);
+    reply_set_applied_header(req, ret->applied_index);
     return true;
 }

@@ -167,7 +167,7 @@ void reply_header(struct request *req, const char *name, const char *value)
     req->extra[req->extra_count++].value = value;
 }
 
-void reply_set_applied(struct request *req, uint64_t applied_index)
+void reply_set_applied_header(struct request *req, uint64_t applied_index)
 {
     req->has_applied_index = true;
     req->applied_index = applied_index;
@@ -333,7 +333,7 @@ bool reply_etag_matches(const char *header, const char *tag)
     return false;
 }
 
-bool reply_is_unchanged(struct request *req)
+bool reply_if_unchanged(struct request *req)
 {
     if (req->headers.if_none_match == NULL || req->etag[0] == '\0' ||
         !reply_etag_matches(req->headers.if_none_match, req->etag))

@@ -44,11 +44,11 @@ void reply_call_error(struct request *req, const struct node_call *call);
 /* Finishes the handler with the first error among its calls. Returns false if all succeeded. */
 bool reply_calls_error(struct request *req);
 /* If the request's If-None-Match names req->etag, finishes the handler with 304 and returns true. */
-bool reply_is_unchanged(struct request *req);
+bool reply_if_unchanged(struct request *req);
 /* Adds a header to the reply. name and value are not copied: they must be static or in the request's arena. */
 void reply_header(struct request *req, const char *name, const char *value);
 /* Sets the header Lethe-Applied-Index. */
-void reply_set_applied(struct request *req, uint64_t applied_index);
+void reply_set_applied_header(struct request *req, uint64_t applied_index);
 /* Returns whether an If-None-Match header names this tag. */
 bool reply_etag_matches(const char *header, const char *tag);
 

@@ -53,7 +53,7 @@ struct msg_query *request_ask(struct request *req, enum msg_query_kind kind)
 enum err request_answer(struct request *req, const struct node_call *call, uint32_t at, struct msg_answer *ret,
                         struct why *why)
 {
-    /* The event loop may have run the queries of req->call in advance (exchange_read_ahead). */
+    /* The event loop may have run the queries of req->call in advance (exchange_try_cache). */
     const struct local_answer *read_ahead = exchange_of(req)->answers;
     if (read_ahead == NULL || call != &req->call)
         return node_answer(http_node(req->http), call, at, &req->arena, ret, why);
@@ -155,7 +155,7 @@ enum err request_check_memory(struct request *req, struct why *why)
     /* A request that may have changed data is never refused: its client must learn the outcome. */
     if (ex->has_written || bytes <= ex->counted_bytes)
         return OK;
-    return inflight_take(ex, bytes, why);
+    return inflight_raise_to(ex, bytes, why);
 }
 
 void request_free_body(struct request *req)
@@ -164,7 +164,7 @@ void request_free_body(struct request *req)
     buf_done(&exchange_of(req)->body_buf);
 }
 
-enum err request_become_reader(struct request *req, struct why *why)
+enum err request_admit_reader(struct request *req, struct why *why)
 {
     if (!exchange_count_reader(exchange_of(req)))
         return why_set(why, ERR_BUSY, "too many waiting syncs and streams: %u are open, retry later",

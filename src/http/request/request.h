@@ -67,7 +67,7 @@ struct request_headers {
     const char *last_event_id, *authorization, *traceparent, *origin, *host, *fetch_site, *idempotency_key;
     uint32_t hosts_count;
     uint64_t content_length;
-    bool has_content_length, has_bad_length, is_chunked, expects_continue;
+    bool has_content_length, has_bad_length, has_transfer_encoding, expects_continue;
     bool has_other_coding; /* Transfer-Encoding is not only `chunked` */
     bool has_two_types;    /* Content-Type was repeated */
     bool has_two_authorizations, has_two_traceparents, has_two_origins;
@@ -114,7 +114,7 @@ struct request {
     struct node_call *calls; /* borrowed: &call, or an array in arena */
     uint32_t calls_count;
     bool is_long;   /* set by a handler: the following handlers may take long, and run on a disk-read thread */
-    bool is_reader; /* counts towards the limit on long polls and streams (request_become_reader) */
+    bool is_reader; /* counts towards the limit on long polls and streams (request_admit_reader) */
     /* When the body was complete, or the last wait ended. `http.request_timeout` counts from this time. */
     uint64_t timed_from_ms;
     void *state, *stream_state;        /* defined by the handler, in arena; stream_state is set by request_stream */
@@ -187,7 +187,7 @@ struct request_interest {
 };
 /* Runs next as soon as one of the interests changes (by a message, a delete, or the removal of the channel), wake_ms
  * is reached, or the server stops. Spurious wake-ups are possible. interests must stay valid until then. In a
- * stream, next is NULL, and its `more` function is called again. Call request_become_reader first. */
+ * stream, next is NULL, and its `more` function is called again. Call request_admit_reader first. */
 void request_wait_changes(struct request *req, const struct request_interest *interests, uint32_t count,
                           uint64_t wake_ms, request_handler *next);
 /* request_wait_changes for req->channel alone, which the reader knows up to log index `index`. */
@@ -210,7 +210,7 @@ MUST_USE enum err request_check_memory(struct request *req, struct why *why);
 void request_free_body(struct request *req);
 /* Counts the request as a reader (a long poll or a stream) until it ends.
  * Errors: ERR_BUSY  the limit on readers is reached */
-MUST_USE enum err request_become_reader(struct request *req, struct why *why);
+MUST_USE enum err request_admit_reader(struct request *req, struct why *why);
 /* Finishes a handler with a reply of unknown length. `more` is called whenever the client can take
  * more data; it writes into req->out, which is then empty. state is in the request's arena. */
 void request_stream(struct request *req, enum media media, request_stream_more *more, void *state);

@@ -55,7 +55,7 @@ static void reply_failure(struct request *req, const struct node_call *failed, u
     reply_problem_end(req);
 }
 
-enum err slot_commands_check_busy(struct node_call *call)
+enum err slot_commands_fail_if_busy(struct node_call *call)
 {
     if (call->err != OK || !call->result->job.is_busy)
         return call->err;
@@ -79,7 +79,7 @@ static void group_done(struct request *req)
         struct node_call *call = &req->calls[i];
         /* A call can succeed although its slot was too busy to carry out the command. This check then sets call->err to
          * ERR_BUSY. It returns call->err. */
-        bool is_applied = slot_commands_check_busy(call) == OK;
+        bool is_applied = slot_commands_fail_if_busy(call) == OK;
         if (is_applied) {
             node_call_free_result(call);
             continue;

@@ -19,6 +19,6 @@ void slot_commands_send(struct request *req, const struct command *command, uint
 MUST_USE enum err slot_commands_reserve(struct request *req, const struct command *command, struct why *why);
 /* Takes a call that has ended. If its slot has refused to begin a delete job because too many are running, frees the
  * result and sets call->err to ERR_BUSY. Returns call->err. */
-MUST_USE enum err slot_commands_check_busy(struct node_call *call);
+MUST_USE enum err slot_commands_fail_if_busy(struct node_call *call);
 
 #endif

@@ -233,7 +233,7 @@ static void close_abandoned(struct loop *loop)
         for (int i = 0; i < count; i++) {
             struct connection *connection = events[i].data.ptr;
             connection->has_hung_up = true;
-            bool is_waiting = watch_has(&connection->exchange);
+            bool is_waiting = watch_is_waiting(&connection->exchange);
             if (is_waiting)
                 end_abandoned(connection);
         }
@@ -296,8 +296,8 @@ static void open_connection(struct loop *loop, struct MHD_Connection *handle, vo
     connection->daemon = accepted->daemon;
     free(accepted);
 
-    listen_print_remote(MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr,
-                        connection->remote);
+    listen_format_remote(MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr,
+                         connection->remote);
     connection->handle = handle;
     exchange_init(&connection->exchange, &loop->http->shared); /* keeps the address and the listener */
     connection->exchange.mailbox = &loop->mailbox;

@@ -60,14 +60,14 @@ static struct MHD_Daemon *start_mhd_handle(struct loop *loop)
 
 /* Makes the loop wake up when a new daemon has events. Returns false if that fails.
  *
- * The first daemon goes into poll_fd, the epoll descriptor on which the loop sleeps, with the tag SOURCE_DAEMON. All
- * others go into daemons_fd, an epoll descriptor nested in poll_fd, where each event points to its daemon. */
+ * The first daemon goes into poll_fd, the epoll descriptor on which the loop sleeps, with the tag SOURCE_FIRST_DAEMON.
+ * All others go into daemons_fd, an epoll descriptor nested in poll_fd, where each event points to its daemon. */
 static bool watch_daemon(struct daemon *daemon)
 {
     struct loop *loop = daemon->loop;
     int fd = MHD_get_daemon_info(daemon->handle, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
     bool is_first = list_is_empty(&loop->daemons);
-    struct epoll_event event = {.events = EPOLLIN, .data.u64 = SOURCE_DAEMON};
+    struct epoll_event event = {.events = EPOLLIN, .data.u64 = SOURCE_FIRST_DAEMON};
     if (!is_first)
         event.data.ptr = daemon;
     return epoll_ctl(is_first ? loop->poll_fd : loop->daemons_fd, EPOLL_CTL_ADD, fd, &event) == 0;

@@ -245,7 +245,7 @@ static enum err admit(struct exchange *ex)
 
     /* Most requests are refused if the memory for requests is used up. Asking for 0 bytes checks just that. */
     if (needs_free_memory(ex))
-        return inflight_take(ex, 0, &req->refusal_why);
+        return inflight_raise_to(ex, 0, &req->refusal_why);
     return OK;
 }
 
@@ -257,7 +257,7 @@ static bool must_refuse_at_once(const struct exchange *ex)
     if (ex->must_close)
         return true;
 
-    bool has_body = headers->is_chunked || headers->content_length > 0;
+    bool has_body = headers->has_transfer_encoding || headers->content_length > 0;
     if (!has_body)
         return false;
 
@@ -349,7 +349,7 @@ static enum err collect_body(struct exchange *ex, const char *data, size_t len)
                        max);
     /* All requests share a memory limit. Raise this request's share to the size of its body so far. Once the bytes are
      * stored, inflight_set records what the body really uses. */
-    enum err err = inflight_take(ex, ex->received_bytes, &ex->req.refusal_why);
+    enum err err = inflight_raise_to(ex, ex->received_bytes, &ex->req.refusal_why);
     if (err != OK)
         return err;
 
@@ -413,7 +413,7 @@ static bool can_continue(struct exchange *ex)
      * because its client must learn the outcome. */
     bool has_read = ex->req.calls_count > 0 && ex->req.calls[0].kind == NODE_CALL_READ;
     if (has_read && request_can_drop_reply(&ex->req))
-        ex->req.refusal = inflight_take(ex, 0, &ex->req.refusal_why);
+        ex->req.refusal = inflight_raise_to(ex, 0, &ex->req.refusal_why);
     return ex->req.refusal == OK;
 }
 
@@ -453,7 +453,7 @@ enum MHD_Result exchange_on_request(void *cls, struct MHD_Connection *handle, co
             return run_handler(ex, reply_with_refusal);
 
         /* Try the next handler's queries on the cache. If they need the disk, that handler runs on a worker. */
-        exchange_read_ahead(ex);
+        exchange_try_cache(ex);
         return run_handler(ex, ex->next);
     case REQUEST_ON_WORKER: /* a worker has run the last handler, so the reply is ready */
         return response_queue(ex);

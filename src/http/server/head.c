@@ -119,8 +119,8 @@ static void keep_header(struct request_headers *headers, const char *name, const
         if (strcasecmp(name, "Transfer-Encoding") == 0) {
             /* Only a single "chunked" is supported. A second header or another value sets has_other_coding, for which
              * the request is refused later. */
-            headers->has_other_coding = headers->is_chunked || strcasecmp(value, "chunked") != 0;
-            headers->is_chunked = true;
+            headers->has_other_coding = headers->has_transfer_encoding || strcasecmp(value, "chunked") != 0;
+            headers->has_transfer_encoding = true;
         } else if (strcasecmp(name, "traceparent") == 0) {
             headers->has_two_traceparents = headers->traceparent != NULL;
             headers->traceparent = value;
@@ -252,7 +252,7 @@ static enum err check_framing(const struct request_headers *headers, bool is_htt
     if (headers->hosts_count > 1 || (headers->hosts_count == 0 && !is_http_1_0))
         return why_set(why, ERR_BAD_REQUEST, "a request must have exactly one 'Host'");
     /* The body must have one unambiguous length: never guess which of two is right. HTTP/1.0 has no chunks. */
-    if (headers->has_bad_length || (headers->is_chunked && (headers->has_content_length || is_http_1_0)))
+    if (headers->has_bad_length || (headers->has_transfer_encoding && (headers->has_content_length || is_http_1_0)))
         return why_set(why, ERR_BAD_REQUEST, "Content-Length must be a single number, without Transfer-Encoding");
     if (headers->has_other_coding)
         return why_set(why, ERR_NOT_SUPPORTED, "'Transfer-Encoding' must be 'chunked'");
@@ -280,7 +280,7 @@ enum err head_read(struct exchange *ex, const char *method, const char *version,
     /* In a chunked body, even a new library silently accepts malformed chunk sizes. A proxy in front of this server
      * could read them differently, and so disagree about where the next request begins. Therefore no request may follow
      * a chunked body on the same connection. */
-    ex->must_close |= ex->req.headers.is_chunked;
+    ex->must_close |= ex->req.headers.has_transfer_encoding;
     enum err err = check_framing(&ex->req.headers, is_http_1_0, why);
     if (err == OK && !head_library_is_strict()) /* an old library */
         err = check_layout(&head, method, why);

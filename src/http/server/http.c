@@ -125,7 +125,7 @@ static struct http *new_http(const struct http_options *options, struct node *no
     address_limits_init(&http->address_limits);
     mutex_init(&http->shared.config_lock);
     mutex_init(&http->shared.restart_check.lock);
-    http_show_config(http, options->config, options->config_count);
+    http_set_shown_config(http, options->config, options->config_count);
 
     /* There are two pools of threads: one for CPU-bound work on large bodies, and one for reads that may wait for the
      * disk. */
@@ -148,7 +148,7 @@ enum err http_start(const struct http_options *options, struct node *node, struc
         return why_set(why, ERR_BAD_CONFIG, "'http.tls.certificate' and 'http.tls.key' must be set together");
 
     struct http *http = new_http(options, node);
-    atomic_store(&http->shared.connection_limit, listen_raise_limit(options->max_connections));
+    atomic_store(&http->shared.connection_limit, listen_raise_file_limit(options->max_connections));
     enum err err = access_init(&http->access, options->tokens_file, why);
     if (err == OK && http->shared.has_tls)
         err = tls_open(options->tls_certificate, options->tls_key, &http->tls, why);
@@ -209,7 +209,7 @@ enum err http_reload_certificate(struct http *http, struct why *why)
 void http_tune(struct http *http, const struct http_options *options)
 {
     options_assert(options);
-    atomic_store(&http->shared.connection_limit, listen_raise_limit(options->max_connections));
+    atomic_store(&http->shared.connection_limit, listen_raise_file_limit(options->max_connections));
 
     /* CONFIG_TUNE copies each reloadable option from `from` to `to`. */
     struct http_options *to = &http->shared.options;
@@ -218,7 +218,7 @@ void http_tune(struct http *http, const struct http_options *options)
     wake_all(http); /* a higher limit may let the acceptor resume */
 }
 
-void http_show_config(struct http *http, const struct http_config_value *values, uint32_t count)
+void http_set_shown_config(struct http *http, const struct http_config_value *values, uint32_t count)
 {
     mutex_lock(&http->shared.config_lock);
     http->shared.options.config = values;

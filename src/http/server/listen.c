@@ -122,7 +122,7 @@ enum err listen_open(const char *option, const char *listen_text, int *ret_fd, c
     return OK;
 }
 
-void listen_print_remote(const struct sockaddr *address, char ret_text[LISTEN_REMOTE_SIZE])
+void listen_format_remote(const struct sockaddr *address, char ret_text[LISTEN_REMOTE_SIZE])
 {
     char host[INET6_ADDRSTRLEN] = "";
     bool is_v4 = address != NULL && address->sa_family == AF_INET;
@@ -138,7 +138,7 @@ void listen_print_remote(const struct sockaddr *address, char ret_text[LISTEN_RE
         snprintf(ret_text, LISTEN_REMOTE_SIZE, "-");
 }
 
-uint32_t listen_raise_limit(uint32_t max_connections)
+uint32_t listen_raise_file_limit(uint32_t max_connections)
 {
     /* Connections are served in groups of HTTP_DAEMON_CONNECTIONS, each by one instance of libmicrohttpd (a "daemon").
      * A group needs FDS_PER_DAEMON descriptors: one for each connection, a few for the daemon itself, and some for the

@@ -19,9 +19,9 @@ struct sockaddr;
 MUST_USE enum err listen_open(const char *option, const char *listen_text, int *ret_fd,
                               char ret_address[LISTEN_ADDRESS_SIZE], struct why *why);
 /* Writes a client's address, like "127.0.0.1:40312" or "[::1]:40312", or "-" if it is unknown. */
-void listen_print_remote(const struct sockaddr *address, char ret_text[LISTEN_REMOTE_SIZE]);
+void listen_format_remote(const struct sockaddr *address, char ret_text[LISTEN_REMOTE_SIZE]);
 /* Raises the process's limit of open files as far as the system allows. Returns how many connections that limit
  * permits, at most max_connections, and logs a warning if they are fewer. */
-uint32_t listen_raise_limit(uint32_t max_connections);
+uint32_t listen_raise_file_limit(uint32_t max_connections);
 
 #endif

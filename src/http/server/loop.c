@@ -97,15 +97,15 @@ static void poll_sources(struct loop *loop, bool has_work_left, uint64_t next_ms
 
     /* Each event names its source:
      * - SOURCE_LISTENER and above: a listening socket.
-     * - SOURCE_DAEMONS: a nested epoll descriptor, which watches all daemons but the first.
-     * - SOURCE_DAEMON: the first daemon. It is watched directly, which saves a second epoll_wait.
+     * - SOURCE_OTHER_DAEMONS: a nested epoll descriptor, which watches all daemons but the first.
+     * - SOURCE_FIRST_DAEMON: the first daemon. It is watched directly, which saves a second epoll_wait.
      * - SOURCE_MAILBOX: nothing to do here, because every turn empties the mailbox. */
     for (int i = 0; i < count; i++)
         if (events[i].data.u64 >= SOURCE_LISTENER)
             acceptor_accept(loop, (enum source)events[i].data.u64);
-        else if (events[i].data.u64 == SOURCE_DAEMONS)
+        else if (events[i].data.u64 == SOURCE_OTHER_DAEMONS)
             daemons_schedule_ready(loop);
-        else if (events[i].data.u64 == SOURCE_DAEMON)
+        else if (events[i].data.u64 == SOURCE_FIRST_DAEMON)
             daemon_schedule(CONTAINER_OF(loop->daemons.next, struct daemon, link));
 }
 
@@ -241,7 +241,7 @@ enum err loop_open(struct http *http, struct loop *loop, struct why *why)
 
     /* The mailbox's descriptor is never read, so it must be edge-triggered. hangups_fd does not wake the loop:
      * connection.c polls it. */
-    if (!add_source(loop, SOURCE_DAEMONS, loop->daemons_fd, EPOLLIN) ||
+    if (!add_source(loop, SOURCE_OTHER_DAEMONS, loop->daemons_fd, EPOLLIN) ||
         !add_source(loop, SOURCE_MAILBOX, loop->mailbox.fd, EPOLLIN | EPOLLET))
         return why_set(why, ERR_IO, "cannot watch an event descriptor: %s", strerror(errno));
 

@@ -161,7 +161,7 @@ enum stream_next response_write_part(struct exchange *ex)
     /* All requests share a memory budget. Write the part if any of it is left, which a request for 0 bytes tests.
      * Otherwise try again after a pause. At shutdown, always run the callback, so that it can end the stream. */
     enum stream_next ret = STREAM_WAITS;
-    if (http_is_stopping(ex->req.http) || inflight_take(ex, 0, &why) == OK)
+    if (http_is_stopping(ex->req.http) || inflight_raise_to(ex, 0, &why) == OK)
         ret = ex->stream_more(&ex->req);
     else
         pause_for_memory(&ex->req);
@@ -269,7 +269,8 @@ static struct MHD_Response *new_response(struct exchange *ex)
 static void refuse_reply_above_memory_limit(struct exchange *ex)
 {
     struct why why;
-    if (ex->static_body.len == 0 && request_can_drop_reply(&ex->req) && inflight_take(ex, ex->req.out.len, &why) != OK)
+    if (ex->static_body.len == 0 && request_can_drop_reply(&ex->req) &&
+        inflight_raise_to(ex, ex->req.out.len, &why) != OK)
         reply_instead(&ex->req, ERR_BUSY, &why);
 }
 

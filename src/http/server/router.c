@@ -235,7 +235,7 @@ void request_set_id(struct request *req)
     const char *id = req->headers.request_id;
     /* Use the client's id if it is valid and does not look like the id of a background delete job. Such a job finds the
      * records of its own deletes by its id, and would count this request's deletes among them. */
-    if (id != NULL && origin_is_id(bytes_of_string(id)) && !looks_like_job_id(id)) {
+    if (id != NULL && origin_is_request_id(bytes_of_string(id)) && !looks_like_job_id(id)) {
         memcpy(req->id, id, strlen(id) + 1);
         return;
     }
@@ -357,7 +357,7 @@ static enum err check_body_head(struct request *req, struct why *why)
     const struct request_headers *headers = &req->headers;
     uint64_t max = HTTP_TUNED(req->http, max_body_bytes);
     uint8_t takes = req->route->takes;
-    if (!headers->is_chunked && headers->content_length == 0)
+    if (!headers->has_transfer_encoding && headers->content_length == 0)
         return OK;
 
     if (takes == TAKES_NONE)

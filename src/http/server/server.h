@@ -29,7 +29,7 @@ struct MHD_Daemon;
 enum { HTTP_MAGIC = 0x48545450, CONNECTION_MAGIC = 0x434f4e4e };
 
 /* Event sources of a loop's epoll descriptor. */
-enum source { SOURCE_DAEMON, SOURCE_DAEMONS, SOURCE_MAILBOX, SOURCE_LISTENER, SOURCE_ADMIN_LISTENER };
+enum source { SOURCE_FIRST_DAEMON, SOURCE_OTHER_DAEMONS, SOURCE_MAILBOX, SOURCE_LISTENER, SOURCE_ADMIN_LISTENER };
 
 /* A new connection on its way from the accepting loop to the loop that will serve it. */
 struct accepted {

@@ -163,7 +163,7 @@ static void run_next_step(struct exchange *ex)
             response_indent(ex);
     }
 
-    /* Forget any query results that exchange_read_ahead had prepared for this step. */
+    /* Forget any query results that exchange_try_cache had prepared for this step. */
     ex->answers = NULL;
     ex->is_on_worker = false;
     exchange_give_back(ex, MAIL_WORKED);

@@ -33,7 +33,7 @@ void watch_add(struct watch *watch, struct exchange *ex);
 /* Marks a reader as due: the next watch_end_due_waits ends its wait. */
 void watch_mark_due(struct watch *watch, struct exchange *ex);
 /* Whether ex is a waiting reader. Every such reader is in the heap of deadlines. */
-static inline bool watch_has(const struct exchange *ex)
+static inline bool watch_is_waiting(const struct exchange *ex)
 {
     return ex->deadline.place != 0;
 }

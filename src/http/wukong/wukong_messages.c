@@ -128,7 +128,7 @@ static void reply_after_send(struct request *req)
 {
     const struct message_body *message = req->state;
     struct msg_result *result = req->call.result;
-    reply_set_applied(req, req->call.applied_index);
+    reply_set_applied_header(req, req->call.applied_index);
     if (reply_calls_error(req))
         return;
 
@@ -225,7 +225,7 @@ static void reply_after_sync_read(struct request *req)
 
     struct msg_page page = answer.page;
     /* A header tells the client how recent the data is, as an index in the slot's log. */
-    reply_set_applied(req, state->is_empty ? req->call.applied_index : page.applied_index);
+    reply_set_applied_header(req, state->is_empty ? req->call.applied_index : page.applied_index);
     reply_sync(req, state->start_seq, state->end_seq, page.more, page.messages, page.messages_count,
                state->query.descending);
 }
@@ -349,7 +349,7 @@ static void reply_deleted(struct request *req, uint64_t count, uint64_t start, u
 static void reply_after_delete(struct request *req)
 {
     struct msg_result *result = req->call.result;
-    reply_set_applied(req, req->call.applied_index);
+    reply_set_applied_header(req, req->call.applied_index);
     if (reply_calls_error(req))
         return;
 

@@ -69,7 +69,7 @@ static void add_missing(struct msg_missing *missing, struct msg_missing_message 
 static enum err look_up_append(struct msg *msg, struct slot *slot, const struct command_append *append,
                                struct msg_missing *missing, struct why *why)
 {
-    users_begin_entry(msg); /* keeps the cache of user rows small */
+    users_trim_cache(msg); /* keeps the cache of user rows small */
     for (uint32_t p = 0; p < append->parts_count; p++) {
         const struct command_part *part = &append->parts[p];
         struct head *head;
@@ -118,7 +118,7 @@ static enum err look_up_command(struct msg *msg, uint32_t slot_id, struct bytes 
     /* Only appends and deletes are frequent enough to be worth caching for. For any other command, just read its rows,
      * which shows whether one of them needs the disk. */
     if (kind != COMMAND_APPEND && kind != COMMAND_DELETE)
-        return msg_check_needed(msg, slot_id, encoded, why);
+        return msg_check_needed_rows(msg, slot_id, encoded, why);
 
     arena_clear(&msg->arena);
     err = command_decode(encoded, &msg->arena, &command, why);

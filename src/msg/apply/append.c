@@ -694,7 +694,7 @@ enum err append_apply(struct msg *msg, struct slot *slot, const struct entry *en
     if (plan.client_msg_no_count > 0)
         plan.hits = arena_zero(&msg->arena, plan.messages_count * sizeof(*plan.hits));
 
-    users_begin_entry(msg);
+    users_trim_cache(msg);
     enum err err = look_up_all(msg, slot, append, &plan, why);
     if (err != OK)
         return err;

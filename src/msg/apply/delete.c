@@ -283,7 +283,7 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
         absorb(&merge, &removal->merged[--removal->merged_count]);
 
     /* Absorb each stored deleted range that overlaps or touches *range. */
-    bool has_old = deleted_ranges_reach(stored, range->start - 1);
+    bool has_old = deleted_ranges_advance_to(stored, range->start - 1);
     while (has_old && stored->at.start <= range->end + 1) {
         const struct row_deleted *old = &stored->at;
         /* The previous planned range has already absorbed the stored ranges up to previous_end. */
@@ -298,7 +298,7 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
         }
         already_deleted += range_overlap(*range, (struct range){old->start, old->end});
         /* If `old` ends after *range, keep the iterator there: the next range of the command may overlap `old` too. */
-        has_old = old->end <= range->end && deleted_ranges_reach(stored, old->end + 1);
+        has_old = old->end <= range->end && deleted_ranges_advance_to(stored, old->end + 1);
     }
 
     /* Read the running totals at both edges of the new range, and add it to the plan. */
@@ -314,7 +314,7 @@ static enum err merge_range(struct msg *msg, const struct head *head, struct ran
  * only to range.start - 1, because merge_range also needs a deleted range that ends there. */
 static bool is_all_deleted(struct deleted_ranges *stored, struct range range)
 {
-    return deleted_ranges_reach(stored, range.start - 1) && stored->at.start <= range.start &&
+    return deleted_ranges_advance_to(stored, range.start - 1) && stored->at.start <= range.start &&
            stored->at.end >= range.end;
 }
 
@@ -685,7 +685,7 @@ enum err delete_check(struct msg *reader, struct slot *slot, const struct comman
     return err;
 }
 
-bool msg_has_passed_damage(struct msg *msg)
+bool msg_take_damage_flag(struct msg *msg)
 {
     bool ret = msg->has_passed_damage;
     msg->has_passed_damage = false;

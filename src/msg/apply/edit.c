@@ -183,7 +183,7 @@ static void replace_payload(struct msg *msg, struct slot *slot, const struct ent
 
     /* A longer payload can bring the channel above its size limit. */
     if (retention_is_exceeded(head->totals.bytes - head->row.deleted_bytes, limits_in_force(slot, head).max_bytes))
-        expiry_check_now(msg, slot->id, head->channel);
+        expiry_request_check(msg, slot->id, head->channel);
 
     target->result = (struct msg_edit_result){
         .version = message_version(&row.body), .edited_ms = row.body.edited_ms, .delete_index = entry->index};
@@ -266,7 +266,7 @@ static enum err add_edits(struct msg *msg, const struct head *head, struct range
     bool is_found;
     while ((is_found = store_iter_next(iter))) {
         /* Find the range that may contain seq. The iterator ends with the last range, so there is one. */
-        uint64_t seq = store_iter_seq(iter);
+        uint64_t seq = store_iter_number(iter);
         while (ranges[*next_range].end < seq)
             ++*next_range;
         /* The message lies between two ranges, and many more may follow there. Stop, so that the caller seeks past

@@ -156,7 +156,7 @@ void expiry_add_message(struct msg *msg, const struct slot *slot, const struct h
         notify(msg, slot->id, due);
 }
 
-void expiry_check_now(struct msg *msg, uint32_t slot, struct channel channel)
+void expiry_request_check(struct msg *msg, uint32_t slot, struct channel channel)
 {
     notify(msg, slot, (struct msg_due){.channel = channel, .due_ms = DUE_NOW, .ttl_from_ms = MSG_NEVER});
 }
@@ -223,7 +223,7 @@ static void rules_put(struct msg *msg, struct slot *slot, const struct retention
     rules_set_in_memory(msg, slot, rules);
     slot_digest_add(slot, msg_slot_value_hash(slot->id, STORE_SLOT_RULES, slot->encoded_rules->bytes));
     store_put_slot_value(msg->batch, slot->id, STORE_SLOT_RULES, slot->encoded_rules->bytes);
-    expiry_check_now(msg, slot->id, /* all channels */ (struct channel){0});
+    expiry_request_check(msg, slot->id, /* all channels */ (struct channel){0});
 }
 
 /* Whether a RULES command takes effect. Rules are changed only in slot 0, one revision at a time, and then copied to

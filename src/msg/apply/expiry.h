@@ -33,7 +33,7 @@ struct retention limits_in_force(const struct slot *slot, const struct head *hea
 void expiry_add_message(struct msg *msg, const struct slot *slot, const struct head *head, uint64_t seq,
                         const struct row_message *row);
 /* Notifies the leader that the channel is due for a check now. An empty id stands for all channels of the slot. */
-void expiry_check_now(struct msg *msg, uint32_t slot, struct channel channel);
+void expiry_request_check(struct msg *msg, uint32_t slot, struct channel channel);
 /* Passes the notifications of the open batch to msg_take_due. Call it after the batch was written. */
 void expiry_publish(struct msg *msg);
 void expiry_done(struct msg *msg);

@@ -288,7 +288,8 @@ static enum err remove_channel(struct forget *forget, const struct head *head)
     /* An empty channel has one deleted range, which covers all its seqs. */
     if (head->last_seq > 0) {
         struct row_deleted all;
-        enum err err = store_find_deleted_before(msg->store, msg->snapshot, slot->id, head->channel, /* seq */ 1, &all);
+        enum err err =
+            store_find_deleted_at_or_before(msg->store, msg->snapshot, slot->id, head->channel, /* seq */ 1, &all);
         if (err != OK)
             return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
         if (all.end != head->last_seq)

@@ -302,7 +302,7 @@ static struct msg_job_result begin_job(struct msg *msg, struct slot *slot, const
     return (struct msg_job_result){.began_ms = row.began_ms};
 }
 
-void job_withhold(struct row_delete_job *row)
+void job_withhold_names(struct row_delete_job *row)
 {
     struct bytes from_uid = row->selection.from_uid;
     selection_withhold(&row->selection);
@@ -368,7 +368,7 @@ static enum err list_channels_with_prefix(struct job_source source, const struct
 static enum err list_channels(struct job_source source, struct row_delete_job *row, struct why *why)
 {
     const struct selection *selection = &row->selection;
-    if (!selection_loses_channels(selection)) /* it has no channel id or prefix that will be cleared */
+    if (!selection_loses_channel_names(selection)) /* it has no channel id or prefix that will be cleared */
         return OK;
 
     bool has_id = selection->channel_id.len > 0;
@@ -562,7 +562,7 @@ static enum err change_job(struct msg *msg, struct slot *slot, const struct entr
 
     /* Clear the names of an ended job, because they can be personal data. Only the name of a blocked user stays. */
     if (row.state != DELETE_JOB_RUNNING)
-        job_withhold(&row);
+        job_withhold_names(&row);
 
     /* An erasure that has ended needs an immediate purge, even if it has deleted nothing here: messages that were
      * deleted earlier may still be in the files. Each later change of its row requests a purge too, because the row

@@ -55,7 +55,7 @@ void jobs_renew(struct msg *msg, struct slot *slot, const struct job_rows *jobs,
 struct hash128 jobs_remove(struct store_batch *batch, uint32_t slot, const struct job_rows *jobs);
 void job_keep(struct arena *arena, struct row_delete_job *row); /* copies its strings to arena */
 /* Clears the user and channel names in *row, which is of an ended job. The name of a blocked user stays. */
-void job_withhold(struct row_delete_job *row);
+void job_withhold_names(struct row_delete_job *row);
 
 /* Loads what a slot keeps of its jobs in memory: the running ones, and the blocked users. */
 MUST_USE enum err jobs_load(struct msg *msg, struct slot *slot, struct why *why);

@@ -118,7 +118,7 @@ static void reader_close(struct msg *reader)
     store_snapshot_free(reader->store, (struct store_snapshot *)(uintptr_t)reader->snapshot);
 }
 
-enum err msg_check_needed(struct msg *msg, uint32_t slot, struct bytes encoded, struct why *why)
+enum err msg_check_needed_rows(struct msg *msg, uint32_t slot, struct bytes encoded, struct why *why)
 {
     struct arena arena;
     struct command command;

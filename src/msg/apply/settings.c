@@ -220,7 +220,7 @@ enum err retention_apply(struct msg *msg, struct slot *slot, const struct entry 
     head->row.retention = has_limits ? bytes_of(head->retention, MSG_RETENTION_BYTES) : BYTES_NONE;
     head_put_row(msg, slot, head, entry->index);
     if (has_limits)
-        expiry_check_now(msg, slot->id, head->channel);
+        expiry_request_check(msg, slot->id, head->channel);
     return OK;
 }
 

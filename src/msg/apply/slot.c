@@ -324,7 +324,7 @@ enum err slot_open(struct msg *msg, uint32_t id, struct slot **ret, struct why *
     }
 
     msg->slots[id] = slot;
-    recent_begin(msg->recent, id, applied.index); /* keep the slot's latest changes in memory from here on */
+    recent_reset(msg->recent, id, applied.index); /* keep the slot's latest changes in memory from here on */
     *ret = slot;
     return OK;
 }
@@ -333,7 +333,7 @@ void slot_forget(struct msg *msg, uint32_t id)
 {
     assert(msg->slots[id] == NULL || !msg->slots[id]->is_touched);
     heads_uncache_slot(msg, id);
-    recent_begin(msg->recent, id, /* applied_index */ 0); /* empties the list of the slot's latest changes */
+    recent_reset(msg->recent, id, /* applied_index */ 0); /* empties the list of the slot's latest changes */
     users_clear_caches(msg);
     absent_clear(msg); /* the cache of rows that are known not to exist */
     slot_free(msg, msg->slots[id]);

@@ -146,7 +146,7 @@ struct msg {
     struct arena fresh_arena; /* owned; cleared with the open batch */
     struct arena arena;       /* owned; cleared before each entry */
     struct store_value value; /* owned; the row that was read last */
-    bool has_passed_damage; /* an entry was applied in spite of a damaged row; msg_has_passed_damage clears this flag */
+    bool has_passed_damage; /* an entry was applied in spite of a damaged row; msg_take_damage_flag clears this flag */
 
     /* expiry.c */
     struct intern_pool rule_sets;    /* the rules and holds of the slots, which are usually the same in all */

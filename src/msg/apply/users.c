@@ -147,7 +147,7 @@ void users_clear_caches(struct msg *msg)
     arena_clear(&msg->users_arena);
 }
 
-void users_begin_entry(struct msg *msg)
+void users_trim_cache(struct msg *msg)
 {
     msg->handled_head = NULL; /* this entry has handled no (channel, user) pair yet */
 
@@ -170,8 +170,8 @@ void users_begin_entry(struct msg *msg)
 void users_uncache_pair(struct msg *msg, uint32_t slot, struct channel channel, struct bytes from_uid)
 {
     /* known_users may have the pair too, and would later put it back into the filter. So empty it first:
-     * users_begin_entry moves its pairs to the filter. */
-    users_begin_entry(msg);
+     * users_trim_cache moves its pairs to the filter. */
+    users_trim_cache(msg);
     assert(msg->known_users == NULL);
 
     filter_remove(msg, pair_hash(msg, slot, channel, from_uid));
@@ -189,7 +189,7 @@ static struct known_user *find_known(const struct msg *msg, struct hash128 hash)
 }
 
 /* Adds a (channel, user) pair to the cache known_users, under its pair_hash. The new element has `exists` false until
- * the caller fills it. All elements are also linked in a list, so that users_begin_entry can visit them. */
+ * the caller fills it. All elements are also linked in a list, so that users_trim_cache can visit them. */
 static struct known_user *add_known(struct msg *msg, struct hash128 hash)
 {
     struct known_user *known = arena_zero(&msg->users_arena, sizeof(*known));

@@ -10,7 +10,7 @@
 struct user_filter *user_filter_new(const struct store *store, uint64_t bytes);
 /* Call it before each log entry that appends messages. It keeps the cache msg->known_users small: once its rows are in
  * the store, they are dropped from it, and msg->user_filter only remembers that they exist. */
-void users_begin_entry(struct msg *msg);
+void users_trim_cache(struct msg *msg);
 void users_clear_caches(struct msg *msg); /* call it after user rows were removed or installed */
 /* Removes one pair from the caches, and keeps the others. Call it when an entry that is not an append changes the
  * pair's row. That entry must have written the open batch before its first change. */

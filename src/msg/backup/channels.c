@@ -62,7 +62,7 @@ static enum err remove_deleted_ranges(struct msg_merge *merge, const struct stor
     }
 
     enum err iter_err = store_iter_done(iter);
-    return err == OK ? merge_fault(merge, iter_err, why) : err;
+    return err == OK ? merge_check_read(merge, iter_err, why) : err;
 }
 
 /* Removes a revoked message, which the merge had already written, from the new store and from the digest. */
@@ -120,7 +120,7 @@ static enum err rebuild_channel(struct msg_merge *merge, const struct store_snap
     struct store_iter *iter = store_iter_messages(merge->options.store, snapshot, merge->options.slot, channel->name, 1,
                                                   MSG_SEQ_MAX, /* descending */ false);
     while (err == OK && store_iter_next(iter)) {
-        uint64_t seq = store_iter_seq(iter);
+        uint64_t seq = store_iter_number(iter);
         if (ranges_has(&channel->merged->revoked, seq)) {
             remove_message(merge, channel->name, seq, store_iter_message(iter));
         } else {
@@ -136,7 +136,7 @@ static enum err rebuild_channel(struct msg_merge *merge, const struct store_snap
     put_deleted_gap(merge, channel, previous_seq, row->last_seq);
 
     enum err iter_err = store_iter_done(iter);
-    return err == OK ? merge_fault(merge, iter_err, why) : err;
+    return err == OK ? merge_check_read(merge, iter_err, why) : err;
 }
 
 /* ---- lost messages --------------------------------------------------------------------------------- */
@@ -181,7 +181,7 @@ static enum err remove_dedup_rows_of_lost(struct msg_merge *merge, const struct 
     }
 
     enum err iter_err = store_iter_done(iter);
-    return err == OK ? merge_fault(merge, iter_err, why) : err;
+    return err == OK ? merge_check_read(merge, iter_err, why) : err;
 }
 
 /* Returns the new value of row_channel.skipped: the seqs that were skipped before, those of the lost messages, and

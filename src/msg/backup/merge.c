@@ -38,7 +38,7 @@ enum err merge_write_if_full(struct msg_merge *merge, struct why *why)
     return store_batch_bytes(merge->batch) >= BATCH_BYTES ? merge_write(merge, why) : OK;
 }
 
-enum err merge_fault(const struct msg_merge *merge, enum err err, struct why *why)
+enum err merge_check_read(const struct msg_merge *merge, enum err err, struct why *why)
 {
     if (err == OK)
         return OK;
@@ -276,7 +276,7 @@ static enum err take_dedup_row(struct msg_merge *merge, const struct backup_row 
         err = store_get_dedup(merge->options.store, /* snapshot */ NULL, decoded->slot, decoded->number,
                               decoded->channel, decoded->dedup_id, &stored);
     if (err != ERR_NOT_FOUND)
-        return merge_fault(merge, err, why); /* OK if the row is there */
+        return merge_check_read(merge, err, why); /* OK if the row is there */
 
     put_row(merge, row);
     merge->has_supplied_dedup_rows = true;
@@ -307,7 +307,7 @@ static enum err take_delete_record(struct msg_merge *merge, const struct backup_
     enum err err = store_get_delete_record(merge->options.store, /* snapshot */ NULL, decoded->slot, log_index,
                                            &merge->value, &stored);
     if (err != ERR_NOT_FOUND)
-        return merge_fault(merge, err, why); /* OK if the row is there */
+        return merge_check_read(merge, err, why); /* OK if the row is there */
 
     /* If the record names a channel that was forgotten after this source was made, drop it: the name must not come
      * back. A record without a name is always safe. */
@@ -337,7 +337,7 @@ static enum err take_job(struct msg_merge *merge, const struct backup_row *row, 
     enum err err = store_get_delete_job(merge->options.store, /* snapshot */ NULL, row->decoded.slot, job->log_index,
                                         &merge->value, &stored);
     if (err != ERR_NOT_FOUND)
-        return merge_fault(merge, err, why); /* OK if the row is there */
+        return merge_check_read(merge, err, why); /* OK if the row is there */
 
     /* Do not restore a block from a source that is older than the floor. The user may have been unblocked since, and
      * the job that would show this may have expired. Only report that the slot may be incomplete. */

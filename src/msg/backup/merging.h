@@ -54,7 +54,7 @@ static inline void merge_sub_hash(struct msg_merge *merge, struct hash128 hash)
 MUST_USE enum err merge_write(struct msg_merge *merge, struct why *why);
 MUST_USE enum err merge_write_if_full(struct msg_merge *merge, struct why *why);
 /* Turns the error of a read of the new store into ERR_DISK_FAILED, and sets why. Returns OK if err is OK. */
-enum err merge_fault(const struct msg_merge *merge, enum err err, struct why *why);
+enum err merge_check_read(const struct msg_merge *merge, enum err err, struct why *why);
 /* Finds a generation: the dedup rows of one period of time, which expire together. NULL: it has expired. */
 struct generation *merge_find_generation(struct msg_merge *merge, uint64_t id);
 /* Returns channel->merged, and creates it at the first call. Call it only when the channel's catalog is complete. */

@@ -323,8 +323,8 @@ static enum err note_changed_channel(struct msg_backup *backup, struct channel_r
 
     /* Find the first message that was stored after `since`. first_new_seq stays 0 if there is none. */
     if (last_index > backup->since)
-        err = source_find_suffix(backup->source, rows, backup->since, rows.row->last_seq, &first_new_seq, &unused_seq,
-                                 why);
+        err = source_find_first_new(backup->source, rows, backup->since, rows.row->last_seq, &first_new_seq,
+                                    &unused_seq, why);
     if (err != OK)
         return err;
 
@@ -495,7 +495,7 @@ static enum err add_message_range(struct msg_backup *backup, struct channel chan
         const struct store_row row = {.family = STORE_MESSAGES,
                                       .slot = source->slot,
                                       .channel = channel,
-                                      .number = store_iter_seq(iter),
+                                      .number = store_iter_number(iter),
                                       .message = *store_iter_message(iter)};
         assert_in_tests(MAX(message_id_log_index(row.message.message_id), row.message.edit.log_index) > backup->since);
         if (!source_add_row(writer, &row))

@@ -145,7 +145,7 @@ static void put_job(struct spread *spread, const struct row_delete_job *old, str
             row.ended_index = row.changed_index;
         if (row.ended_ms == 0)
             row.ended_ms = spread->now_ms;
-        job_withhold(&row);
+        job_withhold_names(&row);
     }
 
     *digest = hash128_add(*digest, row_delete_job_hash(spread->slot, &row));

@@ -138,7 +138,7 @@ static enum err read_latest_ms(struct msg_merge *merge, struct undone_channel *c
         store_iter_messages(merge->options.store, /* snapshot */ NULL, merge->options.slot, channel->name,
                             channel->forgotten.last_seq + 1, MSG_SEQ_MAX, /* descending */ false);
     channel->latest_ms = store_iter_next(iter) ? store_iter_message(iter)->timestamp_ms : UINT64_MAX;
-    return merge_fault(merge, store_iter_done(iter), why);
+    return merge_check_read(merge, store_iter_done(iter), why);
 }
 
 /* Finds out whether a message of a forgotten channel may return. It must not if a request may have asked to delete it
@@ -160,7 +160,7 @@ static enum err check_forgotten_name(struct msg_merge *merge, const struct undon
      * forgotten too, its records have lost the name, so nobody can tell what they asked to delete. */
     bool is_last_use = channel->forgotten.index != 0 && row.last_seq == channel->forgotten.last_seq;
     *ret_may_return = is_last_use && !is_sealed;
-    return merge_fault(merge, err, why);
+    return merge_check_read(merge, err, why);
 }
 
 /* Sets channel->successor to the channel that has the name now, or to a new one, and prepares it to take the
@@ -239,7 +239,7 @@ static enum err find_or_add_sender(struct msg_merge *merge, const struct undone_
                                           channel->name, &row);
     if (err == OK)
         sender->row = row;
-    return err == ERR_NOT_FOUND ? OK : merge_fault(merge, err, why);
+    return err == ERR_NOT_FOUND ? OK : merge_check_read(merge, err, why);
 }
 
 /* Counts messages that stay deleted, for the report, in one item for each channel, reason and cause. cause_index: the
@@ -422,7 +422,7 @@ static enum err put_user_row(struct msg_merge *merge, const struct sender *sende
     enum err err =
         store_get_user_channel(merge->options.store, /* snapshot */ NULL, slot, sender->name, sender->channel, &old);
     if (err != OK && err != ERR_NOT_FOUND)
-        return merge_fault(merge, err, why);
+        return merge_check_read(merge, err, why);
 
     if (err == OK) {
         merge_sub_hash(merge, row_user_channel_hash(slot, sender->channel, sender->name, &old));

@@ -36,7 +36,7 @@ static enum err check_named_job(struct msg_merge *merge, struct bytes id, struct
     struct job_rows found;
     enum err err = jobs_find_id(job_source_of(merge, scratch), id, &found, NULL);
     if (err != OK || found.count == 0)
-        return merge_fault(merge, err, why);
+        return merge_check_read(merge, err, why);
 
     const struct row_delete_job *job = &found.rows[0]; /* an id finds at most one job */
     if (job->erases)
@@ -62,7 +62,7 @@ static enum err remove_job(struct msg_merge *merge, struct bytes id, struct aren
     struct job_rows found;
     enum err err = jobs_find_id(job_source_of(merge, scratch), id, &found, NULL);
     if (err != OK)
-        return merge_fault(merge, err, why);
+        return merge_check_read(merge, err, why);
 
     /* Every job begins in slot 0, and reaches the other slots later. So only slot 0 can show that an id is wrong, and
      * only if the sources have supplied all of its rows. In the other cases, a missing job is no error: there is just
@@ -118,7 +118,7 @@ static enum err check_named_record(struct msg_merge *merge, const struct row_del
     struct job_rows job;
     enum err err = jobs_find_id(job_source_of(merge, scratch), record->origin.request_id, &job, NULL);
     if (err != OK || job.count == 0)
-        return merge_fault(merge, err, why);
+        return merge_check_read(merge, err, why);
     return why_set(why, ERR_CONFLICT,
                    "%u-%" PRIu64 " is a part of a job, which can only be undone as a whole: add --undo %.*s", slot,
                    record->log_index, (int)job.rows[0].job.len, (const char *)job.rows[0].job.data);
@@ -169,7 +169,7 @@ static enum err find_named_requests(struct msg_merge *merge, struct split_reques
 
     arena_done(&scratch);
     enum err iter_err = store_iter_done(iter);
-    return err == OK ? merge_fault(merge, iter_err, why) : err;
+    return err == OK ? merge_check_read(merge, iter_err, why) : err;
 }
 
 /* Returns the undo's entry for the channel of a record, and creates it at the first call. */
@@ -233,7 +233,7 @@ static enum err find_undone_records(struct msg_merge *merge, const struct split_
         if (is_named && !record->origin.erases && !delete_is_edit(&record->origin))
             note_undone(merge, record);
     }
-    return merge_fault(merge, store_iter_done(iter), why);
+    return merge_check_read(merge, store_iter_done(iter), why);
 }
 
 enum err undo_survey(struct msg_merge *merge, struct why *why)
@@ -327,7 +327,7 @@ static enum err remove_records(struct msg_merge *merge, struct why *why)
 
     enum err iter_err = store_iter_done(iter);
     store_snapshot_free(merge->options.store, snapshot);
-    return err == OK ? merge_fault(merge, iter_err, why) : err;
+    return err == OK ? merge_check_read(merge, iter_err, why) : err;
 }
 
 enum err undo_remove(struct msg_merge *merge, struct why *why)

@@ -214,7 +214,7 @@ enum err undo_read_later_records(struct msg_merge *merge, struct why *why)
         claims_sort(&channel->later.removers);
         claims_sort(&channel->later.others);
     }
-    return merge_fault(merge, store_iter_done(iter), why);
+    return merge_check_read(merge, store_iter_done(iter), why);
 }
 
 /* ---- jobs ------------------------------------------------------------------------------------------ */
@@ -327,7 +327,7 @@ static enum err add_jobs(struct msg_merge *merge, struct job_range range, struct
             jobs->rows = arena_grow(source.arena, jobs->rows, jobs->count, &jobs->capacity, sizeof(*jobs->rows));
         jobs->rows[jobs->count++] = found.rows[i];
     }
-    return merge_fault(merge, err, why);
+    return merge_check_read(merge, err, why);
 }
 
 /* Fills undo->jobs with the jobs that may also want a message deleted which the undo would bring back. These are the

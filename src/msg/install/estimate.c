@@ -108,8 +108,8 @@ static enum err add_channel(struct estimate *estimate, struct channel channel, c
     /* A delta sends the messages that were stored after the base. They begin at first_new_seq, which is 0 if there are
      * none. */
     uint64_t first_new_seq, unused_last_old_seq, count = 0, bytes = 0;
-    err = source_find_suffix(estimate->source, view_rows(view), estimate->base, MSG_SEQ_MAX, &first_new_seq,
-                             &unused_last_old_seq, why);
+    err = source_find_first_new(estimate->source, view_rows(view), estimate->base, MSG_SEQ_MAX, &first_new_seq,
+                                &unused_last_old_seq, why);
     if (err == OK && first_new_seq != 0)
         err = measure_messages_from(estimate, first_new_seq, &count, &bytes, why);
     if (err != OK)

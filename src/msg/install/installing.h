@@ -129,9 +129,9 @@ MUST_USE enum err source_add_changed_users(struct chunk_writer *writer, struct w
  * seq of the first of them, and *ret_last_old_seq that of the last message stored up to `base`. Each is 0 if there is
  * no such message. last_seq: the channel's last seq if the caller knows it, which makes the first read cheaper;
  * otherwise MSG_SEQ_MAX. */
-MUST_USE enum err source_find_suffix(struct msg_source *source, struct channel_rows rows, uint64_t base,
-                                     uint64_t last_seq, uint64_t *ret_first_new_seq, uint64_t *ret_last_old_seq,
-                                     struct why *why);
+MUST_USE enum err source_find_first_new(struct msg_source *source, struct channel_rows rows, uint64_t base,
+                                        uint64_t last_seq, uint64_t *ret_first_new_seq, uint64_t *ret_last_old_seq,
+                                        struct why *why);
 /* Describes in *why that the source could not read `what`. Returns err, but ERR_CORRUPT in place of ERR_NOT_FOUND. */
 enum err source_fault(const struct msg_source *source, enum err err, const char *what, struct why *why);
 

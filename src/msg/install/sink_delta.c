@@ -282,7 +282,8 @@ static enum err subtract_gap(struct msg_sink *sink, struct channel channel, uint
         return OK;
 
     /* Find the last message in the gap. The receiver is behind, so its messages may end inside the gap or before it. */
-    enum err err = store_find_message_before(sink->store, NULL, sink->slot, channel, to, &sink->value, &seq, &row);
+    enum err err =
+        store_find_message_at_or_before(sink->store, NULL, sink->slot, channel, to, &sink->value, &seq, &row);
     if (err == ERR_NOT_FOUND || (err == OK && seq < from))
         return OK;
     if (err != OK)
@@ -303,7 +304,7 @@ static enum err remove_edits(struct msg_sink *sink, struct channel channel, uint
     struct store_iter *iter = store_iter_edits(sink->store, NULL, sink->slot, channel, from, to);
     while (store_iter_next(iter)) {
         sink_digest_sub(sink, store_iter_edit(iter)->excess.digest);
-        store_remove_edit(sink->batch, sink->slot, channel, store_iter_seq(iter));
+        store_remove_edit(sink->batch, sink->slot, channel, store_iter_number(iter));
     }
     enum err err = store_iter_done(iter);
     return err == OK ? OK : sink_fault(sink, err, "index of edited messages", why);
@@ -455,8 +456,8 @@ static enum err load_channel(struct msg_sink *sink, struct channel channel, uint
     memcpy(loaded_channel->id, channel.id.data, channel.id.len);
 
     struct row_message row;
-    err = store_find_message_before(sink->store, NULL, sink->slot, channel, MSG_SEQ_MAX, &sink->value,
-                                    &loaded_channel->last_seq, &row);
+    err = store_find_message_at_or_before(sink->store, NULL, sink->slot, channel, MSG_SEQ_MAX, &sink->value,
+                                          &loaded_channel->last_seq, &row);
     if (err == ERR_NOT_FOUND)
         loaded_channel->last_seq = 0;
     else if (err != OK)
@@ -652,7 +653,7 @@ static enum err prefetch_channel(struct store *store, const struct store_row *ro
 
     uint64_t found_seq;
     struct row_message found;
-    return store_find_message_before(store, NULL, row->slot, row->channel, to_seq, value, &found_seq, &found);
+    return store_find_message_at_or_before(store, NULL, row->slot, row->channel, to_seq, value, &found_seq, &found);
 }
 
 /* Reads into the store's cache what merging `row` needs because of edits. For an edited message, that is the version

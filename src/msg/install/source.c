@@ -244,8 +244,8 @@ static enum err skip_harmless_damage(struct chunk_writer *writer, bool *ret_has_
         return skip_to_next_channel(writer, channel, ret_has_more, why);
 
     /* If the next seq is deleted, continue after its deleted range. */
-    enum err err = store_find_deleted_before(source->store, source->snapshot, source->slot, channel, cursor_seq + 1,
-                                             &deleted_range);
+    enum err err = store_find_deleted_at_or_before(source->store, source->snapshot, source->slot, channel,
+                                                   cursor_seq + 1, &deleted_range);
     if (err != OK && err != ERR_NOT_FOUND)
         return source_fault(source, err, "deleted ranges", why);
     if (err == OK && deleted_range.end > cursor_seq) {

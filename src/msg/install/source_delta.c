@@ -73,7 +73,7 @@ enum err source_add_records(struct chunk_writer *writer, struct why *why)
     while (store_iter_next(iter)) {
         struct store_row row = {.family = STORE_DELETE_LOG,
                                 .slot = source->slot,
-                                .number = store_iter_seq(iter),
+                                .number = store_iter_number(iter),
                                 .record = *store_iter_delete_record(iter)};
         if (!source_add_row(writer, &row))
             break;
@@ -97,7 +97,7 @@ static enum err probe_message(struct msg_source *source, struct channel_rows row
                               uint64_t *ret_seq, bool *ret_is_above, struct why *why)
 {
     struct found_message found;
-    enum err err = rows_find_before(rows, seq, &source->value, &found);
+    enum err err = rows_find_at_or_before(rows, seq, &source->value, &found);
     *ret_seq = 0;
     *ret_is_above = false;
     if (err == ERR_NOT_FOUND)
@@ -111,8 +111,8 @@ static enum err probe_message(struct msg_source *source, struct channel_rows row
     return OK;
 }
 
-enum err source_find_suffix(struct msg_source *source, struct channel_rows rows, uint64_t base, uint64_t last_seq,
-                            uint64_t *ret_first_new_seq, uint64_t *ret_last_old_seq, struct why *why)
+enum err source_find_first_new(struct msg_source *source, struct channel_rows rows, uint64_t base, uint64_t last_seq,
+                               uint64_t *ret_first_new_seq, uint64_t *ret_last_old_seq, struct why *why)
 {
     uint64_t seq, high = 0, low = 0, last_old_seq = 0, step = 1;
     bool is_above = false;
@@ -256,8 +256,9 @@ static enum err load_changes(struct msg_source *source, struct channel channel, 
     changes->window_after = 0;
     changes->has_deleted_ranges = row->deleted_count > 0;
 
-    enum err err = source_find_suffix(source, rows_of(source, channel, row), source->base, /* last_seq */ MSG_SEQ_MAX,
-                                      &changes->first_new_seq, &changes->last_old_seq, why);
+    enum err err =
+        source_find_first_new(source, rows_of(source, channel, row), source->base, /* last_seq */ MSG_SEQ_MAX,
+                              &changes->first_new_seq, &changes->last_old_seq, why);
 
     /* Each delete writes the channel row. If that is not above the base, the receiver has all deleted ranges. */
     if (err == OK && row->log_index > source->base)
@@ -394,7 +395,7 @@ static enum err add_edited_messages(struct chunk_writer *writer, struct channel 
     enum err err = OK;
     while (err == OK && !writer->is_full && store_iter_next(iter)) {
         struct store_row row = {
-            .family = STORE_MESSAGES, .slot = source->slot, .channel = channel, .number = store_iter_seq(iter)};
+            .family = STORE_MESSAGES, .slot = source->slot, .channel = channel, .number = store_iter_number(iter)};
         if (store_iter_edit(iter)->log_index <= source->base)
             continue;
 
@@ -427,7 +428,7 @@ static enum err add_messages(struct chunk_writer *writer, struct channel channel
         struct store_row row = {.family = STORE_MESSAGES,
                                 .slot = source->slot,
                                 .channel = channel,
-                                .number = store_iter_seq(iter),
+                                .number = store_iter_number(iter),
                                 .message = *store_iter_message(iter)};
         assert_in_tests(message_id_log_index(row.message.message_id) > source->base);
         if (!source_add_row(writer, &row))

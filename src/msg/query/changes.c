@@ -151,7 +151,7 @@ static enum err find_last_stored_by(struct view *view, uint64_t to, uint64_t ind
         /* Look 0, 1, 3, 7, ... seqs below `high`, but never below the middle of the remaining interval. */
         uint64_t probe_seq = high - MIN(step, (high - low) / 2);
         struct found_message message;
-        enum err err = rows_find_before(view_rows(view), probe_seq, &view->scratch, &message);
+        enum err err = rows_find_at_or_before(view_rows(view), probe_seq, &view->scratch, &message);
         if (err != OK && err != ERR_NOT_FOUND)
             return view_fault(view, err, "a message", probe_seq, why);
 
@@ -338,14 +338,15 @@ static enum err scan_deleted_and_edited(struct changes_lookup *lookup, struct wh
         if (lookup->change->more)
             break;
 
-        bool range_is_next = has_deleted_range && (!has_edit || store_iter_seq(deleted_ranges) < store_iter_seq(edits));
+        bool range_is_next =
+            has_deleted_range && (!has_edit || store_iter_number(deleted_ranges) < store_iter_number(edits));
         if (range_is_next) {
             const struct row_deleted *row = store_iter_deleted_row(deleted_ranges);
             add_deleted_seqs(lookup, MAX(row->start, from_seq), row->end);
             at->scan_seq = row->end;
             has_deleted_range = store_iter_next(deleted_ranges);
         } else {
-            at->scan_seq = store_iter_seq(edits);
+            at->scan_seq = store_iter_number(edits);
             err = add_scanned_edit(lookup, at->scan_seq, store_iter_edit(edits)->log_index);
             has_edit = store_iter_next(edits);
         }
@@ -676,7 +677,7 @@ static enum err answer_reader(struct changes_lookup *lookup, const struct msg_re
     /* Read the channel row, and try the cheap test for an unchanged channel. It needs the reader's seq, so it is not
      * for a new reader, nor for one that has given only a log index (is_by_index). */
     bool is_unchanged = false;
-    enum err err = view_move(view, reader->channel, why);
+    enum err err = view_move_to_channel(view, reader->channel, why);
     if (err == OK && given->history == history && !reader->is_by_index)
         err = check_unchanged(lookup, &is_unchanged, why);
 

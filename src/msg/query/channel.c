@@ -80,9 +80,9 @@ static enum err collect_channels(struct view *view, const struct msg_channels_qu
         if (count == capacity)
             channels = arena_grow(arena, channels, count, &capacity, sizeof(*channels));
         err = view_load_row(view, store_iter_channel(iter), store_iter_channel_row(iter), why);
-        /* ERR_CORRUPT means that the channel's last message is damaged. With takes_damaged, the caller wants the
+        /* ERR_CORRUPT means that the channel's last message is damaged. With accepts_damaged, the caller wants the
          * channel listed anyway, as it was at its last readable message. */
-        if (err == ERR_CORRUPT && query->takes_damaged)
+        if (err == ERR_CORRUPT && query->accepts_damaged)
             err = view_load_readable(view, why);
         if (err == OK) {
             view_channel(view, &holds, arena, &channels[count]);

@@ -75,8 +75,8 @@ enum err view_load_readable(struct view *view, struct why *why)
         uint64_t middle = readable_seq + (damaged_seq - readable_seq) / 2;
         uint64_t seq;
         struct row_message row;
-        enum err err = store_find_message_before(view->store, view->snapshot, view->slot, view->channel, middle,
-                                                 &view->scratch, &seq, &row);
+        enum err err = store_find_message_at_or_before(view->store, view->snapshot, view->slot, view->channel, middle,
+                                                       &view->scratch, &seq, &row);
         if (err == ERR_CORRUPT) {
             damaged_seq = middle;
             continue;
@@ -93,7 +93,7 @@ enum err view_load_readable(struct view *view, struct why *why)
     return OK;
 }
 
-enum err view_move(struct view *view, struct channel channel, struct why *why)
+enum err view_move_to_channel(struct view *view, struct channel channel, struct why *why)
 {
     view->channel = channel;
     view->exists = false;
@@ -172,7 +172,7 @@ enum err view_open_row(struct msg *msg, struct channel channel, struct view *ret
     enum err err = view_open_slot(msg, channel_slot(channel, msg->slot_count), ret, why);
     if (err != OK)
         return err;
-    err = view_move(ret, channel, why);
+    err = view_move_to_channel(ret, channel, why);
     if (err != OK)
         view_close(ret);
     return err;
@@ -210,7 +210,7 @@ static enum err sum_deleted_seqs(struct view *view, struct range range, uint64_t
 {
     struct store_iter *iter = rows_iter_deleted(view_rows(view), range.start, range.end, /* descending */ false);
     for (; store_iter_next(iter); ++*ranges_read)
-        *sum += range_overlap(range, (struct range){store_iter_seq(iter), store_iter_deleted_row(iter)->end});
+        *sum += range_overlap(range, (struct range){store_iter_number(iter), store_iter_deleted_row(iter)->end});
     enum err err = store_iter_done(iter);
     return err == OK ? OK : view_fault(view, err, "deleted ranges", range.start, why);
 }
@@ -249,7 +249,7 @@ enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64
     return err;
 }
 
-/* Whether view_count reads at most about MSG_UNREAD_EXACT deleted ranges to count the messages from `start` on. It
+/* Whether view_count reads at most about MSG_UNREAD_EXACT_MAX deleted ranges to count the messages from `start` on. It
  * reads the ranges on the shorter side of `start`. */
 static bool has_few_ranges_to_read(const struct view *view, uint64_t start)
 {
@@ -261,7 +261,7 @@ static bool has_few_ranges_to_read(const struct view *view, uint64_t start)
     uint64_t shorter_side = MIN(start - view->first_seq, view->last_seq - start);
     /* There are no more ranges than deleted seqs. And a message lies between any two ranges, so at most every second
      * seq begins one. */
-    return MIN(deleted_seqs, shorter_side / 2) <= MSG_UNREAD_EXACT;
+    return MIN(deleted_seqs, shorter_side / 2) <= MSG_UNREAD_EXACT_MAX;
 }
 
 enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *ret_is_lower_bound,
@@ -276,13 +276,13 @@ enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *
     uint64_t deleted_seqs = 0, ranges_count = 0;
     struct store_iter *iter = rows_iter_deleted(view_rows(view), range.start, range.end, /* descending */ false);
     while (store_iter_next(iter)) {
-        struct range found = {store_iter_seq(iter), store_iter_deleted_row(iter)->end};
+        struct range found = {store_iter_number(iter), store_iter_deleted_row(iter)->end};
         deleted_seqs += range_overlap(range, found);
         ranges_count++;
 
         /* Too many deleted ranges: count only up to here. There is a message between any two of them, so the result is
-         * at least MSG_UNREAD_EXACT. */
-        if (ranges_count > MSG_UNREAD_EXACT && found.end < range.end) {
+         * at least MSG_UNREAD_EXACT_MAX. */
+        if (ranges_count > MSG_UNREAD_EXACT_MAX && found.end < range.end) {
             *ret_is_lower_bound = true;
             range.end = found.end;
             break;
@@ -304,7 +304,7 @@ enum err view_last_before(struct view *view, uint64_t from, uint64_t to, uint64_
     while (low <= high && high != 0) { /* no message has seq 0 */
         uint64_t middle = low + (high - low) / 2;
         struct found_message message;
-        enum err err = rows_find_before(view_rows(view), middle, &view->scratch, &message);
+        enum err err = rows_find_at_or_before(view_rows(view), middle, &view->scratch, &message);
         if (err != OK && err != ERR_NOT_FOUND)
             return view_fault(view, err, "a message", middle, why);
 

@@ -238,7 +238,7 @@ static void walk_deleted_range(struct row_check *check, struct channel_check_wal
 /* Moves to the next row of the index of edited messages, and returns whether it describes this edit. */
 static bool next_edit_matches(struct store_iter *edits, uint64_t seq, const struct row_edit *edit)
 {
-    if (!store_iter_next(edits) || store_iter_seq(edits) != seq)
+    if (!store_iter_next(edits) || store_iter_number(edits) != seq)
         return false;
     const struct row_edit *indexed = store_iter_edit(edits);
     return indexed->log_index == edit->log_index && totals_is_equal(indexed->excess, edit->excess);
@@ -433,14 +433,14 @@ static enum err check_messages(struct row_check *check, struct why *why)
         }
 
         const struct row_message *row = store_iter_message(iter);
-        struct hash128 hash = row_message_hash(check->slot, walk.channel, store_iter_seq(iter), row);
+        struct hash128 hash = row_message_hash(check->slot, walk.channel, store_iter_number(iter), row);
         add_to_digest(check, hash);
         check->ret->messages++;
-        walk_message(check, &walk, store_iter_seq(iter), row, hash);
+        walk_message(check, &walk, store_iter_number(iter), row, hash);
 
-        err = check_sender_row(check, walk.channel, store_iter_seq(iter), row->body.from_uid, why);
+        err = check_sender_row(check, walk.channel, store_iter_number(iter), row->body.from_uid, why);
         if (err == OK && row->body.expire_s != 0)
-            err = check_ttl(check, walk.channel, store_iter_seq(iter), row, why);
+            err = check_ttl(check, walk.channel, store_iter_number(iter), row, why);
         if (err == OK)
             err = count_row_as_read(check, row->body.payload.len, why);
     }
@@ -460,8 +460,8 @@ static enum err walk_channel_if_empty(struct row_check *check, struct channel ch
 {
     uint64_t seq;
     struct row_message row;
-    enum err err = store_find_message_before(check->store, check->snapshot, check->slot, channel, MSG_SEQ_MAX,
-                                             &check->value, &seq, &row);
+    enum err err = store_find_message_at_or_before(check->store, check->snapshot, check->slot, channel, MSG_SEQ_MAX,
+                                                   &check->value, &seq, &row);
     if (err == OK)
         return OK; /* check_messages has already checked this channel */
     if (err != ERR_NOT_FOUND)

@@ -28,7 +28,7 @@
  * - A note is a delete record that has deleted nothing, because the requested messages were already gone.
  * - To forget a channel (the command FORGET) is to remove an empty channel together with its name.
  * - A channel number identifies a channel without its name. FEED_FORGET and cursors use it.
- * - A view (view.h) reads one snapshot of the store; view_move reads the row of a channel into it.
+ * - A view (view.h) reads one snapshot of the store; view_move_to_channel reads the row of a channel into it.
  */
 #include <stdlib.h>
 
@@ -106,7 +106,7 @@ static enum err add_edit(struct feed_walk *walk, struct channel channel, uint64_
 {
     struct view *view = &walk->view;
     struct row_message row;
-    enum err err = view_move(view, copy_channel(walk, channel), why);
+    enum err err = view_move_to_channel(view, copy_channel(walk, channel), why);
     if (err != OK)
         return err;
 
@@ -229,7 +229,7 @@ static enum err follow_delete(struct feed_walk *walk, uint64_t index, struct why
 static enum err follow_messages(struct feed_walk *walk, const struct recent_change *change, struct why *why)
 {
     struct view *view = &walk->view;
-    enum err err = view_move(view, change->channel, why);
+    enum err err = view_move_to_channel(view, change->channel, why);
     if (err != OK)
         return err;
 
@@ -311,7 +311,7 @@ static enum err scan_records(struct feed_walk *walk, struct why *why)
     enum err err = OK;
     for (uint32_t records_read = 1; err == OK && !more && iter != NULL && store_iter_next(iter); records_read++) {
         err = add_record(walk, store_iter_delete_record(iter), why);
-        scan->number = store_iter_seq(iter); /* the record's log index */
+        scan->number = store_iter_number(iter); /* the record's log index */
         more = is_full(walk) || records_read == walk->query->max_items;
     }
 

@@ -740,7 +740,7 @@ static enum err find_erasing_record(struct store *store, uint32_t slot, uint64_t
         store_iter_delete_log(store, /* snapshot */ NULL, slot, /* channel */ NULL, after + 1, through);
     while (*ret == 0 && store_iter_next(iter))
         if (store_iter_delete_record(iter)->origin.erases)
-            *ret = store_iter_seq(iter);
+            *ret = store_iter_number(iter);
     return store_iter_done(iter);
 }
 
@@ -817,7 +817,7 @@ static enum err find_first_above(struct job_source source, struct floor floor, u
     struct store_iter *iter =
         store_iter_delete_log(source.store, source.snapshot, source.slot, /* channel */ NULL, first_index, last_index);
     if (store_iter_next(iter))
-        ret->index = store_iter_seq(iter); /* the record's log index */
+        ret->index = store_iter_number(iter); /* the record's log index */
     return store_iter_done(iter);
 }
 

@@ -167,7 +167,7 @@ static enum err seek_message(struct pager *pager, struct why *why)
     pager->must_seek = false;
 
     bool has_row = store_iter_next(pager->rows);
-    if (has_row && store_iter_seq(pager->rows) != pager->at) {
+    if (has_row && store_iter_number(pager->rows) != pager->at) {
         /* The rows of deleted messages can still be in the store, and the step may have landed on one. Seek to the
          * wanted seq. */
         store_iter_seek(pager->rows, pager->at);
@@ -184,7 +184,7 @@ static enum err seek_message(struct pager *pager, struct why *why)
         return view_fault(pager->view, err == OK ? ERR_CORRUPT : err, "a message", pager->at, why);
     }
 
-    if (store_iter_seq(pager->rows) != pager->at)
+    if (store_iter_number(pager->rows) != pager->at)
         return view_fault(pager->view, ERR_CORRUPT, "a message", pager->at, why);
     return OK;
 }
@@ -542,7 +542,7 @@ static enum err move_to_channel(struct view *view, struct msg *msg, const struct
     if (view_move_cached(view, msg, query->channel))
         return OK; /* the cache had the bounds too */
 
-    enum err err = view_move(view, query->channel, why);
+    enum err err = view_move_to_channel(view, query->channel, why);
     if (err != OK)
         return err;
 

@@ -63,7 +63,7 @@ static enum err dispatch_query(struct msg *msg, const struct msg_query *query, s
                                &ret->applied_index, why);
     case MSG_QUERY_CHANNEL:
         err = msg_get_channel(msg, query->channel, arena, &ret->channel, why);
-        if (err == ERR_CORRUPT && query->channels.takes_damaged)
+        if (err == ERR_CORRUPT && query->channels.accepts_damaged)
             err = msg_get_damaged_channel(msg, query->channel, arena, &ret->channel, why);
         ret->applied_index = ret->channel.applied_index;
         return err;

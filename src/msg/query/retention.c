@@ -186,7 +186,7 @@ static bool deleted_range_is_next(const struct breaks *breaks)
 {
     if (!breaks->has_deleted_range)
         return false;
-    return !breaks->has_edit || store_iter_seq(breaks->deleted_ranges) < store_iter_seq(breaks->edits);
+    return !breaks->has_edit || store_iter_number(breaks->deleted_ranges) < store_iter_number(breaks->edits);
 }
 
 /* Moves *breaks to the channel's next deleted range or edited message, whichever comes first. Sets the seqs of this
@@ -207,7 +207,7 @@ static enum err next_break(struct view *view, struct breaks *breaks)
     if (!breaks->has_edit)
         return ERR_NOT_FOUND;
     struct row_message row;
-    uint64_t seq = store_iter_seq(breaks->edits);
+    uint64_t seq = store_iter_number(breaks->edits);
     enum err err = store_get_message(view->store, view->snapshot, view->slot, view->channel, seq, &view->scratch, &row);
     if (err != OK)
         return err == ERR_NOT_FOUND ? ERR_CORRUPT : err; /* a message that is listed as edited must exist */
@@ -678,7 +678,7 @@ enum err msg_find_expired(struct msg *msg, const struct msg_expired_query *query
         uint32_t later_channels = query->count - 1 - i;
         uint32_t reserved_rows = MIN(later_channels * TTLS_RESERVED, DROP_TTLS_MAX / 2);
         checker.ttl_rows_max = DROP_TTLS_MAX - reserved_rows;
-        err = view_move(view, item->due.channel, why);
+        err = view_move_to_channel(view, item->due.channel, why);
         err = err == OK ? check_channel(&checker, item, /* reads_ttls */ true, why) : tolerate_damage(item, err);
     }
 
@@ -899,7 +899,7 @@ static enum err count_lifted(struct view *view, const struct msg_rules_query *qu
     /* The previous query has stopped within the ttl rows of the channel query->after. This query counts only that
      * channel. The next one continues in it or after it, so ret->next stays the same. */
     ret->next = (struct channel){query->after.type, arena_copy(arena, query->after.id)};
-    enum err err = view_move(view, query->after, why);
+    enum err err = view_move_to_channel(view, query->after, why);
     return err == OK && view->exists ? count_lifted_channel(&lift, /* reads_ttls */ true, query->ttls, why) : err;
 }
 

@@ -190,10 +190,10 @@ static enum err walk_messages(struct selected_search *walk, struct channel name,
         /* If the answer has no room for this message, stop. The next query begins with it. */
         ret->more = is_full(walk);
         if (!ret->more && is_selected)
-            ret->more = !add_message(walk, &channel, store_iter_seq(iter), row);
+            ret->more = !add_message(walk, &channel, store_iter_number(iter), row);
         if (ret->more) {
             ret->next = name;
-            ret->next_seq = store_iter_seq(iter);
+            ret->next_seq = store_iter_number(iter);
             break;
         }
         walk->rows++;

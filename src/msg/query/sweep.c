@@ -268,7 +268,7 @@ static enum err examine_channel(struct step *step)
 {
     struct swept_channel *channel = &step->sweep->current;
     struct view *view = &step->view;
-    enum err err = view_move(view, channel_name(channel), /* why */ NULL);
+    enum err err = view_move_to_channel(view, channel_name(channel), /* why */ NULL);
     if (err != OK)
         return err;
 

@@ -36,9 +36,9 @@ MUST_USE enum err view_open_row(struct msg *msg, struct channel channel, struct 
 /* Takes a snapshot, and opens a view that has no channel yet. After success, close the view with view_close. */
 MUST_USE enum err view_open_slot(struct msg *msg, uint32_t slot, struct view *ret, struct why *why);
 /* Moves an open view to a channel and reads its row, but not its bounds. A missing channel only clears `exists`. */
-MUST_USE enum err view_move(struct view *view, struct channel channel, struct why *why);
+MUST_USE enum err view_move_to_channel(struct view *view, struct channel channel, struct why *why);
 /* Moves an open view to a channel without reading the store: takes the channel's row and bounds from the cache of
- * heads. Returns false on a cache miss. The caller then reads them with view_move and view_load_bounds. */
+ * heads. Returns false on a cache miss. The caller then reads them with view_move_to_channel and view_load_bounds. */
 bool view_move_cached(struct view *view, struct msg *msg, struct channel channel);
 /* Sets the bounds of the view's channel, by reading its last message. They stay 0 if it does not exist. */
 MUST_USE enum err view_load_bounds(struct view *view, struct why *why);
@@ -60,8 +60,8 @@ struct channel_rows view_rows(const struct view *view);
 MUST_USE enum err view_count(struct view *view, struct range range, uint64_t *ret, uint64_t *ranges_read,
                              struct why *why);
 /* Counts the unread messages of a client that has read up to `seq`: the visible messages above it. If there are too
- * many deleted ranges among them, it stops early and sets *ret_is_lower_bound. *ret is then at least MSG_UNREAD_EXACT.
- * Adds the number of deleted ranges that it has read to *ranges_read. */
+ * many deleted ranges among them, it stops early and sets *ret_is_lower_bound. *ret is then at least
+ * MSG_UNREAD_EXACT_MAX. Adds the number of deleted ranges that it has read to *ranges_read. */
 MUST_USE enum err view_count_above(struct view *view, uint64_t seq, uint64_t *ret, bool *ret_is_lower_bound,
                                    uint64_t *ranges_read, struct why *why);
 /* Finds the deleted range that contains seq. To test many seqs, use struct deleted_ranges. */

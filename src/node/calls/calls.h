@@ -42,17 +42,17 @@ void calls_get_queue(const struct node *node, struct node_metrics *ret);
 #define SLOT_HALTED "a damaged row stops this slot, and no other node has it: stop the node, and use 'lethed restore'"
 
 /* ---- route.c --------------------------------------------------------------------------------- */
-/* Starts a new call: begins to track its deadline, and runs the handler for its kind (route_again). Refuses the call if
- * the node is stopping or the deadline has passed. call must live until on_done. */
+/* Starts a new call: begins to track its deadline, and runs the handler for its kind (route_dispatch). Refuses the call
+ * if the node is stopping or the deadline has passed. call must live until on_done. */
 void route_call(struct node *node, struct node_call *call);
 /* Runs the handler for the kind of the call. The call must be open, and must have had no effect yet. */
-void route_again(struct group *group, struct node_call *call);
+void route_dispatch(struct group *group, struct node_call *call);
 /* Routes a call that only the slot's leader can carry out. Returns false if this node leads: the caller continues.
  * Returns true if the call was forwarded, waits for the next leader, or was refused. */
 bool route_to_leader(struct group *group, struct node_call *call);
 /* Restarts a call at the next tick, because this leader cannot carry it out yet. The call must have had no effect. Ends
  * it with err and text if it may not wait, or has waited too long (leaderless.c). */
-void route_postpone(struct group *group, struct node_call *call, enum err err, const char *text);
+void route_postpone_or_fail(struct group *group, struct node_call *call, enum err err, const char *text);
 /* Carries out NODE_CALL_COMMAND: the leader proposes the command, and other nodes forward it to the leader. */
 void route_command(struct group *group, struct node_call *call);
 /* Carries out NODE_CALL_TRANSFER: hands the leadership of the slot to another node. */
@@ -62,7 +62,7 @@ void route_transfer(struct group *group, struct node_call *call);
  * Errors: ERR_BUSY   the cluster time is unknown, or disk space is short: try again later
  *         and those of command_check and raft_propose */
 enum err route_propose_own(struct group *group, const struct command *command, struct raft_pos *ret_pos);
-/* Restarts the calls that wait for a leader, and those of route_postpone. */
+/* Restarts the calls that wait for a leader, and those of route_postpone_or_fail. */
 void route_retry_all(struct node *node);
 /* Returns the best next leader: the most up-to-date voter that is up and may lead. Returns 0 if there is none. */
 node_id route_successor(const struct group *group);
@@ -96,16 +96,16 @@ void waiter_pend(struct node *node, struct node_call *call); /* lets an open cal
 /* Returns the call of waiter_pend that has this kind and priv.id, or NULL if it has ended. */
 struct node_call *waiter_find_pending(const struct node *node, enum node_call_kind kind, uint64_t id);
 void waiter_end_list(struct node *node, struct list *list); /* ends all calls in the list because the node stops */
-#define WAITER_OF(item) CONTAINER_OF(item, struct node_call, priv.link)
+#define CALL_OF(item) CONTAINER_OF(item, struct node_call, priv.link)
 
 /* ---- checked.c: calls that wait for a prefetch ----------------------------------------------- */
 /* Returns true if the rows that `read` needs are in memory, so that the loop can carry out the call without
  * blocking. Otherwise a read thread runs `read`, and the call is then restarted. After NODE_PREFETCH_ROUNDS such
  * restarts, returns true in any case. */
-bool checked_has_rows(struct group *group, struct node_call *call, reads_function *read, uint64_t arg);
+bool checked_ensure_rows(struct group *group, struct node_call *call, reads_function *read, uint64_t arg);
 /* Returns the call's command as it may enter the log: without the payloads that msg_withhold removes, such as those
  * of blocked users. The caller owns the reference. Returns NULL if the call first waits for rows, as with
- * checked_has_rows. */
+ * checked_ensure_rows. */
 struct blob *checked_payload(struct group *group, struct node_call *call);
 
 /* ---- forward.c ------------------------------------------------------------------------------- */
@@ -138,8 +138,8 @@ void read_request_indexes(struct node *node); /* requests a read index for the n
 void read_index_arrived(struct group *group, const struct raft_read_done *done);
 /* Stores for each replica until when it counts as current, so that any thread can test this with node_is_current. */
 void read_publish_current(struct node *node);
-void read_applied(struct group *group); /* ends the reads that waited for group->applied to advance */
-void read_leave(struct group *group);   /* redirects all waiting reads, because the replica is no longer readable */
+void read_on_applied(struct group *group); /* ends the reads that waited for group->applied to advance */
+void read_leave(struct group *group);      /* redirects all waiting reads, because the replica is no longer readable */
 
 /* The ids of the client's request, for ORIGIN_ARGS in log lines. Never NULL. */
 static inline const char *node_origin_id(const struct node_call *call)

@@ -77,7 +77,7 @@ static void wait_for_rows(struct group *group, struct node_call *call)
     list_append(&group->node->calls->fetching, &call->priv.link);
 }
 
-bool checked_has_rows(struct group *group, struct node_call *call, reads_function *read, uint64_t arg)
+bool checked_ensure_rows(struct group *group, struct node_call *call, reads_function *read, uint64_t arg)
 {
     /* After each prefetch the call starts again and comes back here. By then some rows may have left the cache, which
      * takes another prefetch. That would never end if the rows do not all fit into the cache, or if one is damaged. So
@@ -124,7 +124,7 @@ static void restart_call(struct group *group, struct node_call *call)
     list_remove(&call->priv.link);
     call->priv.stage = WAITER_NEW;
     call->priv.is_checked = true; /* so that checked_allows lets it pass */
-    route_again(group, call);
+    route_dispatch(group, call);
 }
 
 /* Starts or refuses the waiting commands of a slot in their order, up to the first whose prefetch still runs. Both
@@ -132,7 +132,7 @@ static void restart_call(struct group *group, struct node_call *call)
 static void resume_commands(struct group_calls *calls)
 {
     for (struct list *item = list_first(&calls->unchecked); item != NULL; item = list_first(&calls->unchecked)) {
-        struct node_call *call = WAITER_OF(item);
+        struct node_call *call = CALL_OF(item);
         struct why why;
 
         /* A command without a prefetch has passed its check, and has only waited for its turn. */
@@ -159,7 +159,7 @@ void checked_turn(struct node *node)
     /* The calls of wait_for_rows ignore the result of their prefetch. They meet an error again when they read the
      * rows themselves. */
     LIST_EACH (item, &node->calls->fetching) {
-        struct node_call *call = WAITER_OF(item);
+        struct node_call *call = CALL_OF(item);
         struct why why;
         if (prefetch_result(call->priv.prefetch, &why) != ERR_WOULD_WAIT)
             restart_call(node_group(node, call->slot), call);

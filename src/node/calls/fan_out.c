@@ -166,7 +166,7 @@ static void start_part(struct group *group, struct fan *fan, node_id to, bool is
 
     /* This node runs its own part directly. A part that cannot be sent ends at once, as if the link had closed. */
     if (to == node->options.id)
-        route_again(group, call);
+        route_dispatch(group, call);
     else if (!may_be_up(group, to) || !forward_call(group, call, to))
         waiter_finish(node, call, ERR_CLOSED, /* text */ NULL);
 }

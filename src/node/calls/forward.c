@@ -84,7 +84,7 @@ void forward_stop_waiting(struct node *node, const struct node_call *call)
 void forward_lost(struct node *node, node_id peer)
 {
     LIST_EACH (item, &node->calls->forwarded) {
-        struct node_call *call = WAITER_OF(item);
+        struct node_call *call = CALL_OF(item);
         if (call->priv.forwarded_to != peer)
             continue;
         if (call->kind == NODE_CALL_READ) {
@@ -104,7 +104,7 @@ void forward_leader_changed(struct group *group)
 {
     struct node *node = group->node;
     LIST_EACH (item, &node->calls->forwarded) { /* a read that is sent again moves to the end of the list */
-        struct node_call *call = WAITER_OF(item);
+        struct node_call *call = CALL_OF(item);
         if (call->slot != group->slot || call->priv.forwarded_to == group->leader)
             continue;
         if (call->kind == NODE_CALL_JOB) /* it is for one node, whoever leads */
@@ -121,7 +121,7 @@ void forward_end(struct node *node, enum node_call_kind kind)
 {
     struct list *item = node->calls->forwarded.next;
     while (item != &node->calls->forwarded) {
-        struct node_call *call = WAITER_OF(item);
+        struct node_call *call = CALL_OF(item);
         if (call->kind == kind) {
             waiter_finish(node, call, ERR_STOPPING, NULL);
             item = node->calls->forwarded.next; /* start again: on_done may have ended other calls in the list */

@@ -4,7 +4,7 @@
  * Leadership moves often: when a node stops, when leaders are balanced, or when an operator requests it. Instead of
  * being refused, a call waits for the next leader, for at most NODE_LEADERLESS_MS and never beyond its deadline.
  * A call waits only if it is certainly not in the Raft log, so it can still be refused. A forwarded call waits on
- * the node that it came from. A call waits in the same way if the leader is not ready for it (route_postpone).
+ * the node that it came from. A call waits in the same way if the leader is not ready for it (route_postpone_or_fail).
  *
  * If the slot has had no leader for longer, calls are refused at once, because this node may be cut off.
  *
@@ -88,11 +88,11 @@ void leaderless_retry(struct group *group)
     }
 
     for (struct list *item = list_first(&to_restart); item != NULL; item = list_first(&to_restart)) {
-        struct node_call *call = WAITER_OF(item);
+        struct node_call *call = CALL_OF(item);
         assert(call->priv.stage == WAITER_LEADERLESS && node->calls->leaderless_count > 0);
         list_remove(item);
         node->calls->leaderless_count--;
         call->priv.stage = WAITER_NEW;
-        route_again(group, call);
+        route_dispatch(group, call);
     }
 }

@@ -60,7 +60,7 @@ static bool send_read(struct group *group, struct node_call *call, node_id to)
 static bool send_to_some_member(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
-    node_id leader = group_route(group);
+    node_id leader = group_node_to_ask(group);
     if (leader != 0 && leader != call->priv.avoided && send_read(group, call, leader))
         return true;
 
@@ -87,14 +87,14 @@ static void refuse_unready(struct group *group, struct node_call *call, enum err
 {
     char text[256];
     if (atomic_load(&group->holds)) {
-        (void)snprintf(text, sizeof(text), "%s%s", READ_UNREADY, outcome);
+        (void)snprintf(text, sizeof(text), "%s%s", READ_UNREADY_TEXT, outcome);
     } else if (group->node->published_identity[0] == 0) { /* the node has no cluster identity */
         (void)snprintf(text, sizeof(text), "node %u is not part of the cluster yet: ask another node",
                        (unsigned)group->node->options.id);
     } else {
         char other[32] = "another node";
-        if (group_route(group) != 0)
-            (void)snprintf(other, sizeof(other), "node %u", (unsigned)group_route(group));
+        if (group_node_to_ask(group) != 0)
+            (void)snprintf(other, sizeof(other), "node %u", (unsigned)group_node_to_ask(group));
         (void)snprintf(text, sizeof(text), "node %u holds no replica of slot %u: ask %s%s",
                        (unsigned)group->node->options.id, group->slot, other, outcome);
     }
@@ -104,7 +104,7 @@ static void refuse_unready(struct group *group, struct node_call *call, enum err
 
 void query_elsewhere(struct group *group, struct node_call *call)
 {
-    node_id leader = group_route(group);
+    node_id leader = group_node_to_ask(group);
     list_remove(&call->priv.link);
 
     /* A local read must be answered here, and a call without queries has nothing to send. */
@@ -162,7 +162,7 @@ void query_ask_another(struct group *group, struct node_call *call, const char *
 void query_leader_changed(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
-    node_id leader = group_route(group);
+    node_id leader = group_node_to_ask(group);
 
     if (leader == 0 || leader == call->priv.forwarded_to)
         return;
@@ -188,7 +188,7 @@ void query_leader_changed(struct group *group, struct node_call *call)
 void query_tick(struct node *node)
 {
     LIST_EACH (item, &node->calls->forwarded) { /* a read that is sent again moves to the end of the list */
-        struct node_call *call = WAITER_OF(item);
+        struct node_call *call = CALL_OF(item);
         if (call->kind != NODE_CALL_READ || call->read.min_index != 0)
             continue;
 

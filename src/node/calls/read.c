@@ -202,7 +202,7 @@ static void request_read_index(struct group *group)
 
     while (!list_is_empty(&group->calls->reads_new)) {
         struct list *item = list_first(&group->calls->reads_new);
-        struct node_call *call = WAITER_OF(item);
+        struct node_call *call = CALL_OF(item);
         if (err != OK) {
             read_index_refused(group, call, err); /* removes the call from reads_new */
             continue;
@@ -215,7 +215,7 @@ static void request_read_index(struct group *group)
         list_append(&group->calls->reads_asked, item);
     }
 
-    group_dirty(group);
+    group_mark_dirty(group);
 }
 
 void read_request_indexes(struct node *node)
@@ -231,12 +231,12 @@ void read_index_arrived(struct group *group, const struct raft_read_done *done)
     /* Each request for a read index has a number, its tag. Every waiting read has the tag of its request in priv.id,
      * and reads_asked is sorted by it. Skip the reads of earlier requests. */
     struct list *item = group->calls->reads_asked.next;
-    while (item != &group->calls->reads_asked && WAITER_OF(item)->priv.id < done->tag)
+    while (item != &group->calls->reads_asked && CALL_OF(item)->priv.id < done->tag)
         item = item->next;
 
-    while (item != &group->calls->reads_asked && WAITER_OF(item)->priv.id == done->tag) {
+    while (item != &group->calls->reads_asked && CALL_OF(item)->priv.id == done->tag) {
         /* Advance first, because the call leaves the list. */
-        struct node_call *call = WAITER_OF(item);
+        struct node_call *call = CALL_OF(item);
         item = item->next;
         list_remove(&call->priv.link);
 
@@ -252,12 +252,12 @@ void read_index_arrived(struct group *group, const struct raft_read_done *done)
     }
 }
 
-void read_applied(struct group *group)
+void read_on_applied(struct group *group)
 {
     /* The list is sorted by log index, and read_end removes the call from it. */
     struct list *waiting = &group->calls->reads_waiting;
     while (!list_is_empty(waiting)) {
-        struct node_call *call = WAITER_OF(list_first(waiting));
+        struct node_call *call = CALL_OF(list_first(waiting));
         if (!is_satisfied(group, call))
             return;
         read_end(group, call);
@@ -269,5 +269,5 @@ void read_leave(struct group *group)
     struct list *reads[] = {&group->calls->reads_new, &group->calls->reads_asked, &group->calls->reads_waiting};
     for (size_t i = 0; i < ARRAY_LEN(reads); i++)
         while (!list_is_empty(reads[i]))
-            query_elsewhere(group, WAITER_OF(list_first(reads[i]))); /* removes the call from the list */
+            query_elsewhere(group, CALL_OF(list_first(reads[i]))); /* removes the call from the list */
 }

@@ -37,7 +37,7 @@ static enum err propose(struct group *group, struct blob *payload, struct raft_p
         /* Count the entry against the free disk space. The core only borrows the payload, so the group keeps it. */
         space_take(group->node, payload->len);
         group_keep_payload(group, payload);
-        group_dirty(group);
+        group_mark_dirty(group);
     }
 
     blob_unref(payload);
@@ -60,7 +60,7 @@ enum err route_propose_own(struct group *group, const struct command *command, s
     return err == OK ? propose(group, command_encode(command), ret_pos) : err;
 }
 
-void route_postpone(struct group *group, struct node_call *call, enum err err, const char *text)
+void route_postpone_or_fail(struct group *group, struct node_call *call, enum err err, const char *text)
 {
     if (!leaderless_wait_to_retry(group, call))
         waiter_finish(group->node, call, err, text);
@@ -70,7 +70,7 @@ void route_postpone(struct group *group, struct node_call *call, enum err err, c
  * refused. */
 static void pass_to_leader(struct group *group, struct node_call *call)
 {
-    node_id to = group_route(group);
+    node_id to = group_node_to_ask(group);
     if (to != 0) {
         if (!forward_call(group, call, to))
             waiter_finish(group->node, call, ERR_NOT_LEADER, NULL);
@@ -119,7 +119,7 @@ static bool refuse_if_unable(struct group *group, struct node_call *call)
     }
 
     /* The replicas have different rows, and it is not known which are right. Refuse appends and edits meanwhile. */
-    if (group->is_undecided && command_stores(command_kind_of(blob_bytes(call->command)))) {
+    if (group->is_undecided && command_stores_payloads(command_kind_of(blob_bytes(call->command)))) {
         waiter_finish(node, call, ERR_UNREADY, "the replicas of this slot differ and no state has a majority");
         return true;
     }
@@ -144,7 +144,7 @@ static void propose_call(struct group *group, struct node_call *call)
      * leader knows of a block only once it has applied it. So after a restart, appends wait until the old log is
      * applied. */
     if (is_replaying_log(group) && command_kind_of(blob_bytes(call->command)) == COMMAND_APPEND) {
-        route_postpone(group, call, ERR_BUSY, "the leader has just started, and is still applying its log");
+        route_postpone_or_fail(group, call, ERR_BUSY, "the leader has just started, and is still applying its log");
         return;
     }
 
@@ -164,7 +164,8 @@ static void propose_call(struct group *group, struct node_call *call)
     /* Each measurement of the free disk space allows the log to grow by a share of that space. If the share is used up,
      * wait for the next measurement. */
     if (!space_has_share(node)) {
-        route_postpone(group, call, ERR_BUSY, "too many bytes of commands are under way for the free disk space");
+        route_postpone_or_fail(group, call, ERR_BUSY,
+                               "too many bytes of commands are under way for the free disk space");
         return;
     }
 
@@ -199,8 +200,8 @@ void route_command(struct group *group, struct node_call *call)
     else if (time_is_known(group->node))
         propose_call(group, call);
     else
-        route_postpone(group, call, ERR_NO_LEADER,
-                       "the leader does not know the time: see its alarm clock_unconfirmed");
+        route_postpone_or_fail(group, call, ERR_NO_LEADER,
+                               "the leader does not know the time: see its alarm clock_unconfirmed");
 }
 
 /* Returns whether `peer` is more up to date than `other`. The applied index decides, because a node whose disk reads
@@ -262,7 +263,7 @@ void route_transfer(struct group *group, struct node_call *call)
     /* The call ends when the target leads (end_transfers), or at its deadline. */
     call->priv.stage = WAITER_TRANSFER;
     list_append(&group->calls->transfers, &call->priv.link);
-    group_dirty(group);
+    group_mark_dirty(group);
 }
 
 void route_retry_all(struct node *node)
@@ -286,7 +287,7 @@ bool route_to_leader(struct group *group, struct node_call *call)
 static void end_transfers(struct group *group)
 {
     LIST_EACH (item, &group->calls->transfers) {
-        struct node_call *call = WAITER_OF(item);
+        struct node_call *call = CALL_OF(item);
         if (group->leader == call->transfer.to)
             waiter_finish(group->node, call, OK, NULL);
     }
@@ -308,7 +309,7 @@ void route_drain(struct node *node)
         node_id to = route_successor(group);
         /* If the transfer is refused, an election follows when this node stops. */
         if (to != 0 && raft_transfer(group->raft, to) == OK)
-            group_dirty(group);
+            group_mark_dirty(group);
     }
 
     /* Tell each core that this node is no longer willing to lead. */
@@ -329,10 +330,10 @@ void route_call(struct node *node, struct node_call *call)
         return;
     }
 
-    route_again(group, call);
+    route_dispatch(group, call);
 }
 
-void route_again(struct group *group, struct node_call *call)
+void route_dispatch(struct group *group, struct node_call *call)
 {
     group->node->calls->table[call->kind](group, call);
 }

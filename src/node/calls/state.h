@@ -120,8 +120,8 @@ void query_tick(struct node *node);
 void query_leader_changed(struct group *group, struct node_call *call);
 
 /* ---- read.c ---------------------------------------------------------------------------------- */
-#define READ_DAMAGED "a requested message is damaged on this node: send the request to another one"
-#define READ_UNREADY "this replica is being brought up to date: send the request to another node"
+#define READ_DAMAGED_TEXT "a requested message is damaged on this node: send the request to another one"
+#define READ_UNREADY_TEXT "this replica is being brought up to date: send the request to another node"
 #define READ_NO_REPLICA "this node has no replica of the slot: send the request to another one"
 
 /* ---- store_reads.c --------------------------------------------------------------------------- */

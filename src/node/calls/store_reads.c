@@ -20,7 +20,7 @@ static const char *unready_reason(const struct group *group)
         return NULL;
     if (group->state == REPLICA_HALTED)
         return SLOT_HALTED;
-    return replica_is_absent(group) ? READ_NO_REPLICA : READ_UNREADY;
+    return replica_is_absent(group) ? READ_NO_REPLICA : READ_UNREADY_TEXT;
 }
 
 /* Decides after a read of the store whether its result may be used. err is the outcome of the read. Returns err if so,
@@ -48,7 +48,7 @@ static enum err outcome_for_client(struct node *node, uint32_t slot, enum err er
      * met a damaged row of which another node has a copy. */
     const char *reason = unready_reason(group);
     if (err == ERR_CORRUPT && !group_has_only_copy(group))
-        reason = READ_DAMAGED;
+        reason = READ_DAMAGED_TEXT;
     return reason == NULL ? err : why_set(why, ERR_UNREADY, "%s", reason);
 }
 
@@ -123,13 +123,13 @@ static struct msg_query with_local_inputs(struct node *node, const struct msg_qu
     struct msg_query local_query = *query;
 
     /* A read normally fails at a damaged row, so that the client asks another node. If this node has the only copy, it
-     * is better to return the rows that are intact. The flags lists_damaged and takes_damaged allow that. A page of
+     * is better to return the rows that are intact. The flags lists_damaged and accepts_damaged allow that. A page of
      * messages lists damaged rows only if the query has asked for that too. */
     bool has_only_copy = slot < node->groups_count && group_has_only_copy(&node->groups[slot]);
     if (query->kind == MSG_QUERY_PAGE)
         local_query.page.lists_damaged &= has_only_copy;
     else if (query->kind == MSG_QUERY_CHANNEL || query->kind == MSG_QUERY_CHANNELS)
-        local_query.channels.takes_damaged = has_only_copy;
+        local_query.channels.accepts_damaged = has_only_copy;
     else if (query->kind == MSG_QUERY_CHANGES)
         local_query.changes.history = node_history(node); /* to reject a client's position from before a restore */
     else if (query->kind == MSG_QUERY_FEED)

@@ -91,8 +91,8 @@ static void set_outcome(struct node *node, struct node_call *call, enum err err,
     }
 
     /* A node that holds a replica of the slot knows the leader from Raft. Any other node knows only what other nodes
-     * have told it (group_route). */
-    call->leader = atomic_load(&group->holds) ? group->leader : group_route(group);
+     * have told it (group_node_to_ask). */
+    call->leader = atomic_load(&group->holds) ? group->leader : group_node_to_ask(group);
 
     /* After a transfer of the leadership, this node may not have heard from the new leader yet. */
     if (err == OK && call->kind == NODE_CALL_TRANSFER && call->transfer.to != 0)
@@ -142,7 +142,7 @@ void waiter_insert_sorted(struct list *list, struct node_call *call)
 {
     /* Search from the end, because a new call usually has the highest index. */
     struct list *before = list->previous;
-    while (before != list && WAITER_OF(before)->priv.index > call->priv.index)
+    while (before != list && CALL_OF(before)->priv.index > call->priv.index)
         before = before->previous;
     list_append(before->next, &call->priv.link); /* inserts the call directly after `before` */
 }
@@ -220,7 +220,7 @@ void waiter_end_all(struct node *node)
 void waiter_end_list(struct node *node, struct list *list)
 {
     for (struct list *item = list_first(list); item != NULL; item = list_first(list))
-        end_at_shutdown(node, WAITER_OF(item));
+        end_at_shutdown(node, CALL_OF(item));
 }
 
 /* ---- commands of this node in the log -------------------------------------------------------- */
@@ -236,12 +236,12 @@ void waiter_add_command(struct group *group, struct node_call *call)
 struct node_call *waiter_first_command(const struct group *group)
 {
     struct list *first = list_first(&group->calls->commands);
-    return first == NULL ? NULL : WAITER_OF(first);
+    return first == NULL ? NULL : CALL_OF(first);
 }
 
 struct node_call *waiter_next_command(const struct group *group, const struct node_call *call)
 {
-    return call->priv.link.next == &group->calls->commands ? NULL : WAITER_OF(call->priv.link.next);
+    return call->priv.link.next == &group->calls->commands ? NULL : CALL_OF(call->priv.link.next);
 }
 
 /* ---- calls that wait for other nodes, or for code outside calls/ ----------------------------- */
@@ -256,7 +256,7 @@ struct node_call *waiter_find_pending(const struct node *node, enum node_call_ki
 {
     const struct list *pending = &node->calls->pending;
     for (struct list *item = pending->next; item != pending; item = item->next) {
-        struct node_call *call = WAITER_OF(item);
+        struct node_call *call = CALL_OF(item);
         if (call->kind == kind && call->priv.id == id)
             return call;
     }

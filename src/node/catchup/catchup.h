@@ -36,11 +36,11 @@ void sender_check(struct group *group);
 /* Called when the connection to peer has broken. Its sessions then send their chunks again at its next request. */
 void sender_lost(struct node *node, node_id peer);
 /* Forces a full install on a member of the slot, even if it is up to date. Errors: as raft_order_install */
-enum err sender_order(struct group *group, node_id peer, enum node_catchup_reason reason);
+enum err sender_order_install(struct group *group, node_id peer, enum node_catchup_reason reason);
 /* Handles NODE_CALL_FULL_SYNC: has the leader send a full copy of the slot to the node call->full_sync.node. */
 void full_sync_call(struct group *group, struct node_call *call);
 /* Returns the index after which the log must be kept for installs, or UINT64_MAX if installs need no entries. */
-raft_index sender_pin(const struct group *group);
+raft_index sender_pinned_index(const struct group *group);
 /* Ends all sessions of the slot, so that its log can be compacted. `text` is the reason, for the log message. */
 void sender_unpin(struct group *group, const char *text);
 /* Sets ret->transfer_* to the progress of the slot's install on the node ret->node, if one is running. */
@@ -58,7 +58,7 @@ void receiver_installed(struct group *group, const struct raft_update *update);
 /* Called when the install's final batch is written, but not yet synced. Puts the replica back into service. */
 void receiver_wrote_last(struct group *group);
 /* Called when the final batch of the install at `target` is synced. Counts and logs the success. */
-void receiver_is_durable(struct group *group, struct raft_pos target);
+void receiver_on_durable(struct group *group, struct raft_pos target);
 /* Called when the removal of receiver_remove is written, or has failed. */
 typedef void receiver_removed(struct group *group, enum err err, const char *text);
 /* Deletes this node's replica of the slot. That works like the beginning of a full install: the disk thread removes all

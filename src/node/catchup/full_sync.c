@@ -24,9 +24,9 @@ void full_sync_call(struct group *group, struct node_call *call)
     enum err err = ERR_NOT_FOUND;
     bool is_member = group_find_progress(&status, call->full_sync.node) != NULL;
     if (is_member)
-        err = sender_order(group, call->full_sync.node, NODE_WHY_OPERATOR);
+        err = sender_order_install(group, call->full_sync.node, NODE_WHY_OPERATOR);
     if (err == OK) {
-        group_touch(group);
+        group_mark_stats_stale(group);
         log_info("node", "full sync requested", "slot=%u peer=%" PRIu64 " " ORIGIN_FIELDS, group->slot,
                  call->full_sync.node, ORIGIN_ARGS(node_origin_id(call), node_origin_trace(call)));
     }

@@ -297,7 +297,7 @@ static void receiver_fail(struct group *group, const char *what, const char *det
     receiver->is_stopped = true;
     release_extra_credits(group);
     raft_install_received(group->raft, receiver->install.session, /* ok */ false);
-    group_dirty(group);
+    group_mark_dirty(group);
 }
 
 /* ---- the start of an install ----------------------------------------------------------------- */
@@ -613,7 +613,7 @@ static void handle_rows_result(struct group *group, struct sink_op *op)
     receiver->cursor = op->cursor;
     op->cursor = cursor;
     receiver->progress_ms = group->node->now_ms;
-    group_touch(group);
+    group_mark_stats_stale(group);
 
     if (receiver->has_end)
         receiver_try_finish(group);
@@ -641,7 +641,7 @@ static void handle_finish_result(struct group *group, struct sink_op *op)
     receiver->final_batch = op->batch;
     op->batch = NULL;
     raft_install_received(group->raft, receiver->install.session, /* ok */ true);
-    group_dirty(group);
+    group_mark_dirty(group);
 }
 
 /* Passes the result of an op to the handler for its kind, and counts the op as ended. */
@@ -792,7 +792,7 @@ void receiver_wrote_last(struct group *group)
         replica_enter(group, group_is_quarantined(group) ? REPLICA_QUARANTINED : REPLICA_NORMAL);
 }
 
-void receiver_is_durable(struct group *group, struct raft_pos target)
+void receiver_on_durable(struct group *group, struct raft_pos target)
 {
     struct receiver *receiver = &catchup_of(group)->receiver;
     struct node *node = group->node;
@@ -810,8 +810,8 @@ void receiver_is_durable(struct group *group, struct raft_pos target)
              "slot=%u mode=%s session=%" PRIx64 " applied=%" PRIu64 " bytes=%" PRIu64 " rows=%" PRIu64 " ms=%" PRIu64,
              group->slot, is_full ? "full" : "delta", receiver->install.session, target.index, receiver->bytes,
              receiver->rows, node->now_ms - receiver->started_ms);
-    group_dirty(group);
-    group_touch(group);
+    group_mark_dirty(group);
+    group_mark_stats_stale(group);
 }
 
 /* ---- time ------------------------------------------------------------------------------------ */

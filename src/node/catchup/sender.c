@@ -25,7 +25,7 @@
  *   - END: the message after the last chunk. It has what the peer needs to verify the rows.
  *   - delete log: the stored record of the slot's deletes. Its *floor* is the log index up to which records were
  *     removed.
- *   - ordered: a full install that is demanded whatever the peer's state, by sender_order or by the core.
+ *   - ordered: a full install that is demanded whatever the peer's state, by sender_order_install or by the core.
  *   - job: work for a background thread. Its `run` function is called there, and then `done` on the event loop. */
 #include <stdlib.h>
 #include <string.h>
@@ -59,7 +59,7 @@ struct session {
     enum node_catchup_reason reason;
     raft_term term;
     raft_index peer_applied_index; /* when the session began */
-    bool is_ordered;               /* the Raft core demands a full install, see sender_order */
+    bool is_ordered;               /* the Raft core demands a full install, see sender_order_install */
     struct raft_install install;
 
     bool is_job_running; /* while set, the background thread owns the fields from job to why */
@@ -126,7 +126,7 @@ static void session_free(struct session *session)
 static void session_close(struct session *session)
 {
     session->state = SESSION_ENDED;
-    group_touch(session->group);
+    group_mark_stats_stale(session->group);
     if (!session->is_job_running)
         session_free(session);
 }
@@ -189,7 +189,7 @@ static void session_fail(struct session *session, enum err err, const char *text
         STAT_ADD(node, catchup_failed_total, 1);
         send_stop(node, session->peer, group->slot, session->install.session, session->term, err);
         raft_install_failed(group->raft, session->peer, session->install.session);
-        group_dirty(group);
+        group_mark_dirty(group);
     }
     session_close(session);
 }
@@ -345,9 +345,9 @@ static enum err load_target_config(struct session *session, struct why *why)
     struct store_iter *iter = store_iter_configs(group->node->store, group->slot);
     enum err config_err = ERR_NOT_FOUND;
 
-    /* The configurations come in ascending order of their log index (store_iter_seq), so the last match wins. */
+    /* The configurations come in ascending order of their log index (store_iter_number), so the last match wins. */
     while (store_iter_next(iter)) {
-        struct raft_pos pos = {.index = store_iter_seq(iter)};
+        struct raft_pos pos = {.index = store_iter_number(iter)};
         struct bytes encoded = store_iter_config(iter, &pos.term);
         if (pos.index <= install->target.index) {
             config_err = wire_config_decode(encoded, &install->config, why);
@@ -391,7 +391,7 @@ static bool session_offer(struct session *session)
 
     FAILPOINT("sender.offer");
     raft_install_offer(group->raft, session->peer, &session->install);
-    group_dirty(group);
+    group_mark_dirty(group);
 
     /* The core silently ignores an offer that it no longer wants. Only the peer's status shows that. */
     struct raft_status status;
@@ -447,8 +447,8 @@ static void open_done(struct node_background_job *job)
     node->catchup->on_offer(group, session->peer); /* informs the code that compares replicas */
     session->heard_ms = node->now_ms;
 
-    /* For the log and the metrics, record why a full install was ordered. If sender_order was called for this peer,
-     * use the reason that it was given. Otherwise the core has ordered it, as happens after a failed delta. */
+    /* For the log and the metrics, record why a full install was ordered. If sender_order_install was called for this
+     * peer, use the reason that it was given. Otherwise the core has ordered it, as happens after a failed delta. */
     if (session->is_ordered) {
         const struct slot_catchup *catchup = catchup_of(group);
         bool is_by_sender_order = catchup->ordered_peer == session->peer;
@@ -461,7 +461,7 @@ static void open_done(struct node_background_job *job)
              group->slot, session->peer, mode_names[session_mode(session)], reason_names[session->reason],
              session->install.session, session->peer_applied_index, session->install.target.index, session->info.floor,
              session->install.kind == RAFT_FULL ? session->estimate.full_bytes : session->estimate.delta_bytes);
-    group_touch(group);
+    group_mark_stats_stale(group);
 }
 
 static uint32_t count_sessions(const struct node *node)
@@ -566,13 +566,13 @@ void sender_need(struct group *group, const struct raft_need *need)
     background_submit(node, &session->job);
 }
 
-enum err sender_order(struct group *group, node_id peer, enum node_catchup_reason reason)
+enum err sender_order_install(struct group *group, node_id peer, enum node_catchup_reason reason)
 {
     enum err err = raft_order_install(group->raft, peer);
     if (err == OK) {
         catchup_of(group)->ordered_peer = peer;
         catchup_of(group)->ordered_reason = reason;
-        group_dirty(group);
+        group_mark_dirty(group);
     }
     return err;
 }
@@ -654,7 +654,7 @@ static void chunk_done(struct node_background_job *job)
 
     if (session->has_read_all)
         send_end(session);
-    group_touch(session->group);
+    group_mark_stats_stale(session->group);
     start_next_chunk(session);
 }
 
@@ -805,7 +805,7 @@ void sender_free(struct node *node)
     }
 }
 
-raft_index sender_pin(const struct group *group)
+raft_index sender_pinned_index(const struct group *group)
 {
     const struct node *node = group->node;
     raft_index pin = UINT64_MAX;

@@ -37,7 +37,7 @@ struct slot_catchup {
     struct msg_sink *sink;       /* owned: writes the rows of the install. Thread: disk */
     raft_index kept_after_index; /* log entries after this index are kept until kept_until_ms; 0: none */
     uint64_t kept_until_ms;
-    node_id ordered_peer;                    /* the peer on which sender_order last forced a full install */
+    node_id ordered_peer;                    /* the peer on which sender_order_install last forced a full install */
     enum node_catchup_reason ordered_reason; /* the reason for that install */
 };
 

@@ -162,7 +162,7 @@ static void answer_unchecked(struct node *node, struct node_call *call, const ch
 static bool is_wanted(const struct replica_check *check)
 {
     for (struct list *item = check->calls.next; item != &check->calls; item = item->next)
-        if (WAITER_OF(item)->check.index == check->index && WAITER_OF(item)->check.term == check->term)
+        if (CALL_OF(item)->check.index == check->index && CALL_OF(item)->check.term == check->term)
             return true;
     return false;
 }
@@ -214,7 +214,7 @@ static void read_rows_done(struct node_background_job *job)
     /* Answer the calls that ask about this snapshot. A damaged replica reports its stored digest instead of the
      * computed one. The stored digest still says what the rows should be, so it helps the leader to find a majority. */
     LIST_EACH (item, &check->calls) {
-        struct node_call *call = WAITER_OF(item);
+        struct node_call *call = CALL_OF(item);
         if (call->check.index != check->index)
             continue;
         if (!has_result)
@@ -311,7 +311,7 @@ void check_slot_each_second(struct group *group)
 
     /* Answer the calls that have no snapshot, if they cannot get one any more or have waited too long. */
     LIST_EACH (item, &check->calls) {
-        struct node_call *call = WAITER_OF(item);
+        struct node_call *call = CALL_OF(item);
         bool has_snapshot = check->snapshot != NULL && call->check.index == check->index;
         if (has_snapshot)
             continue;
@@ -476,7 +476,7 @@ static void on_all_answered(struct group *group, struct node_call *call, struct 
      * rows to copy. */
     for (uint32_t i = 0; i < admin->items_count && has_right_digest; i++)
         if (admin->items[i].checked == NODE_DIVERGED)
-            digest_member_is_wrong(group, admin->items[i].node, call->check.index, right);
+            digest_quarantine_member(group, admin->items[i].node, call->check.index, right);
     waiter_finish(node, call, OK, NULL);
 }
 

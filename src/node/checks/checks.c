@@ -34,7 +34,7 @@ void checks_free(struct node *node)
     node->checks = NULL;
 }
 
-void checks_second(struct node *node)
+void checks_each_second(struct node *node)
 {
     damage_each_second(node);
     digest_each_second(node);

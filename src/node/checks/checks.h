@@ -21,7 +21,7 @@ struct store_snapshot;
 struct checks *checks_new(uint32_t slots);
 void checks_free(struct node *node); /* no node_call or background job may be pending */
 /* Runs the work that is due once a second. */
-void checks_second(struct node *node);
+void checks_each_second(struct node *node);
 /* Adds to the metrics in *ret how long replicas have waited for a repair. */
 void checks_get_overdue(const struct node *node, struct node_metrics *ret);
 void checks_end(struct node *node); /* at shutdown: asks running checks to end */

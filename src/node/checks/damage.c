@@ -65,7 +65,7 @@ static bool transfer_leadership(struct group *group)
     node_id to = route_successor(group); /* the best next leader; 0: none */
     if (to == 0 || raft_transfer(group->raft, to) != OK)
         return false;
-    group_dirty(group);
+    group_mark_dirty(group);
     log_warn("node", "a row is damaged: handing leadership of its slot to another node", "slot=%u to=%" PRIu64,
              group->slot, to);
     return true;
@@ -171,7 +171,7 @@ static void lengthen_log_for_amnesia(struct group *group)
     struct raft_entry entry = {.kind = RAFT_ENTRY_EMPTY};
     struct raft_pos pos;
     if (is_needed && raft_propose(group->raft, &entry, /* count */ 1, &pos) == OK) /* on failure, retried in a second */
-        group_dirty(group);
+        group_mark_dirty(group);
 }
 
 /* Raises an alarm if the slot's only voter has lost log entries (amnesia). Only a leader can end amnesia, and this
@@ -232,5 +232,5 @@ void damage_stops_apply(struct group *group, const char *text)
     alarm_raise(group->node, NODE_ALARM_CORRUPT, "slot %u is halted: %s", group->slot, text);
     log_error("node", "a committed entry needs a damaged row, and no other node has it: the slot is halted",
               "slot=%u applied=%" PRIu64 " detail=%s", group->slot, group->applied, LOG_QUOTED(text));
-    group_touch(group);
+    group_mark_stats_stale(group);
 }

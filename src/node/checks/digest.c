@@ -383,7 +383,7 @@ void digest_each_second(struct node *node)
         checks->digest_at = (checks->digest_at + 1) % node->groups_count;
         if (begin_round(group, &digests[count]))
             count++;
-        group_touch(group);
+        group_mark_stats_stale(group);
     }
 
     /* Every other node gets all questions, in one frame. */
@@ -410,7 +410,7 @@ static void quarantine_member(struct group *group, struct answer *answer, raft_i
 
     struct wire_digest verdict = {.slot = group->slot, .verdict = DIGEST_DIFFERENT, .index = index, .digest = right};
     send_digests(node, answer->peer, &verdict, 1);
-    (void)sender_order(group, answer->peer, NODE_WHY_DIVERGED); /* if refused, the next round tries again */
+    (void)sender_order_install(group, answer->peer, NODE_WHY_DIVERGED); /* if refused, the next round tries again */
 }
 
 /* Takes this replica out of service, across restarts, until an install has replaced its rows. */
@@ -433,8 +433,8 @@ static void quarantine_local_replica(struct group *group)
     /* End the installs that this replica sends, because they would copy wrong rows. */
     sender_check(group);
 
-    group_dirty(group);
-    group_touch(group);
+    group_mark_dirty(group);
+    group_mark_stats_stale(group);
 }
 
 /* Quarantines the leader's own replica, whose digest at `index` differs from the majority's. */
@@ -462,7 +462,7 @@ void digest_quarantine_damaged(struct group *group, const char *detail)
     quarantine_local_replica(group);
 }
 
-void digest_member_is_wrong(struct group *group, node_id member, raft_index index, struct hash128 right)
+void digest_quarantine_member(struct group *group, node_id member, raft_index index, struct hash128 right)
 {
     /* A node that has just become leader has no record of the member yet. Beginning a round creates the records; its
      * question is not sent. */
@@ -533,7 +533,7 @@ static bool receive_quarantined(struct group *group, struct answer *answer, cons
     answer->silent_rounds = 0;
     if (!answer->is_repair_ordered)
         quarantine_member(group, answer, sent->index, sent->digest);
-    group_touch(group);
+    group_mark_stats_stale(group);
     return true;
 }
 
@@ -567,7 +567,7 @@ static void receive_answer(struct group *group, node_id from, const struct wire_
     answer->index = received->index;
     answer->silent_rounds = 0;
     judge_round(group);
-    group_touch(group);
+    group_mark_stats_stale(group);
 }
 
 /* ---- the followers --------------------------------------------------------------------------- */

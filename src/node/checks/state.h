@@ -53,7 +53,7 @@ void digest_each_second(struct node *node);
 void digest_discard_states(struct group *group);
 /* Quarantines a member that a check has found wrong, so that it gets a full install. `right` is the majority's
  * digest at `index`. */
-void digest_member_is_wrong(struct group *group, node_id member, raft_index index, struct hash128 right);
+void digest_quarantine_member(struct group *group, node_id member, raft_index index, struct hash128 right);
 /* Quarantines this replica because some of its rows are damaged. */
 void digest_quarantine_damaged(struct group *group, const char *detail);
 

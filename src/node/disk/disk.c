@@ -332,7 +332,7 @@ void disk_want_upkeep(struct node *node)
     node->disk->upkeep_due = true;
 }
 
-bool disk_is_full(const struct node *node)
+bool disk_job_is_full(const struct node *node)
 {
     return store_batch_bytes(node->disk->filling->write.batch) >= NODE_BATCH_SOFT_BYTES ||
            node->disk->filling->apply.bytes >= node->options.buffer_bytes;
@@ -529,7 +529,7 @@ bool disk_is_slow(const struct node *node)
  * majority confirms, one that is outrun, and one with a damaged SST file. */
 static enum raft_may_lead may_lead_now(const struct node *node)
 {
-    if (node->was_drained || node->disk->is_hanging)
+    if (node->has_begun_drain || node->disk->is_hanging)
         return RAFT_LEAD_NO;
     if (node->disk->is_slow || time_is_lacking(node))
         return RAFT_LEAD_LAST;
@@ -551,7 +551,7 @@ void disk_report(struct node *node)
         struct group *group = &node->groups[i];
         if (!group_is_alone(group)) {
             report_to_core(group, may_lead_now(node), space_free_mb(node));
-            group_dirty(group);
+            group_mark_dirty(group);
             continue;
         }
 
@@ -559,8 +559,8 @@ void disk_report(struct node *node)
          * may, and that its space is unlimited, unless the core was told so already. */
         if (group->may_lead != RAFT_LEAD_YES || group->free_mb != UINT32_MAX) {
             report_to_core(group, RAFT_LEAD_YES, /* free_mb */ UINT32_MAX);
-            group_touch(group);
-            group_dirty(group);
+            group_mark_stats_stale(group);
+            group_mark_dirty(group);
         }
     }
 }

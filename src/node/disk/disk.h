@@ -180,8 +180,8 @@ void disk_want_upkeep(struct node *node); /* schedules the part UPKEEP, which me
 void disk_move_log(struct node *node, slot_id slot);
 /* Starts to replace the files of the Raft log, so that no removed entry stays on disk. */
 void disk_renew_log(struct node *node);
-void disk_continue_renewal(struct node *node); /* requests the next step of that replacement */
-bool disk_is_full(const struct node *node);    /* true: the next job is full, so collect no more output of the cores */
+void disk_continue_renewal(struct node *node);  /* requests the next step of that replacement */
+bool disk_job_is_full(const struct node *node); /* true: the next job is full, so collect no more output of the cores */
 
 /* ---- parked entries: committed, but waiting for a prefetch (reads.h) ------------------------- */
 /* Parks the group's entries that the finished job `from` has left unapplied, and its later entries from the next

@@ -233,7 +233,7 @@ bool space_refuses(const struct group *group, struct bytes encoded)
     /* Space is short, but not exhausted. Refuse only what stores messages, or could fill the disk in another way. */
     if (kind == COMMAND_CONSUMER || kind == COMMAND_DELETE_JOB)
         return refuses_request(group->node, encoded);
-    return command_stores(kind);
+    return command_stores_payloads(kind);
 }
 
 /* Appends a node and its free space to a comma-separated list. */
@@ -525,7 +525,7 @@ static void transfer_leaderships(struct node *node)
             continue;
         node_id to = choose_leader(group);
         if (to != 0 && raft_transfer(group->raft, to) == OK) {
-            group_dirty(group);
+            group_mark_dirty(group);
             moved++;
         }
     }
@@ -624,7 +624,7 @@ static bool is_refused(const struct node *node, const struct raft_entry *entry)
     if (entry->kind != RAFT_ENTRY_DATA || entry->payload == NULL)
         return false;
     uint8_t kind = command_kind_of(blob_bytes(entry->payload));
-    if (command_stores(kind))
+    if (command_stores_payloads(kind))
         return true;
     return refuses(node, WORK_DELETE_ENTRIES) && !frees_space(kind);
 }

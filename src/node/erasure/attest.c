@@ -144,13 +144,13 @@ static bool parse_delete_id(const struct node *node, struct bytes id, slot_id *r
     return true;
 }
 
-bool attest_has_rows(struct group *group, struct node_call *call, struct bytes id)
+bool attest_ensure_rows(struct group *group, struct node_call *call, struct bytes id)
 {
     slot_id slot;
     raft_index index;
     if (parse_delete_id(group->node, id, &slot, &index))
-        return checked_has_rows(group, call, prefetch_delete, index * SLOTS_MAX + slot);
-    return checked_has_rows(group, call, prefetch_job, job_id_hash(id));
+        return checked_ensure_rows(group, call, prefetch_delete, index * SLOTS_MAX + slot);
+    return checked_ensure_rows(group, call, prefetch_job, job_id_hash(id));
 }
 
 /* ---- the statement ---------------------------------------------------------------------------- */

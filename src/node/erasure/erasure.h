@@ -34,7 +34,7 @@ void purge_free(struct purge *purge); /* no background work may be open */
 /* Finds once a second what must be purged, and advances the purge by one step. The node loop calls it (turn.c). */
 void purge_tick(struct node *node);
 /* Makes the next periodic scan read the slot's delete log and purge marker again, to find what must be purged. */
-void purge_reread(struct group *group);
+void purge_request_reread(struct group *group);
 /* Call it when a delete was applied. It purges nothing itself: it notes that a purge is needed, and counts the delete
  * for the metrics. */
 void purge_deleted(struct group *group, const struct msg_delete_result *deleted);
@@ -62,7 +62,7 @@ void purge_get_metrics(const struct node *node, struct node_metrics *ret);
 /* ---- what all nodes have applied and purged --------------------------------------------------- */
 struct proofs *proofs_new(uint32_t slots);
 void proofs_free(struct proofs *proofs);                           /* no call and no background work may be open */
-void proofs_second(struct node *node);                             /* call it once a second */
+void proofs_each_second(struct node *node);                        /* call it once a second */
 void proof_reread(struct group *group);                            /* the slot may have something new to prove */
 void proof_applied(struct group *group, struct msg_proven proven); /* a PROOF command was applied, with this result */
 /* Ends a NODE_CALL_REPLICAS call, with which the leader has asked all nodes how far they have applied and purged the
@@ -77,7 +77,7 @@ void proof_get_overdue(const struct group *group, struct node_metrics *ret);
 /* ---- attest.c, attest_codec.c ----------------------------------------------------------------- */
 /* Returns whether the rows that attest needs for this id are in memory. If not, another thread reads them, and
  * `call` is started again afterwards. */
-bool attest_has_rows(struct group *group, struct node_call *call, struct bytes id);
+bool attest_ensure_rows(struct group *group, struct node_call *call, struct bytes id);
 /* Appends this node's signed statement to `out`, for the node that assembles a certificate of erasure. id names a
  * delete ("<slot>-<log index>") or a delete job.
  *

@@ -267,7 +267,7 @@ static bool is_worth_asking(struct group *group, const struct msg_unproven *know
     return may_be_applied || may_be_purged;
 }
 
-/* Ends the periodic call. Errors are ignored, because proofs_second tries again. */
+/* Ends the periodic call. Errors are ignored, because proofs_each_second tries again. */
 static void call_done(struct node_call *call, void *arg)
 {
     struct slot_proof *proof = arg;
@@ -296,9 +296,9 @@ static void prove_slot(struct group *group, struct slot_proof *proof)
     route_call(group->node, &proof->call);
 }
 
-void proofs_second(struct node *node)
+void proofs_each_second(struct node *node)
 {
-    if (node->was_drained || node->is_ending) /* the node is stopping */
+    if (node->has_begun_drain || node->is_ending) /* the node is stopping */
         return;
     for (uint32_t i = 0; i < node->groups_count && !node->is_failed; i++)
         prove_slot(&node->groups[i], &node->proofs->slots[i]);

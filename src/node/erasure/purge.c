@@ -184,11 +184,11 @@ static void scan_slots(struct node *node)
     purge->scanned_ms = node->now_ms;
     purge->has_new_scan = true;
 
-    /* purge_due_read, below, reads a slot's deletes only after purge_reread has announced a change. A missed
+    /* purge_due_read, below, reads a slot's deletes only after purge_request_reread has announced a change. A missed
      * announcement must not prevent a purge. So announce one for a few slots in each scan, such that every slot has its
      * turn within NODE_PURGE_REREAD_SCANS scans. */
     for (uint32_t i = 0; i <= node->groups_count / NODE_PURGE_REREAD_SCANS; i++) {
-        purge_reread(&node->groups[purge->next_reread]);
+        purge_request_reread(&node->groups[purge->next_reread]);
         purge->next_reread = (purge->next_reread + 1) % node->groups_count;
     }
 
@@ -201,7 +201,7 @@ static void scan_slots(struct node *node)
         if (err == OK && replica_is_complete(group))
             err = purge_counts_read(group, purge_slot_of(group), &max_records);
         if (err == ERR_CORRUPT) {
-            purge_reread(group); /* try again in the next scan */
+            purge_request_reread(group); /* try again in the next scan */
             damage_found(node, group->slot);
         } else if (err != OK) {
             node_fail(node, err, "cannot read which deletes are purged");
@@ -579,7 +579,7 @@ static void save_done(struct disk_task *task)
 void purge_tick(struct node *node)
 {
     struct purge *purge = node->purge;
-    if (node->is_failed || node->was_drained) /* was_drained: the node is stopping */
+    if (node->is_failed || node->has_begun_drain) /* has_begun_drain: the node is stopping */
         return;
 
     if (node->now_ms >= purge->scanned_ms + NODE_SECOND_MS)

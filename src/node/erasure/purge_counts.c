@@ -27,7 +27,7 @@ static void add_count(struct purge_count *sum, struct purge_count part)
 void purge_deleted(struct group *group, const struct msg_delete_result *deleted)
 {
     struct purge_counts *counts = &purge_slot_of(group)->counts;
-    purge_reread(group);
+    purge_request_reread(group);
     if (!counts->is_counting)
         return; /* it will be counted as an old delete */
 

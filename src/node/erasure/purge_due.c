@@ -34,7 +34,7 @@
 #include "node/limits.h"
 #include "node/state/clock.h"
 
-void purge_reread(struct group *group)
+void purge_request_reread(struct group *group)
 {
     purge_slot_of(group)->due.is_read = false;
     proof_reread(group); /* the leader must also prove that all nodes have purged it (proof.c) */

@@ -200,7 +200,7 @@ void purge_replaced(struct group *group, raft_index index, bool is_full)
     /* The install can bring deletes of any number and age, so forget what was known about the unpurged ones. */
     slot->counts = (struct purge_counts){0};
     slot->due.not_before_ms = 0; /* their earliest possible time is unknown */
-    purge_reread(group);         /* makes the purge read the slot's deletes again */
+    purge_request_reread(group); /* makes the purge read the slot's deletes again */
 }
 
 /* ---- queries ---------------------------------------------------------------------------------- */

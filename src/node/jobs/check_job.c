@@ -321,7 +321,7 @@ static void queue_periodic(struct node *node)
     }
 }
 
-void check_job_second(struct node *node)
+void check_job_each_second(struct node *node)
 {
     node->check_jobs->has_work = true; /* a retry may be due */
     queue_periodic(node);

@@ -868,7 +868,7 @@ void delete_jobs_turn(struct node *node)
     struct delete_jobs_work *work = node->delete_jobs;
 
     /* Do nothing if no slot has work, if a task is still running, or if the node is stopping or has failed. */
-    if (!work->is_active || work->task.kind != TASK_NONE || node->was_drained || node->is_failed)
+    if (!work->is_active || work->task.kind != TASK_NONE || node->has_begun_drain || node->is_failed)
         return;
 
     work->is_active = serve_next_slot(node, work); /* false if no slot has work */
@@ -881,7 +881,7 @@ void delete_jobs_turn(struct node *node)
     work->is_time_to_end = false;
 }
 
-void delete_jobs_second(struct node *node)
+void delete_jobs_each_second(struct node *node)
 {
     node->delete_jobs->is_active = node->delete_jobs->is_time_to_end = true;
 }
@@ -930,7 +930,7 @@ void delete_job_changed(struct group *group, raft_index index, const struct blob
     work->is_time_to_end |= slot->has_more_ends;
 
     /* An END can make a purge due, so have erasure/purge.c look at the slot again. */
-    purge_reread(group);
+    purge_request_reread(group);
 
     /* The slot's lists of jobs can be updated in place only if the command is at hand, and if they were read from
      * the store in the current Raft term. Otherwise have them read again. */

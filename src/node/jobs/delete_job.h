@@ -14,7 +14,7 @@ struct delete_jobs_work *delete_jobs_new(uint32_t slots);
 /* Frees that state with all its jobs. Its background task must not be queued or running. */
 void delete_jobs_free(struct delete_jobs_work *work, uint32_t slots);
 /* Call it once a second: makes the next turn check all slots for work. */
-void delete_jobs_second(struct node *node);
+void delete_jobs_each_second(struct node *node);
 /* Reports the running jobs of a slot that this node leads to *ret, which keeps the most overdue one. */
 void delete_jobs_get_overdue(const struct group *group, struct node_metrics *ret);
 /* Drives the delete jobs. Call it in each turn of the event loop. It starts the next background search for something

@@ -55,7 +55,7 @@ static uint8_t local_report_bits(const struct group *group)
 {
     if (group->role != RAFT_LEADER)
         return 0;
-    if (table_is_settled(group))
+    if (table_slot_is_settled(group))
         return REPORT_LEADS | REPORT_SETTLED;
     return REPORT_LEADS;
 }
@@ -95,7 +95,7 @@ static void set_reported_leader(struct group *group, node_id id)
         group->handover_ms = is_up ? group->node->now_ms : former->contact_ms;
     }
     group->reported_leader = id;
-    group_touch(group);
+    group_mark_stats_stale(group);
 }
 
 /* Marks the slots that are now known to be settled, so that the leader of slot 0 can tell when a change is complete.
@@ -406,7 +406,7 @@ static struct blob *encode_report(struct node *node)
     return ret;
 }
 
-void member_announcement(struct group *group, struct node_call *call)
+void member_handle_announcement(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
 

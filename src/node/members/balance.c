@@ -232,7 +232,7 @@ bool balance_hand_over(struct group *group, node_id to)
         return false; /* the callers try again in a second */
 
     membership_of(group)->handed_to = to;
-    group_dirty(group);
+    group_mark_dirty(group);
     return true;
 }
 

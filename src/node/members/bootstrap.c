@@ -139,12 +139,12 @@ static void join_cluster(struct node *node, node_id id, const struct cluster_ide
              LOG_QUOTED(cluster_identity_text(identity).text), (unsigned)id, table_count_live(table));
 
     /* /readyz has said so far why the node is blank. Clear that text, and tell the network layer the new identity. */
-    members_notice(node, "");
+    members_set_notice(node, "");
     node->world.set_identity(node->world.arg, identity);
     table_set(node, table);
 
     /* If this node takes the place of a member with its name that has lost its disk, tell the operator. */
-    replace_raise_alarm(node);
+    replace_alarm_if_replacing(node);
 }
 
 /* Returns the identity for a new cluster: a random id, and the current time. */
@@ -327,7 +327,7 @@ static void report_why_blank(struct node *node, node_id blocking_id, bool blocke
                        peer->member.name);
     }
 
-    members_notice(node, text);
+    members_set_notice(node, text);
 
     if (node->now_ms - node->membership->started_ms >= LOG_AFTER_MS) {
         log_every(LOG_EVERY_MS, LOG_LEVEL_WARN, "node", "this node belongs to no cluster yet", "detail=%s",

@@ -271,7 +271,7 @@ bool change_update_row(const struct node *node, struct members_row *row)
     row->feature_level = is_self ? node->options.feature_level : peer->feature_level;
 
     /* An empty text means that the value is unknown, so the row keeps its old one. */
-    const char *zone = is_self ? node->options.zone : peer->said_zone;
+    const char *zone = is_self ? node->options.zone : peer->reported_zone;
     if (peer->member.http_address[0] != 0)
         (void)snprintf(row->http_address, sizeof(row->http_address), "%s", peer->member.http_address);
     if (zone[0] != 0)
@@ -614,7 +614,7 @@ static enum err apply_to_members(const struct node *node, struct node_member_cha
         if (change->replica_count != 0)
             next->replica_count = change->replica_count;
         break;
-    case NODE_MEMBER_WHATS: /* the number of kinds */
+    case NODE_MEMBER_CHANGE_KINDS: /* the number of kinds */
         break;
     }
     return OK;
@@ -845,7 +845,8 @@ void member_change(struct group *group, struct node_call *call)
     /* The next table must be built on the newest one. */
     table_refresh(node);
     if (may_have_unapplied_table(node)) {
-        route_postpone(group, call, ERR_CONFIG_PENDING, "the leader is still applying its log: retry in a moment");
+        route_postpone_or_fail(group, call, ERR_CONFIG_PENDING,
+                               "the leader is still applying its log: retry in a moment");
         return;
     }
 

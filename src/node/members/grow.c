@@ -197,7 +197,7 @@ static void match_dispute_to_alarm(struct node *node)
     bool is_disputed = text != NULL;
     bool was_disputed = atomic_exchange(&node->is_disputed, is_disputed);
     if (is_disputed != was_disputed)
-        members_notice(node, is_disputed ? text : "");
+        members_set_notice(node, is_disputed ? text : "");
 }
 
 /* Clears the alarm other_cluster, so that the node accepts writes again. */

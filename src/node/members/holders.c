@@ -107,7 +107,7 @@ void members_config_changed(struct group *group)
     bool holds = is_in_config && is_assigned_here(group) && !replica_is_removed(group);
     if (holds != atomic_load(&group->holds)) {
         atomic_store(&group->holds, holds);
-        group_touch(group);
+        group_mark_stats_stale(group);
     }
 
     /* A replica that has left the slot gets no more entries. Clients' reads that wait for it to catch up must be
@@ -121,7 +121,7 @@ static bool are_same_ids(const node_id *a, uint8_t a_count, const node_id *b, ui
     return a_count == b_count && memcmp(a, b, a_count * sizeof(node_id)) == 0;
 }
 
-bool table_is_settled(const struct group *group)
+bool table_slot_is_settled(const struct group *group)
 {
     const struct node *node = group->node;
     struct raft_status status;

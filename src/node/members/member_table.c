@@ -326,7 +326,7 @@ static void adapt_to_table(struct node *node)
     /* The table may assign the slots differently. Let each group find out whether this node holds its slot. */
     for (uint32_t i = 0; i < node->groups_count; i++) {
         members_config_changed(&node->groups[i]);
-        group_touch(&node->groups[i]);
+        group_mark_stats_stale(&node->groups[i]);
     }
 
     if (self != NULL && self->state == MEMBERS_REMOVED)

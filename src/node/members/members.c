@@ -57,7 +57,7 @@ void members_start(struct node *node)
      * it was restored from a backup. Tell the operator if it replaces a member that has lost its disk. */
     rejection_update(node);
     restored_start(node);
-    replace_raise_alarm(node);
+    replace_alarm_if_replacing(node);
 }
 
 void members_free(struct node *node)
@@ -125,7 +125,7 @@ void members_get_overdue(const struct node *node, struct node_metrics *ret)
     }
 }
 
-void members_second(struct node *node)
+void members_each_second(struct node *node)
 {
     note_stuck_operation(node);
     balance_each_second(node);

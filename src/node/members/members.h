@@ -34,7 +34,7 @@ void members_note_write(struct node *node);
 /* Runs the work that is due at each tick of the Raft timers. */
 void members_tick(struct node *node);
 /* Runs the work that is due once a second. */
-void members_second(struct node *node);
+void members_each_second(struct node *node);
 /* Adds to the metrics in *ret the work that is late: a stuck change of the members, and the removal of replicas. */
 void members_get_overdue(const struct node *node, struct node_metrics *ret);
 
@@ -87,8 +87,8 @@ void member_change_applied(struct node *node, struct node_call *call, const stru
 void member_placement(struct group *group, struct node_call *call);
 /* Handles NODE_CALL_ANNOUNCE: another node sends the member table and the slots' leaders. Answers with this node's
  * report. */
-void member_announcement(struct group *group, struct node_call *call);
+void member_handle_announcement(struct group *group, struct node_call *call);
 /* Handles NODE_CALL_GONE: another node asks the slot's leader whether it may remove its replica. */
-void replica_has_left(struct group *group, struct node_call *call);
+void replica_answer_has_left(struct group *group, struct node_call *call);
 
 #endif

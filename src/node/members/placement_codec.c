@@ -34,7 +34,7 @@ static_assert((int)NODE_PLACED_LEAVING == (int)MEMBERS_LEAVING && (int)NODE_PLAC
 static void change_fields(struct codec *codec, struct node_member_change *change)
 {
     uint8_t what = (uint8_t)change->what;
-    codec_u8(codec, &what, NODE_MEMBER_WHATS - 1);
+    codec_u8(codec, &what, NODE_MEMBER_CHANGE_KINDS - 1);
     if (codec_is_reading(codec))
         change->what = (enum node_member_what)what;
     codec_bool(codec, &change->dry_run);
@@ -194,7 +194,7 @@ static void node_fields(struct codec *codec, struct node_placed *node)
 static void operation_fields(struct codec *codec, struct node_operation *operation)
 {
     codec_u8(codec, &operation->state, NODE_OPERATION_CANCELLED);
-    codec_u8(codec, &operation->what, NODE_MEMBER_WHATS - 1);
+    codec_u8(codec, &operation->what, NODE_MEMBER_CHANGE_KINDS - 1);
     CODEC_NUMBERS(codec, &operation->revision, &operation->node, &operation->replaced, &operation->started_ms,
                   &operation->ended_ms);
     codec_u32(codec, &operation->moves, SLOTS_MAX);

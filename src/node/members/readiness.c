@@ -53,7 +53,7 @@ static bool report_if_superseded(struct node *node)
 
     /* Other files set the text for /readyz too, so clear it only if this function has set it. */
     if (is_superseded || /* at the last call */ node->membership->is_superseded)
-        members_notice(node, text);
+        members_set_notice(node, text);
     node->membership->is_superseded = is_superseded;
     return is_superseded;
 }

@@ -267,8 +267,8 @@ static void propose_next_config(struct group *group, const struct raft_status *s
                  group->node->membership->table.revision);
 
         /* Have the event loop write and send the new log entry, and publish the group's state to other threads. */
-        group_dirty(group);
-        group_touch(group);
+        group_mark_dirty(group);
+        group_mark_stats_stale(group);
     }
 }
 
@@ -304,7 +304,7 @@ static void update_reliance(struct group *group, const struct raft_status *statu
     for (uint32_t i = 0; i < status->peers_count; i++)
         has_only_copy &= !is_complete(group, status, status->peers[i].peer);
 
-    /* In all other cases the configuration alone decides the reliance, and group_set_voters has set it. */
+    /* In all other cases the configuration alone decides the reliance, and group_update_reliance has set it. */
     bool has_other_replicas = !group_is_alone(group);
     if (group_is_only_voter(group) && has_other_replicas)
         group->reliance = has_only_copy ? RELIANCE_ONLY_COPY : RELIANCE_ONLY_VOTER;

@@ -167,7 +167,7 @@ void members_peer_up(struct node *node, struct peer *peer, bool is_blank)
     announce_peer_up(node, peer); /* schedules sending the member table to the peer */
 }
 
-void members_notice(struct node *node, const char *text)
+void members_set_notice(struct node *node, const char *text)
 {
     if (strcmp(node->notice, text) != 0) {
         mutex_lock(&node->view_lock);

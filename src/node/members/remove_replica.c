@@ -82,7 +82,7 @@ static void set_removal(struct group *group, enum removal removal)
         assert(slot->removal != REMOVAL_NONE); /* a first confirmation must come before */
     if (slot->removal != removal) {
         slot->removal = removal;
-        group_touch(group);
+        group_mark_stats_stale(group);
     }
 }
 
@@ -94,7 +94,7 @@ struct question {
     struct group *group;
 };
 
-/* Whether the leader's answer, which replica_has_left has written, confirms that the replica may be removed.
+/* Whether the leader's answer, which replica_answer_has_left has written, confirms that the replica may be removed.
  * An answer based on another revision of the member table, older or newer, is no confirmation. Sets *ret_commit to
  * the leader's last committed entry. */
 static bool is_confirmed(const struct group *group, const struct node_call *call, struct raft_pos *ret_commit)
@@ -169,12 +169,13 @@ static void on_question_done(struct node_call *call, void *arg)
     free(question);
 }
 
-/* Asks the slot's leader whether this replica may be removed (NODE_CALL_GONE). replica_has_left answers there. */
+/* Asks the slot's leader whether this replica may be removed (NODE_CALL_GONE). replica_answer_has_left answers
+ * there. */
 static void ask_leader(struct group *group)
 {
     assert(!membership_of(group)->is_asking);
     struct node *node = group->node;
-    node_id to = group_route(group);
+    node_id to = group_node_to_ask(group);
     if (to == 0) /* no node is known that could answer */
         return;
 
@@ -205,7 +206,7 @@ static bool config_has_node(const struct raft_config *config, node_id id)
            wire_ids_have(config->learners_next, config->learners_next_count, id);
 }
 
-void replica_has_left(struct group *group, struct node_call *call)
+void replica_answer_has_left(struct group *group, struct node_call *call)
 {
     struct node *node = group->node;
 
@@ -219,7 +220,7 @@ void replica_has_left(struct group *group, struct node_call *call)
     /* Confirm only if the slot is settled without the asking node. At revision 0 the table has never changed, so no
      * slot has moved. read_ready says that this leader's commit index, which goes into the answer, is up to date. */
     uint64_t revision = node->membership->table.revision;
-    bool is_settled = revision != 0 && status.read_ready && table_is_settled(group);
+    bool is_settled = revision != 0 && status.read_ready && table_slot_is_settled(group);
     bool is_included = members_has(&group->place, call->gone.node) || config_has_node(&status.config, call->gone.node);
     if (!is_settled || is_included) {
         waiter_finish(node, call, ERR_CONFLICT, "the slot may still need the replica on that node");
@@ -267,9 +268,9 @@ static bool is_idle(const struct group *group)
     bool has_dropped_entries = replica_is_halted(group) || group->state == REPLICA_INSTALLING;
     bool is_applying = !has_dropped_entries && group->applying != group->applied;
 
-    /* This node must neither receive nor send an install. sender_pin is the log index that outgoing installs still
-     * need, or UINT64_MAX if they need none. */
-    bool has_install = !receiver_is_idle(group) || sender_pin(group) != UINT64_MAX;
+    /* This node must neither receive nor send an install. sender_pinned_index is the log index that outgoing installs
+     * still need, or UINT64_MAX if they need none. */
+    bool has_install = !receiver_is_idle(group) || sender_pinned_index(group) != UINT64_MAX;
     return is_log_idle && !is_applying && !has_install;
 }
 
@@ -291,7 +292,7 @@ static void on_removed(struct group *group, enum err err, const char *text)
 
     members_config_changed(group); /* the new core has loaded its configuration from the store */
     disk_report(node);             /* the new core does not know the state of the disk yet */
-    group_touch(group);
+    group_mark_stats_stale(group);
 }
 
 /* Adds to batch the replacement of the replica's log by an empty one, and a matching *hard state*: Raft's term, vote

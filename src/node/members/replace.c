@@ -205,7 +205,7 @@ static void propose_replacement(struct node *node, const struct members_row *row
     members_done(&next);
 }
 
-bool replace_found(struct node *node, uint64_t probe_number, const struct node_found *found)
+bool replace_handle_probe(struct node *node, uint64_t probe_number, const struct node_found *found)
 {
     struct membership *membership = node->membership;
     bool is_probe_of_suspect = membership->suspect_probe != 0 && membership->suspect_probe == probe_number;
@@ -300,7 +300,8 @@ void replace_each_second(struct node *node)
 
         notes->was_refused = false;
 
-        /* The result arrives in replace_found, with this number. Until then, suspect_probe prevents another probe. */
+        /* The result arrives in replace_handle_probe, with this number. Until then, suspect_probe prevents another
+         * probe. */
         uint64_t number = ++membership->probes_count;
         if (node->world.probe(node->world.arg, number, peer->member.address)) {
             membership->suspect = peer->member.id;
@@ -309,7 +310,7 @@ void replace_each_second(struct node *node)
     }
 }
 
-void replace_raise_alarm(struct node *node)
+void replace_alarm_if_replacing(struct node *node)
 {
     const struct members *table = &node->membership->table;
     const struct members_row *self = members_find(table, node->options.id);

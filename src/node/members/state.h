@@ -197,7 +197,7 @@ bool table_may_lead(const struct node *node, node_id id);
 
 /* ---- holders.c ------------------------------------------------------------------------------- */
 /* Whether the slot's Raft configuration matches the member table. This node must lead the slot. */
-bool table_is_settled(const struct group *group);
+bool table_slot_is_settled(const struct group *group);
 
 /* ---- rejection.c ----------------------------------------------------------------------------- */
 /* Reads whether an earlier run has found that this node must refuse all requests. */
@@ -209,7 +209,7 @@ void rejection_update(struct node *node);
 /* Records that the data directory is an old copy. The node then refuses all requests, also after a restart. */
 void rejection_set_outdated(struct node *node, const char *detail);
 /* Sets the reason why this node is not ready, for /readyz; "": it is ready. */
-void members_notice(struct node *node, const char *text);
+void members_set_notice(struct node *node, const char *text);
 
 /* ---- announce.c ------------------------------------------------------------------------------ */
 /* Invites blank peers, and sends the announcements. Called once a second. */
@@ -308,9 +308,9 @@ void restored_called_by_relative(struct node *node, const char *name);
 void replace_each_second(struct node *node);
 /* Handles the answer to a probe, and proposes to replace the member if it has lost its disk. Returns false if
  * replace.c did not send that probe. */
-bool replace_found(struct node *node, uint64_t probe_number, const struct node_found *found);
+bool replace_handle_probe(struct node *node, uint64_t probe_number, const struct node_found *found);
 /* Raises the alarm node_replaced if this node is replacing an earlier member with its name. */
-void replace_raise_alarm(struct node *node);
+void replace_alarm_if_replacing(struct node *node);
 
 /* ---- reconfigure.c --------------------------------------------------------------------------- */
 /* Brings the Raft configuration of each slot that this node leads one step closer to the table. Called once a

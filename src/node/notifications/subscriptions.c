@@ -165,7 +165,7 @@ static bool update_subscriptions(struct node *node)
         subscription->is_active = atomic_load(&subscription->wanted_until_ms) > node->now_ms && !follows(group);
 
         /* The source is the node to which requests for the slot are sent. 0 means none. */
-        node_id source = subscription->is_active ? group_route(group) : 0;
+        node_id source = subscription->is_active ? group_node_to_ask(group) : 0;
         has_changed |= source != subscription->source;
         subscription->source = source;
 

@@ -162,7 +162,7 @@ static struct cluster_standing get_standing(void *arg)
 
 /* Called when a node that belongs to a cluster connects, and regards this node as a member. A blank node thus learns
  * that it must not create a new cluster. */
-static void on_called(node_id from, const char *name, const struct cluster_identity *identity, void *arg)
+static void on_contacted(node_id from, const char *name, const struct cluster_identity *identity, void *arg)
 {
     struct real *real = arg;
     node_called(real->node, from, name, identity);
@@ -410,7 +410,7 @@ enum err links_start(struct real *real, const struct node_options *options, stru
                                      .on_peer_refused = on_peer_refused,
                                      .on_relative = on_relative,
                                      .get_standing = get_standing,
-                                     .on_called = on_called,
+                                     .on_contacted = on_contacted,
                                      .on_blank = on_blank,
                                      .arg = real};
 

@@ -24,7 +24,7 @@ void group_init(struct group *group, struct node *node, slot_id slot)
     list_init(&group->held);
 }
 
-void group_dirty(struct group *group)
+void group_mark_dirty(struct group *group)
 {
     /* group->dirty is the group's link in the node's list. It is empty while the group is not in that list. */
     if (list_is_empty(&group->dirty) && raft_has_update(group->raft))
@@ -64,7 +64,7 @@ static bool has_amnesia(const struct raft *raft)
     return status.amnesia;
 }
 
-void group_touch(struct group *group)
+void group_mark_stats_stale(struct group *group)
 {
     /* Other threads cannot ask the core, so they read this copy. */
     atomic_store_explicit(&group->has_amnesia, has_amnesia(group->raft), memory_order_release);
@@ -132,7 +132,7 @@ void group_done(struct group *group)
 
 /* While the configuration changes, voters_old has the previous voters, which still vote, and learners_next has those of
  * them that will become learners. At other times both lists are empty. */
-void group_set_voters(struct group *group, const struct raft_config *config)
+void group_update_reliance(struct group *group, const struct raft_config *config)
 {
     bool is_only_voter =
         config->voters_count == 1 && config->voters_old_count == 0 && config->voters[0] == group->node->options.id;

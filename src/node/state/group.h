@@ -136,9 +136,9 @@ static inline bool group_is_only_voter(const struct group *group)
 void group_init(struct group *group, struct node *node, slot_id slot);
 void group_done(struct group *group); /* frees what the group owns, but not the struct itself */
 /* Schedules the core's update, if it has one, for ready_run. Call it after every event that was passed to the core. */
-void group_dirty(struct group *group);
+void group_mark_dirty(struct group *group);
 /* Sets group->reliance, which says how much the slot depends on this node, from the current Raft configuration. */
-void group_set_voters(struct group *group, const struct raft_config *config);
+void group_update_reliance(struct group *group, const struct raft_config *config);
 /* Records in handover_ms whether a change of leader was orderly. Call it with the core's leader and term before they
  * are copied to the group. */
 void group_note_leader(struct group *group, node_id leader, raft_term term);
@@ -146,7 +146,7 @@ void group_note_leader(struct group *group, node_id leader, raft_term term);
  * install. */
 bool group_is_quarantined(const struct group *group);
 /* Marks the group as changed, so that stats.c copies its state for other threads again. */
-void group_touch(struct group *group);
+void group_mark_stats_stale(struct group *group);
 /* Keeps a reference to a payload that was passed to the Raft core, which may return it in its next update.
  * group_release_payloads drops the references. */
 void group_keep_payload(struct group *group, struct blob *payload);

@@ -45,10 +45,10 @@ struct node {
     /* Set by stats.c, so that lower layers can call it. Publishes the groups that have changed to other threads. */
     void (*publish)(struct node *node);
 
-    bool is_failed;   /* node_fail was called: nothing is sent or written any more */
-    bool was_drained; /* the node is stopping, and has begun to transfer its leaderships */
-    bool is_ending;   /* node_end_calls was called: open calls are ended, new ones are refused */
-    bool view_due;    /* stats.c must copy the state for other threads at the end of this turn */
+    bool is_failed;       /* node_fail was called: nothing is sent or written any more */
+    bool has_begun_drain; /* the node is stopping, and has begun to transfer its leaderships */
+    bool is_ending;       /* node_end_calls was called: open calls are ended, new ones are refused */
+    bool view_due;        /* stats.c must copy the state for other threads at the end of this turn */
     /* Thread: any */
     atomic_bool draining;          /* node_drain was called: new calls are refused */
     atomic_bool has_damaged_table; /* an SST file is damaged: the latest result of store_has_damage */
@@ -100,7 +100,7 @@ struct node {
     uint32_t published_replica_count;   /* replicas per slot, by the member table */
     uint32_t published_missing;         /* nodes of 'cluster.members' that the cluster has never had */
     uint32_t published_level;           /* feature level, by the member table */
-    char notice[NODE_NOTICE_MAX_BYTES]; /* why this node is not ready, or ""; see members_notice */
+    char notice[NODE_NOTICE_MAX_BYTES]; /* why this node is not ready, or ""; see members_set_notice */
 };
 
 /* Reads a RELOAD option of config/options.h from a thread other than the loop. */

@@ -83,7 +83,7 @@ void peers_lost(struct node *node, node_id id)
     }
 }
 
-void peers_second(struct node *node)
+void peers_each_second(struct node *node)
 {
     for (uint32_t i = 0; i < node->peers_count; i++) {
         struct peer *peer = &node->peers[i];
@@ -107,7 +107,7 @@ void peers_greeted(struct node *node, struct peer *peer, const struct node_peer_
     peer->incarnation = hello->incarnation;
     peer->feature_level = hello->feature_level;
     (void)snprintf(peer->version, sizeof(peer->version), "%s", hello->version);
-    (void)snprintf(peer->said_zone, sizeof(peer->said_zone), "%s", hello->zone);
+    (void)snprintf(peer->reported_zone, sizeof(peer->reported_zone), "%s", hello->zone);
     peer->refusal[0] = 0; /* the reason of an earlier failed handshake no longer applies */
     mutex_unlock(&node->view_lock);
 }
@@ -124,7 +124,7 @@ static bool is_other_and_up(const struct node *node, node_id id)
     return id != 0 && id != node->options.id && node_peer_is_up(node, id);
 }
 
-node_id group_route(const struct group *group)
+node_id group_node_to_ask(const struct group *group)
 {
     const struct node *node = group->node;
 

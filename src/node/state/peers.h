@@ -30,7 +30,7 @@ struct peer {
     /* From the peer's handshake */
     uint64_t incarnation; /* random number that identifies its data directory */
     uint32_t feature_level;
-    char version[32], said_zone[MEMBERS_ZONE_MAX_BYTES + 1]; /* said_zone: the zone in its own configuration */
+    char version[32], reported_zone[MEMBERS_ZONE_MAX_BYTES + 1]; /* reported_zone: the zone in its own configuration */
     char refusal[256]; /* why a connection with the peer was refused; "": it was not */
 };
 
@@ -52,7 +52,7 @@ void peers_heard(struct node *node, node_id id); /* records that data has arrive
 void peers_lost(struct node *node, node_id id);  /* records that the link to the peer broke */
 /* Asks the network layer when any data last arrived from each peer, and records that as the last contact. Call it each
  * second. Nodes that share no slot exchange no Raft packets, and would otherwise seem to be down. */
-void peers_second(struct node *node);
+void peers_each_second(struct node *node);
 
 /* Records what the peer has reported about itself in a successful handshake. */
 void peers_greeted(struct node *node, struct peer *peer, const struct node_peer_hello *hello);
@@ -60,6 +60,6 @@ void peers_refused(struct node *node, struct peer *peer, const char *text); /* r
 
 /* Returns the node to ask about a slot that this node does not lead: the leader as far as this node knows. A node
  * without a replica falls back to any member that is up. Returns 0 if no node is known. */
-node_id group_route(const struct group *group);
+node_id group_node_to_ask(const struct group *group);
 
 #endif

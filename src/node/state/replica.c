@@ -39,7 +39,7 @@ void replica_enter(struct group *group, enum replica_state next)
     assert(next < REPLICA_STATES);
     assert(states[group->state].next & (1u << next));
     group->state = next;
-    group_touch(group);
+    group_mark_stats_stale(group);
 }
 
 bool replica_may(const struct group *group, enum replica_right right)

@@ -109,7 +109,7 @@ static void on_consumers_read(struct node_call *call, void *arg)
 }
 
 /* Called once a second. Starts a measurement every NODE_CONSUMERS_INTERVAL_MS. */
-void consumer_lag_second(struct node *node)
+void consumer_lag_each_second(struct node *node)
 {
     struct consumer_lag *lag = node->upkeep->consumer_lag;
     if (lag->is_busy || node->now_ms - lag->measured_ms < NODE_CONSUMERS_INTERVAL_MS)

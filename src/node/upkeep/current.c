@@ -12,7 +12,7 @@ enum { CURRENT_INTERVAL_MS = 10000 };
 
 /* Stores the replica's applied index and when it was last up to date, once in each CURRENT_INTERVAL_MS. time_ms is
  * the wall-clock time of the cluster, and node->now_ms monotonic time. */
-void current_second(struct group *group, uint64_t time_ms)
+void current_each_second(struct group *group, uint64_t time_ms)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);

@@ -22,7 +22,7 @@ enum {
     FUTURE_WAIT_MS = 60000     /* how long a generation must stay dated in the future before the leader acts */
 };
 
-/* Prefetches the slot's state, so that dedup_generation_second need not wait for the disk (disk/reads.h). */
+/* Prefetches the slot's state, so that dedup_generation_each_second need not wait for the disk (disk/reads.h). */
 static void prefetch_state(struct node *node, slot_id slot, uint64_t unused)
 {
     (void)unused;
@@ -32,7 +32,7 @@ static void prefetch_state(struct node *node, slot_id slot, uint64_t unused)
 
 /* On the slot's leader, proposes a new generation if one is due. time_ms is the wall-clock time of the cluster, and
  * node->now_ms the monotonic time. */
-void dedup_generation_second(struct group *group, uint64_t time_ms)
+void dedup_generation_each_second(struct group *group, uint64_t time_ms)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);

@@ -525,7 +525,7 @@ void delete_log_check_soon(struct group *group)
 }
 
 /* Runs once a second. On the slot's leader, proposes to remove old records every NODE_COLLECT_INTERVAL_MS. */
-void delete_log_second(struct group *group)
+void delete_log_each_second(struct group *group)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);

@@ -431,9 +431,9 @@ static void end_restore_wait(struct group *group)
     store_put_slot_value(disk_batch(group->node), group->slot, STORE_SLOT_RESTORED, BYTES_NONE);
 
     /* Publish the change to other threads, and answer the reads that have waited. */
-    group_touch(group);
+    group_mark_stats_stale(group);
     group->node->view_due = true;
-    read_applied(group);
+    read_on_applied(group);
 }
 
 /* Whether the messages that had expired before a restore are deleted: the log that existed at the start is applied, and
@@ -561,7 +561,7 @@ void expiry_turn(struct node *node)
 
     if (!expiry->may_have_work || expiry->is_step_running)
         return;
-    if (node->is_failed || node->was_drained || !time_is_trusted(node))
+    if (node->is_failed || node->has_begun_drain || !time_is_trusted(node))
         return;
 
     /* After many proposals, wait up to a second for them to be applied. This limits the commands in flight. */
@@ -586,7 +586,7 @@ void expiry_turn(struct node *node)
 
 /* Once a second: discards the schedules that this node can no longer carry out, notes what blocks expiry, and lets
  * expiry_turn look for work again. */
-void expiry_second(struct node *node)
+void expiry_each_second(struct node *node)
 {
     struct expiry *expiry = node->upkeep->expiry;
     for (uint32_t i = 0; i < node->groups_count; i++) {

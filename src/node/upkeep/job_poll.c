@@ -126,7 +126,7 @@ static void release_read(struct node_background_job *background)
 }
 
 /* Called on the node's event loop after read_awaited_jobs has processed the reply of the slot poll->next. Asks the next
- * slot, or ends the poll after the last one. If the read has failed, job_poll_second asks the same slot again. */
+ * slot, or ends the poll after the last one. If the read has failed, job_poll_each_second asks the same slot again. */
 static void read_done(struct node_background_job *background)
 {
     struct job_poll *poll = CONTAINER_OF(background, struct job_poll, background);
@@ -156,7 +156,7 @@ static void on_call_done(struct node_call *call, void *arg)
 }
 
 /* Starts the read that asks the slot poll->next which jobs it awaits. on_call_done gets the outcome. If the read cannot
- * be started, job_poll_second tries again. */
+ * be started, job_poll_each_second tries again. */
 static void ask_next_slot(struct job_poll *poll)
 {
     struct node *node = poll->node;
@@ -183,7 +183,7 @@ static void ask_next_slot(struct job_poll *poll)
 }
 
 /* Begins a poll if one is wanted, or repeats a read that has failed. */
-void job_poll_second(struct node *node)
+void job_poll_each_second(struct node *node)
 {
     struct job_poll *poll = node->upkeep->job_poll;
     if (!upkeep_leads_any(node)) {

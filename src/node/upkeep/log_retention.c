@@ -130,7 +130,7 @@ static void estimate_samples(struct group *group)
     store_value_done(&value);
 
     upkeep->log_bytes += appended_bytes;
-    group_touch(group);
+    group_mark_stats_stale(group);
 }
 
 /* Adds a sample for the applied index, if the log has grown or aged enough since the newest sample. */
@@ -212,7 +212,7 @@ static raft_index find_target(const struct group *group, uint64_t time_ms)
 static raft_index limit_target(const struct group *group, raft_index to, const char **ret_why)
 {
     *ret_why = NULL;
-    raft_index needed_after = sender_pin(group); /* UINT64_MAX if no install needs entries */
+    raft_index needed_after = sender_pinned_index(group); /* UINT64_MAX if no install needs entries */
     if (to > group->applied) {
         to = group->applied;
         *ret_why = "not_applied";
@@ -225,11 +225,11 @@ static raft_index limit_target(const struct group *group, raft_index to, const c
 }
 
 /* Ends the installs that this node sends and that keep the log from being compacted, once the log is twice as large
- * as log_max_bytes. sender_pin returns UINT64_MAX if no install needs entries. */
+ * as log_max_bytes. sender_pinned_index returns UINT64_MAX if no install needs entries. */
 static void end_installs_if_log_too_large(struct group *group)
 {
     uint64_t max_bytes = group->node->options.log_max_bytes;
-    if (max_bytes != 0 && group_log_bytes(group) > 2 * max_bytes && sender_pin(group) != UINT64_MAX)
+    if (max_bytes != 0 && group_log_bytes(group) > 2 * max_bytes && sender_pinned_index(group) != UINT64_MAX)
         sender_unpin(group, "the log has grown to twice log_max_bytes");
 }
 
@@ -342,7 +342,7 @@ static uint64_t min_entries_to_remove(const struct group *group, bool is_urgent)
 }
 
 /* Takes a sample if one is due, and starts a compaction if enough entries can go. */
-void group_log_second(struct group *group, uint64_t time_ms)
+void group_log_each_second(struct group *group, uint64_t time_ms)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
 
@@ -471,8 +471,8 @@ void group_log_compacted(struct group *group, raft_index to)
     uint64_t before = group->tail.bytes;
     tail_evict(&group->tail, to);
     group->node->tail_bytes -= before - group->tail.bytes;
-    group_dirty(group);
-    group_touch(group);
+    group_mark_dirty(group);
+    group_mark_stats_stale(group);
 
     /* A COMPACT call may have waited for this compaction. */
     group_log_continue(group);
@@ -489,7 +489,7 @@ const char *group_log_shorten(struct group *group, raft_index to, bool waits_for
         return "installing";
     if (group_log_is_compacting(group))
         return "raft_log";
-    if (waits_for_members && raft_shared(group->raft) < to) /* a member lacks some of the entries */
+    if (waits_for_members && raft_shared_index(group->raft) < to) /* a member lacks some of the entries */
         return "replica_behind";
 
     /* Begin to remove as much as is allowed. If some entries must stay, `why` says what needs them. Otherwise the only
@@ -541,7 +541,7 @@ void group_log_compact(struct group *group, struct node_call *call)
     }
 
     /* Any other node forwards the whole call to one that knows them. */
-    node_id to = group_route(group);
+    node_id to = group_node_to_ask(group);
     if (to == 0)
         waiter_finish(group->node, call, ERR_NO_LEADER, NULL);
     else if (!forward_call(group, call, to))
@@ -574,7 +574,7 @@ void group_log_continue(struct group *group)
     /* A compaction removes a limited number of entries, so a call stays first in the list until its index
      * (call->priv.index) is reached. The loop ends as soon as a compaction has begun, which sets compacting_index. */
     while (!list_is_empty(&upkeep->compact_calls) && upkeep->compacting_index == 0) {
-        struct node_call *call = WAITER_OF(list_first(&upkeep->compact_calls));
+        struct node_call *call = CALL_OF(list_first(&upkeep->compact_calls));
         if (is_being_reset(group)) {
             end_compact_call(group, call, "installing");
             continue;

@@ -55,7 +55,7 @@ void rule_copies_set(struct node *node, const struct retention_rules *rules)
     copies->revision = copies->slots[0].revision = rules->revision;
 }
 
-/* Records the outcome of a call, and frees it. If the copy was not applied, rule_copies_second sends it again. */
+/* Records the outcome of a call, and frees it. If the copy was not applied, rule_copies_each_second sends it again. */
 static void end_call(struct copy_call *sent, bool is_applied)
 {
     struct copy *copy = &sent->copies->slots[sent->call.slot];
@@ -97,7 +97,7 @@ static void send_copy(struct node *node, struct rule_copies *copies, slot_id slo
 }
 
 /* Called once a second. On the leader of slot 0, sends the rules to the slots that are not known to have them. */
-void rule_copies_second(struct node *node)
+void rule_copies_each_second(struct node *node)
 {
     struct rule_copies *copies = node->upkeep->rule_copies;
     bool is_leader = node->groups[0].role == RAFT_LEADER;

@@ -141,7 +141,7 @@ static void init_periods(const struct node *node, struct sender_sweep *sweep)
 }
 
 /* Begins a sweep if none is running and a slot is due. */
-void sender_sweep_second(struct node *node)
+void sender_sweep_each_second(struct node *node)
 {
     struct sender_sweep *sweep = node->upkeep->sender_sweep;
     if (!time_is_known(node))
@@ -243,7 +243,7 @@ static void step_forget(struct node_background_job *job)
 void sender_sweep_turn(struct node *node)
 {
     struct sender_sweep *sweep = node->upkeep->sender_sweep;
-    if (sweep->search == NULL || sweep->is_busy || node->is_failed || node->was_drained)
+    if (sweep->search == NULL || sweep->is_busy || node->is_failed || node->has_begun_drain)
         return;
 
     const struct group *group = &node->groups[sweep->slot];

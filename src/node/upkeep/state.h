@@ -59,7 +59,7 @@ struct upkeep {
     struct job_poll *job_poll;         /* owned, job_poll.c */
     struct consumer_lag *consumer_lag; /* owned, consumer_lag.c */
     struct sender_sweep *sender_sweep; /* owned, sender_sweep.c */
-    uint32_t next_slot;                /* the slot that upkeep_second handles next */
+    uint32_t next_slot;                /* the slot that upkeep_each_second handles next */
     uint64_t entries_bytes;            /* total size of the entries in the logs of all slots */
 };
 
@@ -78,18 +78,18 @@ void flush_free(struct flush *flush); /* no background work may be open */
 
 struct expiry *expiry_new(uint32_t slots);
 void expiry_free(struct expiry *expiry, uint32_t slots); /* no background work may be open */
-void expiry_second(struct node *node);
+void expiry_each_second(struct node *node);
 void expiry_offer(const struct group *group, struct node_metrics *ret);
 
 struct rule_copies *rule_copies_new(uint32_t slots);
 void rule_copies_free(struct rule_copies *copies);                            /* no call may be open */
 void rule_copies_set(struct node *node, const struct retention_rules *rules); /* as read from slot 0 */
-void rule_copies_second(struct node *node);
+void rule_copies_each_second(struct node *node);
 void rule_copies_offer(const struct node *node, struct node_metrics *ret);
 
 struct job_poll *job_poll_new(uint32_t slots);
 void job_poll_free(struct job_poll *poll); /* no call and no background work may be open */
-void job_poll_second(struct node *node);
+void job_poll_each_second(struct node *node);
 void job_poll_offer(const struct node *node, struct node_metrics *ret);
 /* Requests a poll that covers the slot's ended jobs up to the log index last_old. They must all be old. */
 void job_poll_request(const struct group *group, raft_index last_old);
@@ -100,21 +100,21 @@ MUST_USE enum err job_poll_find_kept(const struct group *group, raft_index floor
 
 struct consumer_lag *consumer_lag_new(void);
 void consumer_lag_free(struct consumer_lag *lag); /* no call and no background work may be open */
-void consumer_lag_second(struct node *node);
+void consumer_lag_each_second(struct node *node);
 void consumer_lag_offer(const struct node *node, struct node_metrics *ret);
 
 struct sender_sweep *sender_sweep_new(uint32_t slots);
 void sender_sweep_free(struct sender_sweep *sweep); /* no background work may be open */
-void sender_sweep_second(struct node *node);
+void sender_sweep_each_second(struct node *node);
 
 /* Periodic work for one slot. Each function is called at most once per second for a slot. time_ms is the cluster
  * time. */
-void group_log_second(struct group *group, uint64_t time_ms);
-void current_second(struct group *group, uint64_t time_ms);
-void dedup_generation_second(struct group *group, uint64_t time_ms);
-void delete_log_second(struct group *group);
+void group_log_each_second(struct group *group, uint64_t time_ms);
+void current_each_second(struct group *group, uint64_t time_ms);
+void dedup_generation_each_second(struct group *group, uint64_t time_ms);
+void delete_log_each_second(struct group *group);
 
-/* Makes the next delete_log_second check the slot, without waiting for its interval. */
+/* Makes the next delete_log_each_second check the slot, without waiting for its interval. */
 void delete_log_check_soon(struct group *group);
 
 #endif

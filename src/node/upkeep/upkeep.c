@@ -57,7 +57,7 @@ enum err upkeep_check_command(const struct group *group, const struct command *c
 
     /* Read the rows that the command will need, to find damage now. */
     struct blob *encoded = command_encode(command);
-    enum err err = msg_check_needed(group->node->msg, group->slot, blob_bytes(encoded), why);
+    enum err err = msg_check_needed_rows(group->node->msg, group->slot, blob_bytes(encoded), why);
     blob_unref(encoded);
     return err;
 }
@@ -79,7 +79,7 @@ bool upkeep_leads_any(const struct node *node)
 }
 
 /* Runs the maintenance tasks: first those of single slots, then those of the whole node. Called once a second. */
-void upkeep_second(struct node *node)
+void upkeep_each_second(struct node *node)
 {
     struct upkeep *upkeep = node->upkeep;
     uint64_t time_ms = node_time_ms(node);
@@ -95,17 +95,17 @@ void upkeep_second(struct node *node)
     for (uint32_t i = 0; i < count && !node->is_failed; i++) {
         struct group *group = &node->groups[upkeep->next_slot];
         upkeep->next_slot = (upkeep->next_slot + 1) % node->groups_count;
-        group_log_second(group, time_ms);
-        dedup_generation_second(group, time_ms);
-        delete_log_second(group);
-        current_second(group, time_ms);
+        group_log_each_second(group, time_ms);
+        dedup_generation_each_second(group, time_ms);
+        delete_log_each_second(group);
+        current_each_second(group, time_ms);
     }
 
-    expiry_second(node);
-    rule_copies_second(node);
-    job_poll_second(node);
-    consumer_lag_second(node);
-    sender_sweep_second(node);
+    expiry_each_second(node);
+    rule_copies_each_second(node);
+    job_poll_each_second(node);
+    consumer_lag_each_second(node);
+    sender_sweep_each_second(node);
 }
 
 void upkeep_get_overdue(const struct node *node, struct node_metrics *ret)

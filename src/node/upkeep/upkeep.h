@@ -23,7 +23,7 @@ struct upkeep;
 
 struct upkeep *upkeep_new(uint32_t slots_count);
 void upkeep_free(struct upkeep *upkeep); /* all its background jobs must have ended */
-void upkeep_second(struct node *node);
+void upkeep_each_second(struct node *node);
 /* Reports the maintenance that is late to *ret, which keeps the most overdue item of each kind (health/overdue.h). */
 void upkeep_get_overdue(const struct node *node, struct node_metrics *ret);
 

@@ -153,7 +153,8 @@ static bool leaves_name(const struct memdisk *disk, struct bytes key, struct byt
     return bytes_compare(key, key_bytes(&first)) >= 0 && bytes_compare(key, key_bytes(&end)) < 0;
 }
 
-/* Whether this write to the family `slots` replaces rules, holds, or the progress of an install. They can have names. */
+/* Whether this write to the family `slots` replaces rules, holds, or the progress of an install. They can have
+ * names. */
 static bool leaves_value(const struct memdisk *disk, struct bytes key)
 {
     const struct memtable_node *node = memtable_find(&disk->tables[STORE_SLOTS], key);
@@ -378,7 +379,7 @@ uint64_t memdisk_bypassed(struct memdisk *disk)
 /* The hash of a key chooses one of 64 blocks. */
 static bool would_wait(struct memdisk *disk, enum store_family family, struct bytes key)
 {
-    engine_note_read();
+    engine_end_read();
     if (disk->evicts_every == 0)
         return false;
     uint64_t block = (uint64_t)1 << hash64_of(key, family) % 64;
@@ -625,8 +626,9 @@ static bool clean_range(struct memdisk *disk, const struct store_purge_range *ra
 
 enum { PURGE_STEPS_MAX = 100 };
 
-/* Returns what store_purge reports. A purge that takes steps pauses after each range that it rewrites, or after several if
- * it has many. All steps remove only what was there at the first call, which is the least that store_purge promises. */
+/* Returns what store_purge reports. A purge that takes steps pauses after each range that it rewrites, or after several
+ * if it has many. All steps remove only what was there at the first call, which is the least that store_purge
+ * promises. */
 static const char *clean_ranges(struct memdisk *disk, struct store_purge *purge)
 {
     struct list *first = list_first(&disk->pins);

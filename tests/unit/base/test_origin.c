@@ -93,12 +93,12 @@ START_TEST(valid_and_invalid_ids)
 {
     char longest[ORIGIN_ID_MAX_BYTES + 1];
     memset(longest, 'a', sizeof(longest));
-    ck_assert(origin_is_id(bytes_of(longest, ORIGIN_ID_MAX_BYTES)));
-    ck_assert(!origin_is_id(bytes_of(longest, ORIGIN_ID_MAX_BYTES + 1)));
-    ck_assert(origin_is_id(bytes_of_string("AZaz09._-")));
+    ck_assert(origin_is_request_id(bytes_of(longest, ORIGIN_ID_MAX_BYTES)));
+    ck_assert(!origin_is_request_id(bytes_of(longest, ORIGIN_ID_MAX_BYTES + 1)));
+    ck_assert(origin_is_request_id(bytes_of_string("AZaz09._-")));
     static const char *const bad[] = {"", "a b", "a\n", "a=b", "\"", "\x7f", "\xc3\xa4", "a/b"};
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
-        ck_assert_msg(!origin_is_id(bytes_of_string(bad[i])), "%s", bad[i]);
+        ck_assert_msg(!origin_is_request_id(bytes_of_string(bad[i])), "%s", bad[i]);
     ck_assert(origin_is_trace(bytes_of_string(TRACE)));
     ck_assert(!origin_is_trace(bytes_of_string(TRACE "0")));
     ck_assert(!origin_is_trace(bytes_of_string("")));

@@ -267,7 +267,7 @@ START_TEST(test_import)
     ck_assert_int_eq(run_against(&script, WORDS("import", path)), CTL_REFUSED);
     script = (struct script){.reply = "{\"code\":\"too_large\"}", .status = 413};
     ck_assert_int_eq(run_against(&script, WORDS("import", path)), CTL_REFUSED);
-    ck_assert_int_eq(run("127.0.0.1:1", WORDS("import", "/nonexistent/x")), CTL_LOCAL);
+    ck_assert_int_eq(run("127.0.0.1:1", WORDS("import", "/nonexistent/x")), CTL_LOCAL_ERROR);
     free(dir);
 }
 END_TEST

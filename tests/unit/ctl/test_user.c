@@ -92,10 +92,11 @@ START_TEST(erase_asks_first)
     ck_assert_str_eq(probe.out, "would delete 12 messages of a/b in 3 channels, 4.5 KiB\n");
     ck_assert_int_eq(PROBE(&probe, "erase", "a/b", "--yes"), CTL_USAGE);
     ck_assert_int_eq(PROBE(&probe, "erase", "a/b", "--yes", "--file", path, "--before=-1h"), CTL_USAGE);
-    ck_assert_int_eq(PROBE(&probe, "erase", "a/b", "--yes", "--file", "LICENSE"), CTL_LOCAL);
-    ck_assert_int_eq(PROBE(&probe, "erase", "a/b", "--yes", "--file", "/nonexistent/x"), CTL_LOCAL);
+    ck_assert_int_eq(PROBE(&probe, "erase", "a/b", "--yes", "--file", "LICENSE"), CTL_LOCAL_ERROR);
+    ck_assert_int_eq(PROBE(&probe, "erase", "a/b", "--yes", "--file", "/nonexistent/x"), CTL_LOCAL_ERROR);
     ck_assert(!probe_sent(&probe, "salt"));
-    ck_assert_int_eq(PROBE(&probe, "erase", "a/b", "--yes", "--file", path, "--keys", "/nonexistent/x"), CTL_LOCAL);
+    ck_assert_int_eq(PROBE(&probe, "erase", "a/b", "--yes", "--file", path, "--keys", "/nonexistent/x"),
+                     CTL_LOCAL_ERROR);
     ck_assert(!probe_sent(&probe, "salt"));
     free(path);
 }
@@ -135,7 +136,7 @@ START_TEST(erase_continues_its_job)
     ck_assert_msg(probe_told(&probe, "after the job began, and remain: 12 messages of ann"), "%s", probe.err);
     ck_assert(probe_said(&probe, "VALID: 2,514 messages were erased from all nodes.\n\nWhose:       ann\n"));
     ck_assert_int_eq(PROBE(&probe, "certificate", "verify", path, "--from-uid", "bob"), CTL_REFUSED);
-    ck_assert_int_eq(PROBE(&probe, ERASE), CTL_LOCAL); /* it replaces no certificate */
+    ck_assert_int_eq(PROBE(&probe, ERASE), CTL_LOCAL_ERROR); /* it replaces no certificate */
 #undef ERASE
     buf_done(&salt);
     buf_done(&salt_path);
@@ -193,14 +194,15 @@ START_TEST(test_export_reports_what_is_missing)
     }
     struct probe none = {.rows = {{EXPORT, NULL}}};
     ck_assert_int_eq(PROBE(&none, "messages", "export", "--from-uid", "ann"), CTL_UNREACHABLE);
-    ck_assert_int_eq(PROBE(&none, "messages", "export", "--from-uid", "ann", "--file", "/nonexistent/x"), CTL_LOCAL);
+    ck_assert_int_eq(PROBE(&none, "messages", "export", "--from-uid", "ann", "--file", "/nonexistent/x"),
+                     CTL_LOCAL_ERROR);
 }
 END_TEST
 
 START_TEST(test_export_to_a_full_disk)
 {
     struct probe probe = {.rows = {{EXPORT " ", LINE("one", "c1") TOTALS("1")}}};
-    ck_assert_int_eq(PROBE(&probe, "messages", "export", "--from-uid", "ann", "--file", "/dev/full"), CTL_LOCAL);
+    ck_assert_int_eq(PROBE(&probe, "messages", "export", "--from-uid", "ann", "--file", "/dev/full"), CTL_LOCAL_ERROR);
 }
 END_TEST
 

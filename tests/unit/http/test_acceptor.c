@@ -460,7 +460,7 @@ static void take_often(void *arg)
     struct exchange *ex = arg;
     struct why why;
     for (int i = 0; i < ROUNDS_OF_TAKER; i++) {
-        if (inflight_take(ex, TAKEN_BYTES, &why) != OK)
+        if (inflight_raise_to(ex, TAKEN_BYTES, &why) != OK)
             continue;
         if (http->shared.inflight_bytes > options.max_inflight_bytes)
             atomic_fetch_add(&above_limit, 1);
@@ -484,9 +484,9 @@ START_TEST(the_excess_of_one_address_refuses_no_other)
     struct exchange *unread = &connections[0].exchange, *same = &connections[1].exchange,
                     *other = &connections[2].exchange;
     inflight_set(unread, 2 * max);
-    ck_assert_int_eq(inflight_take(same, 0, NULL), ERR_BUSY);
-    ck_assert_int_eq(inflight_take(other, max / 4, NULL), OK);
-    ck_assert_int_eq(inflight_take(other, max / 2, NULL), ERR_BUSY);
+    ck_assert_int_eq(inflight_raise_to(same, 0, NULL), ERR_BUSY);
+    ck_assert_int_eq(inflight_raise_to(other, max / 4, NULL), OK);
+    ck_assert_int_eq(inflight_raise_to(other, max / 2, NULL), ERR_BUSY);
     inflight_set(unread, 0);
     inflight_set(other, 0);
     ck_assert_uint_eq(http->shared.inflight_bytes + http->shared.excess_bytes, 0);
@@ -511,16 +511,16 @@ START_TEST(each_kind_of_caller_has_its_own_memory)
     }
     all[OPERATOR]->caller_kind = CALLER_OPERATOR;
     all[ANONYMOUS]->caller_kind = CALLER_ANONYMOUS;
-    ck_assert_int_eq(inflight_take(all[ANONYMOUS], HTTP_ANONYMOUS_BYTES + 1, NULL), ERR_BUSY);
-    ck_assert_int_eq(inflight_take(all[ANONYMOUS], HTTP_ANONYMOUS_BYTES, NULL), OK);
+    ck_assert_int_eq(inflight_raise_to(all[ANONYMOUS], HTTP_ANONYMOUS_BYTES + 1, NULL), ERR_BUSY);
+    ck_assert_int_eq(inflight_raise_to(all[ANONYMOUS], HTTP_ANONYMOUS_BYTES, NULL), OK);
     ck_assert_uint_eq(http->shared.inflight_bytes, 0);
     for (int i = 0; i < CLIENTS; i++)
         inflight_set(all[i], options.max_inflight_bytes);
-    ck_assert_int_eq(inflight_take(all[OPERATOR], HTTP_OPERATOR_BYTES, NULL), OK);
-    ck_assert_int_eq(inflight_take(all[OPERATOR], HTTP_OPERATOR_BYTES + 1, NULL), ERR_BUSY);
+    ck_assert_int_eq(inflight_raise_to(all[OPERATOR], HTTP_OPERATOR_BYTES, NULL), OK);
+    ck_assert_int_eq(inflight_raise_to(all[OPERATOR], HTTP_OPERATOR_BYTES + 1, NULL), ERR_BUSY);
     for (int i = 0; i < CLIENTS; i++)
         inflight_set(all[i], 0);
-    ck_assert_int_eq(inflight_take(all[OPERATOR], HTTP_OPERATOR_BYTES + 1, NULL), OK);
+    ck_assert_int_eq(inflight_raise_to(all[OPERATOR], HTTP_OPERATOR_BYTES + 1, NULL), OK);
     inflight_set(all[OPERATOR], 0);
     inflight_set(all[ANONYMOUS], 0);
     ck_assert_uint_eq(http->shared.inflight_bytes + http->shared.operator_bytes + http->shared.anonymous_bytes, 0);
@@ -657,14 +657,14 @@ START_TEST(options_change_under_load)
         options.max_inflight_bytes = 8ull * 1024 * 1024 + i;
         options.request_timeout_ms = 5000 + i;
         http_tune(http, &options);
-        http_show_config(http, i % 2 == 0 ? &second : &first, 1);
+        http_set_shown_config(http, i % 2 == 0 ? &second : &first, 1);
         usleep(1000);
     }
     atomic_store(&must_end, true);
     for (int i = 0; i < 2; i++)
         thread_join(&threads[i]);
     struct client client;
-    http_show_config(http, &second, 1);
+    http_set_shown_config(http, &second, 1);
     client_open(&client, http_address(http));
     ck_assert_int_eq(client_ask(&client, "GET", "/v1/admin/config", NULL, NULL), 200);
     ck_assert(client_has(&client, "{\"key\":\"a\",\"value\":\"second\",\"source\":\"file\","

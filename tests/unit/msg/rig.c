@@ -214,7 +214,7 @@ void rig_skip(struct rig *rig, struct channel channel, uint64_t through_seq)
     ck_assert_ok(slot_open(rig->msg, id, &slot, why));
     ck_assert_ok(head_get(rig->msg, slot, channel, &head, why));
     if (head->row.deleted_count > 0)
-        ck_assert_int_eq(store_find_deleted_before(rig->store, NULL, id, channel, head->last_seq, &tail), OK);
+        ck_assert_int_eq(store_find_deleted_at_or_before(rig->store, NULL, id, channel, head->last_seq, &tail), OK);
     delete_add_hole(rig->msg, slot, head, through_seq, true, &tail);
     head_put_row(rig->msg, slot, head, ++rig->index[id]);
     ck_assert_ok(msg_apply_nothing(rig->msg, id, rig->index[id], 1, why));
@@ -276,7 +276,7 @@ static void dump_messages(struct rig *rig, uint32_t slot, struct buf *ret)
     while (store_iter_next(iter)) {
         const struct row_message *row = store_iter_message(iter);
         struct channel channel = store_iter_channel(iter);
-        uint64_t seq = store_iter_seq(iter);
+        uint64_t seq = store_iter_number(iter);
         buf_printf(ret, "message %.*s %" PRIu64 " ts=%" PRIu64 " bytes=%" PRIu64, (int)channel.id.len,
                    (const char *)channel.id.data, seq, row->timestamp_ms, row->totals.bytes);
         dump_hash(ret, "row", row_message_hash(slot, channel, seq, row));
@@ -348,7 +348,7 @@ static void dump_users(struct rig *rig, uint32_t slot, struct buf *ret)
     ck_assert_int_eq(store_iter_done(iter), OK);
     iter = store_iter_delete_jobs(rig->store, NULL, slot);
     while (store_iter_next(iter)) {
-        buf_printf(ret, "delete job %" PRIu64, store_iter_seq(iter));
+        buf_printf(ret, "delete job %" PRIu64, store_iter_number(iter));
         dump_hash(ret, "row", row_delete_job_hash(slot, store_iter_delete_job(iter)));
         buf_append_string(ret, "\n");
     }

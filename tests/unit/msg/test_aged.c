@@ -234,7 +234,7 @@ END_TEST
 static void run_cheaply(const char *what, uint32_t slot, struct command command)
 {
     struct blob *encoded = command_encode(&command);
-    ck_assert_ok(msg_check_needed(rig.msg, slot, blob_bytes(encoded), why));
+    ck_assert_ok(msg_check_needed_rows(rig.msg, slot, blob_bytes(encoded), why));
     ck_assert_ok(
         msg_read_missing(rig.msg, slot, blob_bytes(encoded), &(struct msg_missing){.is_slot_open = true}, 0, 1, why));
     blob_unref(encoded);

@@ -27,7 +27,7 @@ static bool apply(struct rig *rig, const struct command_forget *forget)
     struct command command = {.kind = COMMAND_FORGET, .forget = *forget};
     uint32_t slot = rig_slot(forget->channel);
     struct blob *encoded = command_encode(&command);
-    ck_assert_ok(msg_check_needed(rig->msg, slot, blob_bytes(encoded), why));
+    ck_assert_ok(msg_check_needed_rows(rig->msg, slot, blob_bytes(encoded), why));
     blob_unref(encoded);
     struct msg_result *result = rig_apply(rig, slot, &command);
     bool ret = result->deleted.logged;

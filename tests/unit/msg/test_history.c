@@ -184,7 +184,7 @@ static bool compare_ways(struct rig *rig, struct view *stored, struct channel ch
     store_value_init(&cached.scratch);
     bool is_cached = view_move_cached(&cached, rig->msg, channel);
     if (is_cached) {
-        ck_assert_ok(view_move(stored, channel, why));
+        ck_assert_ok(view_move_to_channel(stored, channel, why));
         ck_assert_ok(view_load_bounds(stored, why));
         ck_assert(stored->exists);
         ck_assert(hash128_is_equal(row_channel_hash(cached.slot, channel, &cached.row),

@@ -301,7 +301,7 @@ START_TEST(a_page_ends_at_a_damaged_last_message)
     struct msg_channels list;
     struct msg_channels_query all = {.slot = rig_slot(query.channel), .type = -1};
     ck_assert_int_eq(msg_list_channels(rig.msg, &all, &rig.arena, &list, NULL), ERR_CORRUPT);
-    all.takes_damaged = true;
+    all.accepts_damaged = true;
     ck_assert_ok(msg_list_channels(rig.msg, &all, &rig.arena, &list, why));
     ck_assert_uint_eq(list.count, 1);
     ck_assert_uint_eq(list.channels[0].last_seq, 8);

@@ -126,7 +126,7 @@ START_TEST(a_command_is_checked_in_a_single_state)
     memory_ops = engine->ops;
     engine->ops = &ops;
     racing = &rig;
-    ck_assert_ok(msg_check_needed(rig.msg, rig_slot(channel_of("room")), blob_bytes(blob), why));
+    ck_assert_ok(msg_check_needed_rows(rig.msg, rig_slot(channel_of("room")), blob_bytes(blob), why));
     engine->ops = memory_ops;
     ck_assert_uint_eq(rig_delete(&rig, "room", 1, 100).already_deleted, 8);
     blob_unref(blob);

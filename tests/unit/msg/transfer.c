@@ -124,7 +124,7 @@ static void dump_index(struct rig *rig, uint32_t slot, struct buf *ret)
         struct store_iter *records = store_iter_delete_log(rig->store, NULL, slot, &channel, 0, UINT64_MAX);
         while (store_iter_next(records)) {
             buf_printf(ret, "index %.*s %" PRIu64 "\n", (int)channel.id.len, (const char *)channel.id.data,
-                       store_iter_seq(records));
+                       store_iter_number(records));
         }
         ck_assert_int_eq(store_iter_done(records), OK);
     }

@@ -618,7 +618,7 @@ START_TEST(a_stranger_has_a_place_only_while_it_is_connected)
     static struct rig rig;
     struct raw raws[NET_NEWER_MAX + 1];
     rig_init(&rig, 1);
-    rig.options.events.on_called = count_call;
+    rig.options.events.on_contacted = count_call;
     rig_start(&rig);
     for (unsigned round = 1; round <= 2; round++) {
         for (unsigned i = 0; i <= NET_NEWER_MAX; i++) {

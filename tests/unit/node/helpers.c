@@ -127,7 +127,7 @@ enum err test_call_admin(struct world *world, node_id id, struct test_call *call
 enum err test_call_member(struct world *world, node_id id, struct test_call *call,
                           const struct node_member_change *change, uint64_t timeout_ms)
 {
-    bool is_question = change->what == NODE_MEMBER_WHATS;
+    bool is_question = change->what == NODE_MEMBER_CHANGE_KINDS;
     *call = (struct test_call){.call = {.kind = is_question ? NODE_CALL_PLACEMENT : NODE_CALL_MEMBER,
                                         .command = is_question ? NULL : node_member_encode(change)}};
     return test_call_start(world, id, call, timeout_ms);

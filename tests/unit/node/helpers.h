@@ -41,7 +41,7 @@ struct node_call test_admin(enum node_call_kind kind, slot_id slot, node_id to, 
 /* An admin request (NODE_CALL_COMPACT and below). */
 enum err test_call_admin(struct world *world, node_id id, struct test_call *call, slot_id slot,
                          enum node_call_kind kind, node_id to, bool force_floor, uint64_t timeout_ms);
-/* A change of the cluster's nodes, or with NODE_MEMBER_WHATS a query of the placement. */
+/* A change of the cluster's nodes, or with NODE_MEMBER_CHANGE_KINDS a query of the placement. */
 enum err test_call_member(struct world *world, node_id id, struct test_call *call,
                           const struct node_member_change *change, uint64_t timeout_ms);
 /* A request about a job of node `to`. */

@@ -220,7 +220,7 @@ static unsigned count_reads_of_loop(struct rig *rig)
     store_count_reads(&reads);
     ck_assert_msg(attest(node, job, &out, &why) == OK, "%s", why.text);
     for (slot_id slot = 0; slot < SLOTS; slot++)
-        purge_reread(&node->groups[slot]);
+        purge_request_reread(&node->groups[slot]);
     node->now_ms += NODE_SECOND_MS;
     purge_tick(node);
     node->now_ms -= NODE_SECOND_MS;
@@ -626,8 +626,8 @@ START_TEST(the_end_of_a_block_does_not_change_a_certificate)
 }
 END_TEST
 
-/* A job that has deleted nothing in the slot changes after its end, while readers delay its purge. The leader then waits
- * for the purge of this change. */
+/* A job that has deleted nothing in the slot changes after its end, while readers delay its purge. The leader then
+ * waits for the purge of this change. */
 START_TEST(a_change_after_the_end_does_not_delay_a_certificate)
 {
     struct rig rig = rig_new();

@@ -351,7 +351,7 @@ static void do_nothing(struct node_background_job *job)
 static void read_for(struct world *world, node_id id, uint64_t ms)
 {
     node_watch_read_thread(world_node(world, id), NODE_READ_THREADS_MAX - 1);
-    engine_note_read();
+    engine_end_read();
     engine_begin_read();
     store_count_reads(NULL); /* all nodes run on this thread */
     world_run(world, ms);
@@ -401,8 +401,8 @@ START_TEST(a_leader_whose_reads_are_slow_reports_it_and_leads_on)
 }
 END_TEST
 
-/* The reads of one follower hang. After 1 second it has only not applied an entry. After 12 it has noticed them, and the
- * other follower has applied no more than it. */
+/* The reads of one follower hang. After 1 second it has only not applied an entry. After 12 it has noticed them, and
+ * the other follower has applied no more than it. */
 START_TEST(a_node_whose_reads_hang_is_no_successor)
 {
     for (unsigned i = 0; i < 4; i++) {

@@ -48,7 +48,7 @@ static node_id first_up(struct world *world)
 static struct node_placement *ask(struct world *world, node_id id)
 {
     struct test_call call;
-    struct node_member_change question = {.what = NODE_MEMBER_WHATS};
+    struct node_member_change question = {.what = NODE_MEMBER_CHANGE_KINDS};
     ck_assert_int_eq(test_call_member(world, id, &call, &question, 5000), OK);
     test_wait(world, &call, 6000);
     struct node_placement *ret = NULL;
@@ -1042,8 +1042,8 @@ static bool is_append_of(const struct parcel *parcel, void *arg)
     return parcel->kind == RAFT_APPEND && parcel->slot == *(slot_id *)arg;
 }
 
-/* The last entries of a leader reach no other node. One of them is a configuration, whose index is higher than that of the
- * configuration without this node. */
+/* The last entries of a leader reach no other node. One of them is a configuration, whose index is higher than that of
+ * the configuration without this node. */
 START_TEST(a_configuration_that_was_never_committed_does_not_keep_a_replica)
 {
     enum { LOST = 20 };
@@ -1333,7 +1333,8 @@ static bool is_clock_of_first(const struct parcel *parcel, void *arg)
     return parcel->kind == PARCEL_CLOCK && parcel->from == 1;
 }
 
-/* All clocks are a month ahead. The new nodes meet each other first, and get the member table before the trusted time. */
+/* All clocks are a month ahead. The new nodes meet each other first, and get the member table before the trusted
+ * time. */
 START_TEST(new_nodes_do_not_release_the_brake)
 {
     struct world *world = member_world(3, 1, 1);

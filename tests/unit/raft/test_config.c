@@ -61,14 +61,14 @@ START_TEST(enter_and_leave)
         struct raft_config from = config_of(changes[i].from);
         struct raft_config target = config_of(changes[i].target);
         struct raft_config want = config_of(changes[i].entered), has;
-        member_enter(&from, &target, &has);
+        member_enter_config(&from, &target, &has);
         ck_assert_msg(is_equal(&has, &want), "%s: enters another", changes[i].name);
         ck_assert(member_is_valid(&has));
         ck_assert_int_eq(member_is_joint(&has), changes[i].left != NULL);
         if (changes[i].left == NULL)
             continue;
         want = config_of(changes[i].left);
-        member_leave(&has, &has);
+        member_leave_joint(&has, &has);
         ck_assert_msg(is_equal(&has, &want), "%s: leaves to another", changes[i].name);
         ck_assert(member_is_valid(&has));
     }
@@ -159,15 +159,15 @@ START_TEST(simple_changes_and_a_joint_one_have_the_same_result)
                 if (role_of(&small, id) == role_of(&target, id) || (pass == 0 && role_of(&target, id) != 2))
                     continue;
                 set_role_of(&step, id, role_of(&target, id));
-                member_enter(&small, &step, &small);
+                member_enter_config(&small, &step, &small);
                 ck_assert(!member_is_joint(&small));
                 ck_assert(member_is_valid(&small));
             }
         }
-        member_enter(&from, &target, &once);
+        member_enter_config(&from, &target, &once);
         ck_assert(member_is_valid(&once));
         if (member_is_joint(&once))
-            member_leave(&once, &once);
+            member_leave_joint(&once, &once);
         ck_assert(is_equal(&small, &once));
         ck_assert(is_equal(&once, &target));
     }

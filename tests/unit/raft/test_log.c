@@ -121,11 +121,11 @@ START_TEST(overwritten_entries_do_not_become_durable)
 {
     struct raft_log log = log_at(1, 10);
     append_runs(&log, (raft_term[]){1, 1, 1}, 3); /* 11-13:1 in ticket 1 */
-    raft_log_ticket(&log, 1, 13);
+    raft_log_issue_ticket(&log, 1, 13);
     ck_assert_uint_eq(raft_log_ticket_of(&log, 12), 1);
     raft_log_truncate(&log, 12);
     append_runs(&log, (raft_term[]){2, 2}, 2); /* 12-13:2 in ticket 2 */
-    raft_log_ticket(&log, 2, 13);
+    raft_log_issue_ticket(&log, 2, 13);
     ck_assert_uint_eq(raft_log_ticket_of(&log, 11), 1);
     ck_assert_uint_eq(raft_log_ticket_of(&log, 13), 2);
     raft_log_persisted(&log, 1); /* the old write ends late: only 11 is durable */
@@ -163,7 +163,7 @@ START_TEST(random_writes_and_truncations)
                 raft_log_append(&log, term, 1);
                 id_at[log.last] = ++id;
             }
-            raft_log_ticket(&log, ++seq, log.last);
+            raft_log_issue_ticket(&log, ++seq, log.last);
             memcpy(written[seq], id_at, sizeof(id_at));
             last_of[seq] = log.last;
             if (rng_below(&rng, 2)) {
@@ -225,7 +225,7 @@ START_TEST(install_keeps_or_removes_the_log)
 {
     struct raft_log log = log_at(1, 10);
     append_runs(&log, (raft_term[]){1, 2, 2, 2}, 4); /* 11:1 12-14:2 */
-    raft_log_ticket(&log, 1, 14);
+    raft_log_issue_ticket(&log, 1, 14);
     raft_log_install(&log, (struct raft_pos){2, 12}); /* the log has the target: the rest stays */
     raft_log_check(&log);
     ck_assert_uint_eq(log.base.index, 12);
@@ -234,7 +234,7 @@ START_TEST(install_keeps_or_removes_the_log)
     raft_log_check(&log);
     ck_assert_uint_eq(log.last, 13);
     ck_assert_uint_eq(log.durable, 0);
-    raft_log_ticket(&log, 2, 13);
+    raft_log_issue_ticket(&log, 2, 13);
     raft_log_persisted(&log, 1);
     ck_assert_uint_eq(log.durable, 0);
     raft_log_persisted(&log, 2);

@@ -114,13 +114,13 @@ START_TEST(rounds)
     struct progress p = begin(100);
     ck_assert_uint_eq(p.round_ticks, UINT32_MAX);
     progress_ack(&p, 50);
-    progress_round(&p, 150, 10);
+    progress_end_round(&p, 150, 10);
     ck_assert_uint_eq(p.round_ticks, UINT32_MAX);
     progress_ack(&p, 100);
-    progress_round(&p, 150, 20);
+    progress_end_round(&p, 150, 20);
     ck_assert_uint_eq(p.round_ticks, 20);
     progress_ack(&p, 150);
-    progress_round(&p, 151, 23);
+    progress_end_round(&p, 151, 23);
     ck_assert_uint_eq(p.round_ticks, 3);
     progress_done(&p);
 }

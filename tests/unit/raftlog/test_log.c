@@ -268,7 +268,8 @@ START_TEST(a_lost_write_does_not_return)
 }
 END_TEST
 
-/* A write is lost but for its last record. Another one of the same length takes its place, and loses its last record. */
+/* A write is lost but for its last record. Another one of the same length takes its place, and loses its last
+ * record. */
 START_TEST(records_of_two_writes_are_not_mixed)
 {
     struct fixture f;
@@ -552,10 +553,10 @@ START_TEST(a_stuck_slot_does_not_make_the_log_grow)
     }
     ck_assert_uint_lt(raftlog_bytes(f.log), 3 * STUCK * BYTES);
     uint32_t oldest, newest, before;
-    raftlog_get_files(f.log, &oldest, &before);
+    raftlog_get_generations(f.log, &oldest, &before);
     for (int i = 0; i < 30; i++)
         ck_assert_int_eq(raftlog_renew(f.log, &f.why), OK);
-    raftlog_get_files(f.log, &oldest, &newest);
+    raftlog_get_generations(f.log, &oldest, &newest);
     ck_assert_uint_gt(oldest, before);
     ck_assert_uint_lt(raftlog_bytes(f.log), 2 * STUCK * BYTES);
     reopen(&f);
@@ -711,7 +712,7 @@ START_TEST(a_renewal_of_many_files_has_steps)
         raftlog_put_base(&f.batch, 1, i, 1);
         write_all(&f, false);
     }
-    raftlog_get_files(f.log, &oldest, &before);
+    raftlog_get_generations(f.log, &oldest, &before);
     real_ops = f.log->files->ops;
     struct raftlog_files_ops ops = *real_ops;
     ops.read = counted_read;
@@ -724,7 +725,7 @@ START_TEST(a_renewal_of_many_files_has_steps)
         put(&f, 0, ++kept, 1, 32);
         write_all(&f, true);
     }
-    raftlog_get_files(f.log, &oldest, &newest);
+    raftlog_get_generations(f.log, &oldest, &newest);
     ck_assert_uint_gt(oldest, before);
     reopen(&f);
     for (uint64_t i = 1; i <= kept; i++)
@@ -821,17 +822,17 @@ START_TEST(a_reused_file_is_as_old_as_its_bytes)
         raftlog_put_base(&f.batch, 0, index, 1);
         write_all(&f, true);
     }
-    raftlog_get_files(f.log, &oldest, &marked);
+    raftlog_get_generations(f.log, &oldest, &marked);
     while (index < 400) {
         put(&f, 0, ++index, 1, 2000);
         raftlog_put_base(&f.batch, 0, index, 1);
         write_all(&f, true);
-        raftlog_get_files(f.log, &oldest, &newest);
+        raftlog_get_generations(f.log, &oldest, &newest);
         ck_assert(oldest <= marked || !has_text(&f, "a secret"));
     }
     ck_assert_uint_gt(newest, marked + 1);
     ck_assert_int_eq(raftlog_renew(f.log, &f.why), OK);
-    raftlog_get_files(f.log, &oldest, &newest);
+    raftlog_get_generations(f.log, &oldest, &newest);
     ck_assert(oldest > marked && !has_text(&f, "a secret"));
     end(&f);
 }

@@ -133,7 +133,7 @@ const char *seqs_of(struct store_iter *iter)
     text[0] = 0;
     while (store_iter_next(iter))
         len += (size_t)snprintf(text + len, sizeof(text) - len, "%s%llu", len > 0 ? "," : "",
-                                (unsigned long long)store_iter_seq(iter));
+                                (unsigned long long)store_iter_number(iter));
     enum err err = store_iter_done(iter);
     if (err != OK)
         snprintf(text + len, sizeof(text) - len, " %s", err_slug(err));

@@ -28,7 +28,7 @@ START_TEST(iterators_stay_within_their_bounds)
 
     struct store_iter *iter = store_iter_messages(s, NULL, 1, channel, 3, 3, false);
     ck_assert(store_iter_next(iter));
-    ck_assert_uint_eq(store_iter_seq(iter), 3);
+    ck_assert_uint_eq(store_iter_number(iter), 3);
     ck_assert(channel_is_equal(store_iter_channel(iter), channel));
     assert_bytes(store_iter_message(iter)->body.payload, TEXT("payload 3"));
     ck_assert(!store_iter_next(iter));
@@ -51,10 +51,10 @@ START_TEST(iterators_seek_in_their_direction)
     ck_assert(store_iter_next(iter));
     store_iter_seek(iter, 5);
     ck_assert(store_iter_next(iter));
-    ck_assert_uint_eq(store_iter_seq(iter), 7);
+    ck_assert_uint_eq(store_iter_number(iter), 7);
     store_iter_seek(iter, 0); /* cannot leave the bounds */
     ck_assert(store_iter_next(iter));
-    ck_assert_uint_eq(store_iter_seq(iter), 2);
+    ck_assert_uint_eq(store_iter_number(iter), 2);
     store_iter_seek(iter, 9);
     ck_assert(!store_iter_next(iter));
     assert_ok(store_iter_done(iter));
@@ -62,10 +62,10 @@ START_TEST(iterators_seek_in_their_direction)
     iter = store_iter_messages(f.store, NULL, 1, channel, 2, 8, true);
     store_iter_seek(iter, 6); /* before the first step */
     ck_assert(store_iter_next(iter));
-    ck_assert_uint_eq(store_iter_seq(iter), 3);
+    ck_assert_uint_eq(store_iter_number(iter), 3);
     store_iter_seek(iter, 100);
     ck_assert(store_iter_next(iter));
-    ck_assert_uint_eq(store_iter_seq(iter), 8);
+    ck_assert_uint_eq(store_iter_number(iter), 8);
     store_iter_seek(iter, 1);
     ck_assert(!store_iter_next(iter));
     assert_ok(store_iter_done(iter));
@@ -75,12 +75,12 @@ START_TEST(iterators_seek_in_their_direction)
     struct row_message row;
     uint64_t seq;
     store_value_init(&value);
-    assert_ok(store_find_message_before(f.store, NULL, 1, channel, UINT64_MAX, &value, &seq, &row));
+    assert_ok(store_find_message_at_or_before(f.store, NULL, 1, channel, UINT64_MAX, &value, &seq, &row));
     ck_assert_uint_eq(seq, 9);
-    assert_ok(store_find_message_before(f.store, NULL, 1, channel, 6, &value, &seq, &row));
+    assert_ok(store_find_message_at_or_before(f.store, NULL, 1, channel, 6, &value, &seq, &row));
     ck_assert_uint_eq(seq, 3);
     ck_assert_uint_eq(row.totals.bytes, 30);
-    assert_err(store_find_message_before(f.store, NULL, 1, channel, 0, &value, &seq, &row), ERR_NOT_FOUND);
+    assert_err(store_find_message_at_or_before(f.store, NULL, 1, channel, 0, &value, &seq, &row), ERR_NOT_FOUND);
     store_value_done(&value);
     fixture_done(&f);
 }
@@ -121,14 +121,14 @@ START_TEST(deleted_ranges_that_touch_the_range_are_shown)
     ck_assert_uint_eq(store_iter_deleted_row(iter)->end, 40);
     store_iter_seek(iter, 41);
     ck_assert(store_iter_next(iter));
-    ck_assert_uint_eq(store_iter_seq(iter), 50);
+    ck_assert_uint_eq(store_iter_number(iter), 50);
     assert_ok(store_iter_done(iter));
     iter = store_iter_deleted(s, NULL, 1, channel, 12, 100, true);
     ck_assert(store_iter_next(iter));
-    ck_assert_uint_eq(store_iter_seq(iter), 60);
+    ck_assert_uint_eq(store_iter_number(iter), 60);
     store_iter_seek(iter, 29);
     ck_assert(store_iter_next(iter));
-    ck_assert_uint_eq(store_iter_seq(iter), 10);
+    ck_assert_uint_eq(store_iter_number(iter), 10);
     ck_assert(!store_iter_next(iter));
     assert_ok(store_iter_done(iter));
     fixture_done(&f);

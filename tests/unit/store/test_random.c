@@ -68,10 +68,11 @@ static void assert_same(struct pair *p, struct store_iter *const iters[ENGINES],
         if (!a)
             break;
         p->rows_seen++;
-        if (store_iter_seq(iters[0]) != store_iter_seq(iters[1]) ||
+        if (store_iter_number(iters[0]) != store_iter_number(iters[1]) ||
             !channel_is_equal(store_iter_channel(iters[0]), store_iter_channel(iters[1])))
             ck_abort_msg("the engines show different rows: seqs %llu and %llu",
-                         (unsigned long long)store_iter_seq(iters[0]), (unsigned long long)store_iter_seq(iters[1]));
+                         (unsigned long long)store_iter_number(iters[0]),
+                         (unsigned long long)store_iter_number(iters[1]));
         if (seeks && rng_below(&p->rng, 5) == 0) {
             uint64_t seq = rng_below(&p->rng, SEQS * 2);
             store_iter_seek(iters[0], seq);
@@ -114,7 +115,7 @@ static void look(struct pair *p)
         else if (what == 6)
             iters[i] = store_iter_slot_messages(s, snapshot, slot);
         assert_ok(store_get_applied(s, snapshot, slot, &applied[i]));
-        errs[i] = store_find_message_before(s, snapshot, slot, channel, from, &value, &seqs[i], &message);
+        errs[i] = store_find_message_at_or_before(s, snapshot, slot, channel, from, &value, &seqs[i], &message);
         store_value_done(&value);
     }
     ck_assert_int_eq(errs[0], errs[1]);

@@ -356,7 +356,7 @@ START_TEST(a_damaged_row_is_reported)
     fixture_put_raw(&f, STORE_MESSAGES, key_bytes(&key), buf_bytes(&raw));
     assert_err(store_get_message(f.store, NULL, 1, channel, 3, &value, &row), ERR_CORRUPT);
     assert_ok(store_get_message(f.store, NULL, 1, channel, 2, &value, &row));
-    assert_err(store_find_message_before(f.store, NULL, 1, channel, 3, &value, &seq, &row), ERR_CORRUPT);
+    assert_err(store_find_message_at_or_before(f.store, NULL, 1, channel, 3, &value, &seq, &row), ERR_CORRUPT);
     ck_assert_str_eq(seqs_of(store_iter_messages(f.store, NULL, 1, channel, 0, 9, false)), "1,2 corrupt");
     ck_assert_str_eq(seqs_of(store_iter_messages(f.store, NULL, 1, channel, 0, 9, true)), "5,4 corrupt");
 

@@ -188,7 +188,7 @@ START_TEST(killed_writer_loses_nothing_acknowledged)
     struct store_iter *iter = store_iter_slot_messages(f.store, NULL, 1);
     uint64_t seq = 3;
     while (store_iter_next(iter))
-        ck_assert_uint_eq(store_iter_seq(iter), seq++);
+        ck_assert_uint_eq(store_iter_number(iter), seq++);
     assert_ok(store_iter_done(iter));
     ck_assert_uint_ge(seq, 2 * last + 3);
     fixture_done(&f);
@@ -249,7 +249,7 @@ START_TEST(a_kill_removes_whole_batches)
         ck_assert_uint_eq(channel.last_seq, 2 * applied.index);
         struct store_iter *iter = store_iter_slot_messages(f.store, NULL, 1);
         while (store_iter_next(iter))
-            ck_assert_uint_eq(store_iter_seq(iter), ++seq);
+            ck_assert_uint_eq(store_iter_number(iter), ++seq);
         assert_ok(store_iter_done(iter));
         ck_assert_uint_eq(seq, 2 * applied.index + (uint64_t)round);
         store_value_done(&value);
@@ -395,7 +395,7 @@ START_TEST(a_thread_that_must_not_wait_reads_only_what_is_in_memory)
     struct store_iter *iter = store_iter_messages(f.store, NULL, 0, old, 1, 2000, false);
     uint64_t count = 0;
     while (store_iter_next(iter))
-        ck_assert_uint_eq(store_iter_seq(iter), ++count);
+        ck_assert_uint_eq(store_iter_number(iter), ++count);
     assert_err(store_iter_done(iter), ERR_WOULD_WAIT);
     ck_assert(count >= 2 && count < 2000);
 

@@ -106,20 +106,20 @@ START_TEST(deleted_ranges_are_written_found_and_removed)
     row = deleted_of(300, UINT64_MAX);
     store_put_deleted(f.batch, 1, channel, &row);
     fixture_write(&f, false);
-    assert_err(store_find_deleted_before(f.store, NULL, 1, channel, 99, &got), ERR_NOT_FOUND);
-    assert_ok(store_find_deleted_before(f.store, NULL, 1, channel, 100, &got));
+    assert_err(store_find_deleted_at_or_before(f.store, NULL, 1, channel, 99, &got), ERR_NOT_FOUND);
+    assert_ok(store_find_deleted_at_or_before(f.store, NULL, 1, channel, 100, &got));
     ck_assert_uint_eq(got.end, 200);
-    assert_ok(store_find_deleted_before(f.store, NULL, 1, channel, 299, &got));
+    assert_ok(store_find_deleted_at_or_before(f.store, NULL, 1, channel, 299, &got));
     ck_assert_uint_eq(got.start, 100);
     ck_assert_uint_eq(got.before_start.bytes, 100);
     ck_assert_uint_eq(got.at_end.digest.low, 200);
-    assert_ok(store_find_deleted_before(f.store, NULL, 1, channel, UINT64_MAX, &got));
+    assert_ok(store_find_deleted_at_or_before(f.store, NULL, 1, channel, UINT64_MAX, &got));
     ck_assert_uint_eq(got.start, 300);
     ck_assert_uint_eq(got.end, UINT64_MAX);
-    assert_err(store_find_deleted_before(f.store, NULL, 1, channel_of(1, "b"), 500, &got), ERR_NOT_FOUND);
+    assert_err(store_find_deleted_at_or_before(f.store, NULL, 1, channel_of(1, "b"), 500, &got), ERR_NOT_FOUND);
     store_remove_deleted(f.batch, 1, channel, &(uint64_t){300}, 1);
     fixture_write(&f, false);
-    assert_ok(store_find_deleted_before(f.store, NULL, 1, channel, UINT64_MAX, &got));
+    assert_ok(store_find_deleted_at_or_before(f.store, NULL, 1, channel, UINT64_MAX, &got));
     ck_assert_uint_eq(got.start, 100);
     fixture_done(&f);
 }
@@ -310,7 +310,7 @@ START_TEST(slot_values_and_configs)
     assert_err(store_get_slot_value(f.store, NULL, 3, STORE_SLOT_INSTALLING, &value, &got), ERR_NOT_FOUND);
     struct store_iter *iter = store_iter_configs(f.store, 3);
     ck_assert(store_iter_next(iter));
-    ck_assert_uint_eq(store_iter_seq(iter), 0);
+    ck_assert_uint_eq(store_iter_number(iter), 0);
     assert_bytes(store_iter_config(iter, &term), TEXT("first"));
     ck_assert(store_iter_next(iter));
     assert_bytes(store_iter_config(iter, &term), TEXT("second"));

@@ -56,7 +56,7 @@ static void read_snapshots(void *arg)
             store_iter_messages(crew->f.store, snapshot, 1, channel_of(2, "c"), 0, UINT64_MAX, false);
         uint64_t expected = applied.index > 10 ? applied.index - 9 : 1;
         while (store_iter_next(iter))
-            ck_assert_uint_eq(store_iter_seq(iter), expected++);
+            ck_assert_uint_eq(store_iter_number(iter), expected++);
         ck_assert_uint_eq(expected, applied.index + 1);
         assert_ok(store_iter_done(iter));
         store_snapshot_free(crew->f.store, snapshot);

@@ -117,7 +117,7 @@ static void expect_refusal(struct fixture *f, const struct wal *wal, const char 
         f->options.accept_short_log = attempt == 1;
         assert_err(fixture_try(f), ERR_LOG_TOO_SHORT);
         ck_assert_msg(strstr(f->why.text, reason) != NULL, "%s", f->why.text);
-        ck_assert_msg(strstr(f->why.text, STORE_RESYNC) != NULL, "%s", f->why.text);
+        ck_assert_msg(strstr(f->why.text, STORE_RESYNC_TEXT) != NULL, "%s", f->why.text);
     }
     ck_assert_uint_eq(bytes_on_disk(wal), bytes_before);
 
@@ -367,8 +367,8 @@ static void fill_block(struct fixture *f)
     ck_assert_uint_eq(wal_bytes(f) % BLOCK_BYTES, 0);
 }
 
-/* A lost page keeps what it had at the last sync, and then zeros. RocksDB skips from zeros to the next block, and notices
- * nothing if a record begins there. So in this log, every second delete begins a block. */
+/* A lost page keeps what it had at the last sync, and then zeros. RocksDB skips from zeros to the next block, and
+ * notices nothing if a record begins there. So in this log, every second delete begins a block. */
 START_TEST(a_power_cut_may_leave_any_unsynced_page)
 {
     enum { PAGE_BYTES = 4096 };

@@ -45,9 +45,9 @@ END_TEST
 START_TEST(members_keep_their_order)
 {
     const uint64_t ids[] = {3, 1};
-    expect_take(
-        JTREE_OBJECT({"z", jtree_nonzero(0)}, {"absent", NULL}, {"a", jtree_u64s(ids, 2)}, {"m", jtree_known(true, 0)}),
-        "{\"z\":null,\"a\":[3,1],\"m\":0}");
+    expect_take(JTREE_OBJECT({"z", jtree_nonzero(0)}, {"absent", NULL}, {"a", jtree_u64s(ids, 2)},
+                             {"m", jtree_u64_if_known(true, 0)}),
+                "{\"z\":null,\"a\":[3,1],\"m\":0}");
 }
 END_TEST
 

@@ -97,7 +97,7 @@ static bool must_read_local_store(const struct node_call *call)
     return call->kind == NODE_CALL_READ && call->err == OK && call->answer == NULL && call->read.queries_count > 0;
 }
 
-void exchange_read_ahead(struct exchange *ex)
+void exchange_try_cache(struct exchange *ex)
 {
     struct request *req = &ex->req;
     for (uint32_t i = 0; i < req->calls_count; i++)

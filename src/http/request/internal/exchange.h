@@ -38,7 +38,7 @@ enum caller_kind {
 
 enum { EXCHANGE_ANSWERS_MAX = 2 };
 
-/* An answer from this node's store; see exchange_read_ahead. */
+/* An answer from this node's store; see exchange_try_cache. */
 struct local_answer {
     struct msg_answer answer;
     struct why why;
@@ -81,7 +81,7 @@ struct exchange {
     uint64_t worker_since_ms; /* when the request was queued for a worker; later, when the worker began */
     bool needs_disk;          /* the next handler, or the next part of a stream, must run on a disk-read thread */
     bool is_on_worker;        /* the handler is running on a worker thread now, of either pool */
-    /* in arena: the answers that exchange_read_ahead has read for req.call, valid only for the next handler; or NULL */
+    /* in arena: the answers that exchange_try_cache has read for req.call, valid only for the next handler; or NULL */
     struct local_answer *answers;
     struct list wake_link;
     struct mailbox_item mail; /* sent to the loop when all calls have ended, or a worker is done */
@@ -127,7 +127,7 @@ void exchange_free_answer(struct exchange *ex, struct node_call *call);
  * A handler that reads this node's store may have to wait for the disk, so this function sets ex->needs_disk, which
  * sends the handler to a disk-read thread. But small queries are first tried on the cache. If that answers them all,
  * the handler stays on the event loop, and gets the results from ex->answers. */
-void exchange_read_ahead(struct exchange *ex);
+void exchange_try_cache(struct exchange *ex);
 /* Returns the bytes in use for the body, the handler and the reply. */
 uint64_t exchange_memory(const struct exchange *ex);
 /* Frees the request's memory, except for the reply and what the access log and the audit log need. Call it when the

@@ -125,7 +125,7 @@ static enum err take_shared(struct exchange *ex, uint64_t bytes, struct why *why
     return OK;
 }
 
-/* inflight_take for a request without a valid token. All such requests share one small budget. */
+/* inflight_raise_to for a request without a valid token. All such requests share one small budget. */
 static enum err take_anonymous(struct exchange *ex, uint64_t bytes, struct why *why)
 {
     uint64_t others_bytes;
@@ -136,7 +136,7 @@ static enum err take_anonymous(struct exchange *ex, uint64_t bytes, struct why *
                    others_bytes, HTTP_ANONYMOUS_BYTES);
 }
 
-/* inflight_take for an operator. */
+/* inflight_raise_to for an operator. */
 static enum err take_for_operator(struct exchange *ex, uint64_t bytes, struct why *why)
 {
     uint64_t others_bytes, added_bytes = MAX(bytes, ex->counted_bytes) - ex->counted_bytes;
@@ -156,7 +156,7 @@ static enum err take_for_operator(struct exchange *ex, uint64_t bytes, struct wh
     return err;
 }
 
-enum err inflight_take(struct exchange *ex, uint64_t bytes, struct why *why)
+enum err inflight_raise_to(struct exchange *ex, uint64_t bytes, struct why *why)
 {
     enum err err;
     if (ex->caller_kind == CALLER_ANONYMOUS)

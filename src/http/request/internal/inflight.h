@@ -17,6 +17,6 @@ void inflight_set(struct exchange *ex, uint64_t bytes);
 /* Raises the memory that is counted for the request to `bytes`, if the limit allows that; never lowers it. With 0, only
  * checks whether any memory is left. After an error, nothing has changed.
  * Errors: ERR_BUSY  other requests leave too little */
-MUST_USE enum err inflight_take(struct exchange *ex, uint64_t bytes, struct why *why);
+MUST_USE enum err inflight_raise_to(struct exchange *ex, uint64_t bytes, struct why *why);
 
 #endif
