@@ -149,7 +149,7 @@ bool rocks_find_common_gap(struct engine *engine, uint64_t *ret_last_before);
  * Sets *ret_is_intact to true if the log exists and had nothing after last_batch. Errors: as in sys/file.h */
 MUST_USE enum err rocks_accept_wal(struct engine *engine, uint64_t last_batch, bool *ret_is_intact, struct why *why);
 
-/* rocks_wal_files.c. Returns the size of all files of the write-ahead log; 0: unknown. */
+/* Returns the total size of the files of the write-ahead log, or 0 if they cannot be listed (rocks_wal_files.c). */
 uint64_t rocks_wal_bytes(const struct rocks *rocks);
 /* Finds where to cut the write-ahead log so that it ends with last_batch: in which file, and after how many bytes.
  * Changes no file. The database must not be open for writing. Call rocks_wal_cut_done, also after an error.
@@ -165,7 +165,7 @@ struct rocks_wal_preview {
     int *fds;  /* owned; the files to which the links in `dir` point */
     size_t fds_count;
 };
-/* Creates a preview of the cut, so that a start can check the database before it changes any file. Call
+/* Creates a preview of the cut, so that a starting node can check the database before it changes any file. Call
  * rocks_wal_preview_done, also after an error. Errors: as in sys/file.h */
 MUST_USE enum err rocks_preview_cut(const struct rocks_wal_cut *cut, struct rocks_wal_preview *ret, struct why *why);
 

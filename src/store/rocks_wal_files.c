@@ -99,9 +99,9 @@ enum err rocks_prepare_recovery(struct rocks *rocks, struct why *why)
     if (rocks_has_space(rocks, 2 * wal_bytes))
         return OK;
 
-    /* There is no space for these tables, so RocksDB must keep the existing log files. The previous process may have
-     * left their ends unsynced, and RocksDB will sync only its new files. So sync the old ones now. Otherwise a power
-     * cut could lose old batches and keep newer ones. */
+    /* There is no space for these tables, so rocks_options_keep_wal tells RocksDB to keep the log files instead. The
+     * previous process may have left their ends unsynced, and RocksDB will sync only its new files. So sync the old
+     * ones now. Otherwise a power cut could lose old batches and keep newer ones. */
     struct file_names files = {0};
     enum err err = list_files(rocks->path, &files, why);
     for (size_t i = 0; err == OK && i < files.count; i++)
@@ -126,7 +126,8 @@ static uint32_t checksum_of(uint8_t type, struct bytes contents)
     return (crc >> 15 | crc << 17) + UINT32_C(0xa282ead8);
 }
 
-/* Appends the next fragment to reader->record. Errors: ERR_NOT_FOUND  no intact fragment follows; and as file_pread */
+/* Appends the next fragment to reader->record. *ret_type says which part of its record it is. Returns ERR_NOT_FOUND if
+ * no intact fragment follows. */
 static enum err read_fragment(struct wal_reader *reader, enum fragment_type *ret_type, struct why *why)
 {
     /* The end of a block is padding if no header fits there. */
@@ -176,8 +177,8 @@ static enum err read_record(struct wal_reader *reader, struct why *why)
     }
 }
 
-/* Sets *ret_bytes to the size of the log file at `path` after a cut behind last_batch. The file keeps all batches
- * before the first one that is damaged or has a number above last_batch. If it keeps none, the size is 0. */
+/* Sets *ret_bytes to the size of the log file at `path` once the log is cut to end with last_batch. The file keeps all
+ * batches before the first one that is damaged or has a number above last_batch. If it keeps none, the size is 0. */
 static enum err measure_kept_prefix(const char *path, uint64_t last_batch, uint64_t *ret_bytes, struct why *why)
 {
     struct wal_reader reader = {.record = BUF_INIT};
@@ -207,7 +208,7 @@ enum err rocks_plan_cut(const struct rocks *rocks, uint64_t last_batch, struct r
     enum err err = list_files(rocks->path, &ret->files, why);
 
     /* Go from the newest file to the oldest, and stop at the first one that has a batch to keep (last_file_bytes > 0).
-     * The cut falls in that file.
+     * The cut falls in that file. If there is none, the cut falls at the start of the oldest file.
      *
      * A forward search would stop at the first damaged batch, and that can be too early. For example, a crash leaves
      * half of batch 7 at the end of a file. After the restart, new batches 7 to 9 go to the next file. They must be
@@ -220,7 +221,7 @@ enum err rocks_plan_cut(const struct rocks *rocks, uint64_t last_batch, struct r
         if (err == OK)
             err = measure_kept_prefix(path, last_batch, &ret->last_file_bytes, why);
         if (err == OK && ret->last_file_bytes < file_bytes)
-            ret->removes_bytes = true;
+            ret->removes_bytes = true; /* the log does not already end at the cut */
     }
     return err;
 }
@@ -261,8 +262,8 @@ enum err rocks_make_cut(const struct rocks_wal_cut *cut, struct why *why)
 
 /* ---- trying a cut ------------------------------------------------------------------------------- */
 
-/* Copies the first `bytes` of a file to a file in memory. That copy has no name, so the messages in it cannot
- * outlast this process. Closes *fd, and replaces it with the descriptor of the copy. */
+/* Copies the first `bytes` of a file to a file in memory. That copy has no name, so a crash cannot leave behind
+ * messages that no delete would reach. Closes *fd, and replaces it with the descriptor of the copy. */
 static enum err replace_with_prefix(int *fd, uint64_t bytes, struct why *why)
 {
     int copy = memfd_create("lethe-wal", MFD_CLOEXEC);
@@ -294,7 +295,8 @@ static enum err add_to_preview(struct rocks_wal_preview *preview, const struct r
         return err;
     preview->fds_count++;
 
-    /* The cut shortens the last file. The real file must not change, so use a shortened copy in memory. */
+    /* The cut shortens the last file that it keeps. The real file must not change, so use a shortened copy in
+     * memory. */
     if (i == cut->last_file)
         err = replace_with_prefix(fd, cut->last_file_bytes, why);
     if (err != OK)
@@ -322,6 +324,7 @@ enum err rocks_preview_cut(const struct rocks_wal_cut *cut, struct rocks_wal_pre
     ret->dir = alloc_string(dir);
     ret->fds = alloc_array(cut->last_file + 1, sizeof(*ret->fds));
     enum err err = OK;
+    /* Add the files up to last_file. The test of the count matters only for a log without files. */
     for (size_t i = 0; err == OK && i < cut->files.count && i <= cut->last_file; i++)
         err = add_to_preview(ret, cut, i, why);
     return err;

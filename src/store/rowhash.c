@@ -92,7 +92,7 @@ struct hash128 row_message_hash(uint32_t slot, struct channel channel, uint64_t 
     add_number(&input, seq);
     add_number(&input, row->message_id);
     add_number(&input, row->timestamp_ms);
-    add_fields(&input, message_fields(&row->body));
+    add_fields(&input, message_fields(&row->body)); /* includes the salt and the payload */
 
     /* Only an edited message has the log index of an edit. */
     if (row->edit.log_index != 0)
@@ -141,7 +141,7 @@ struct hash128 row_deleted_hash(uint32_t slot, struct channel channel, const str
     return hash_of_input(&input, SEED_DELETED);
 }
 
-/* Hashes the record of one delete, which tells when and why which messages of a channel were deleted. */
+/* Hashes the record of one delete, which lists the deleted messages of a channel, with the time and the reason. */
 struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_record *row)
 {
     struct hash_input input;
@@ -177,8 +177,9 @@ struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_rec
     return hash_of_input(&input, SEED_DELETE_RECORD);
 }
 
-/* Unlike the other hashes in this file, this one is SHA-256. With XXH3, a short name could be recovered from the id,
- * and a sender could craft a message with the id of another sender's message. */
+/* This hash is SHA-256. The others in this file use XXH3, which is not cryptographic. With XXH3, a short name of a user
+ * or channel could be recovered from the id, and a sender could craft a message with the id of another sender's
+ * message. */
 struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struct bytes client_msg_no)
 {
     struct hash_input input = {0};
@@ -214,7 +215,7 @@ struct hash128 row_dedup_hash(uint32_t slot, uint64_t generation, struct channel
     add_number(&input, row->seq);
     add_number(&input, row->log_index);
     add_number(&input, row->timestamp_ms);
-    add_number(&input, row->position);
+    add_number(&input, row->position); /* of the message within its log entry */
     return hash_of_input(&input, SEED_DEDUP);
 }
 
@@ -229,7 +230,7 @@ struct hash128 row_user_channel_hash(uint32_t slot, struct channel channel, stru
     add_number(&input, row->first_seq);
 
     /* is_idle says that the user has no message left in the channel, and idle_index is the log index at which is_idle
-     * last changed. The two fields are hashed only if it has ever changed. */
+     * last changed. Until the first change, both are 0 and are left out. */
     if (row->idle_index != 0) {
         add_number(&input, row->idle_index);
         add_number(&input, row->is_idle);
@@ -275,7 +276,7 @@ struct hash128 row_proof_hash(uint32_t slot, const struct row_proof *row)
     struct hash_input input;
     begin_input(&input, slot, /* no channel */ (struct channel){0});
     add_number(&input, row->scope);
-    add_number(&input, row->purged);
+    add_number(&input, row->purged); /* the log index up to which the proof holds */
     add_number(&input, row->log_index);
     add_number(&input, row->time_ms);
     for (uint32_t i = 0; i < row->replicas.count; i++)

@@ -272,9 +272,10 @@ struct row_peer {
  * number for the message. It is a part of the key of the message's dedup row. */
 struct hash128 row_dedup_id(struct channel channel, struct bytes from_uid, struct bytes client_msg_no);
 
-/* Returns the hash of a message: slot, channel, seq and all fields except `totals` and `edit.excess`. */
+/* Returns the hash of a message: slot, channel, seq and the fields of the row. `totals` and `edit.excess` are left out,
+ * because they are computed from such hashes. */
 struct hash128 row_message_hash(uint32_t slot, struct channel channel, uint64_t seq, const struct row_message *row);
-/* These functions hash the other kinds of rows that replicas compare. */
+/* These functions each hash one kind of row, for the digest by which replicas are compared. */
 struct hash128 row_channel_hash(uint32_t slot, struct channel channel, const struct row_channel *row);
 struct hash128 row_deleted_hash(uint32_t slot, struct channel channel, const struct row_deleted *row);
 struct hash128 row_delete_record_hash(uint32_t slot, const struct row_delete_record *row);
