@@ -111,7 +111,7 @@ MUST_USE enum err node_submit(struct node *node, struct node_call *call, struct 
 MUST_USE enum err node_receive_frame(struct node *node, node_id from, uint8_t kind, struct bytes body, struct why *why);
 /* Delivers a call from another node. The answer is sent with world.send_response. Borrows request for the call. */
 void node_receive_request(struct node *node, node_id from, const struct call_request *request);
-/* Delivers the answer to a call that this node has forwarded. Borrows response for the call. */
+/* Delivers the answer to a call that this node has forwarded. Keeps no pointer to response. */
 void node_receive_response(struct node *node, node_id from, const struct call_response *response);
 
 enum { NODE_DISK_STUCK_MS = 30000 }; /* if a disk job takes longer, the process exits */
@@ -148,8 +148,8 @@ enum node_background_lane {
 enum node_background_lane node_background_lane(const struct node_background_job *job);
 /* Runs the job. Thread: background, or any single one */
 void node_background_run(struct node_background_job *job);
-/* Reports that the job has run. The job belongs to the node again, and the node may submit the next job during this
- * call. */
+/* Tells the node that a background thread has run the job. The job belongs to the node again, and the node may submit
+ * the next job during this call. */
 void node_background_done(struct node *node, struct node_background_job *job);
 /* As node_disk_abandon, for a background job. */
 void node_background_abandon(struct node *node, struct node_background_job *job);

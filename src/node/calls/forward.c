@@ -53,6 +53,7 @@ bool forward_call(struct group *group, struct node_call *call, node_id to)
         admin_encode_request(&body, call);
     }
 
+    /* `id` pairs the response with this request. request_id and trace_id identify the client's request in logs. */
     struct call_request request = {.id = ++node->calls->last_request_id,
                                    .kind = kind,
                                    .hops = (uint8_t)(call->priv.hops + 1),
@@ -166,14 +167,15 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
 
     enum err err = response->err;
     /* Most calls are for whichever node leads the slot, so they can be retried elsewhere. Two kinds are for one
-     * particular node: a NODE_CALL_JOB, and a member's copy of a call to all members (is_part). */
+     * particular node: a request about that node's jobs (NODE_CALL_JOB), and a member's copy of a call to all members
+     * (is_part). */
     bool is_for_leader = call->kind != NODE_CALL_JOB && !call->priv.is_part;
 
     /* A refused call was certainly not applied. If the refusal names another leader, send the call there. */
     bool names_third_node = response->leader != 0 && response->leader != from && response->leader != node->options.id;
     if (is_for_leader && err_kind(err) == ERR_KIND_REFUSED && names_third_node) {
         forward_stop_waiting(node, call);
-        list_remove(&call->priv.link);
+        list_remove(&call->priv.link); /* from the list of forwarded calls */
         if (forward_call(node_group(node, call->slot), call, response->leader))
             return;
     }
@@ -184,7 +186,7 @@ void node_receive_response(struct node *node, node_id from, const struct call_re
     bool may_succeed_soon = does_not_lead || starts_or_stops || err == ERR_CONFIG_PENDING;
     if (is_for_leader && may_succeed_soon) {
         forward_stop_waiting(node, call);
-        list_remove(&call->priv.link);
+        list_remove(&call->priv.link); /* does nothing if the call was removed above */
         if (leaderless_wait_to_retry(node_group(node, call->slot), call))
             return;
     }
@@ -275,7 +277,8 @@ static void remote_done(struct node_call *call, void *arg)
 /* Fills the call from the request. Returns false if the request is malformed.
  *
  * A command is decoded completely, because a malformed command in the log would halt the slot on every replica.
- * COMMAND_MEMBERS is rejected: only the leader creates member tables, and a wrong table could stop all nodes. */
+ * COMMAND_MEMBERS is rejected: it sets the list of members, which only the leader may do. A wrong list could stop all
+ * nodes. */
 static bool decode_request(struct node *node, const struct call_request *request, struct node_call *call)
 {
     if (request->kind == CALL_COMMAND) {
@@ -325,7 +328,7 @@ void forward_receive(struct node *node, node_id from, const struct call_request 
     /* The sender may have joined the cluster so recently that it is not in this node's list of members yet. From an
      * unknown sender, accept only an announcement, which is the request that brings a newer list. */
     if (node_find_peer(node, from) == NULL && !is_announcement(request)) {
-        refuse(node, from, request, ERR_NO_LEADER); /* a new member then retries */
+        refuse(node, from, request, ERR_NO_LEADER); /* a temporary error, so that a new member retries */
         return;
     }
 

@@ -59,7 +59,8 @@ void node_watch_read_thread(struct node *node, uint32_t number)
 }
 
 /* Measures two times for a watched thread: how long its current read has taken (hung_ms), and how long its current
- * piece of work has been reading (oldest_ms). *ret keeps the maximum of each over all threads.
+ * piece of work, which began with node_watch_read_thread, has been reading (oldest_ms). *ret keeps the maximum of each
+ * over all threads.
  *
  * Such a thread also does other things, such as sending a backup. That time must not be blamed on the disk, so both
  * times restart whenever the thread is seen outside a read. */
@@ -88,7 +89,8 @@ struct background_reads background_tick_reads(struct node *node)
     struct background_reads ret = {0};
     uint64_t tick = ++node->background->tick, tick_ms = node->options.tick_ms;
 
-    /* Find the longest waits of the read lanes. Queued jobs can be skipped: they are newer than the running ones. */
+    /* Find the longest time without progress (hung_ms) and the age of the oldest job (oldest_ms) in the read lanes.
+     * Queued jobs can be skipped: they are newer than the running ones. */
     for (unsigned lane = NODE_BACKGROUND_READ; lane < NODE_BACKGROUND_LANES; lane++) {
         const struct node_background_job *job = node->background->running[lane];
         if (job == NULL)
@@ -131,9 +133,9 @@ static void start_next_job(struct node *node, enum node_background_lane lane)
     job->lane = lane;
     node->background->running[lane] = job;
     if (lane >= NODE_BACKGROUND_READ)
-        read_lane(node, lane)->progress_tick = node->background->tick;
+        read_lane(node, lane)->progress_tick = node->background->tick; /* a hang is timed from now */
 
-    node->world.background_submit(node->world.arg, job);
+    node->world.background_submit(node->world.arg, job); /* passes the job to the lane's thread */
 }
 
 enum node_background_lane node_background_lane(const struct node_background_job *job)
@@ -152,8 +154,9 @@ void background_submit(struct node *node, struct node_background_job *job)
     list_init(&job->link);
     list_append(queue_of(node, job->lane), &job->link);
 
-    /* The read lanes are those from NODE_BACKGROUND_READ on. A read job goes to the first free one. If all are busy,
-     * it stays in the queue. */
+    /* The read lanes are the last lanes, from NODE_BACKGROUND_READ on. A read job that has run before may name any of
+     * them, so MIN maps them all to the first. The search for a free one begins there. If all are busy, it ends at the
+     * last lane, and start_next_job leaves the job in the queue. */
     enum node_background_lane lane = MIN(job->lane, (enum node_background_lane)NODE_BACKGROUND_READ);
     if (lane == NODE_BACKGROUND_READ)
         while (lane + 1 < NODE_BACKGROUND_LANES && node->background->running[lane] != NULL)

@@ -23,7 +23,8 @@ struct node_background_job {
 
 void background_new(struct node *node);
 void background_free(struct node *node); /* calls `forget` for each queued job */
-/* Queues the job for its lane, and starts it if the lane is free. The job must live until `done` or `forget`. */
+/* Queues the job for its lane, and starts it if the lane is free. The job must stay allocated until its callback `done`
+ * runs, or the one that replaces `done` when the node stops. */
 void background_submit(struct node *node, struct node_background_job *job);
 /* Removes a job from its queue without calling any of its functions. Returns false if the job has already started. */
 bool background_cancel(struct node_background_job *job);

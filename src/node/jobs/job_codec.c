@@ -43,8 +43,8 @@ node_id node_job_owner(struct bytes id)
 static_assert(NODE_JOB_ITEMS_MAX * (sizeof(((struct node_job_item *)0)->reason) + 32) < COMMAND_MAX_BYTES + 512 * 1024,
               "a job is sent as one response");
 
-/* Writes or reads an optional string. An empty string is read as NULL, and one that contains a NUL is invalid. */
-static void optional_text_field(struct codec *codec, const char **text)
+/* Writes or reads a string. An empty string is read as NULL, and one that contains a NUL is invalid. */
+static void text_field(struct codec *codec, const char **text)
 {
     struct bytes block = *text == NULL ? BYTES_NONE : bytes_of_string(*text);
     codec_block(codec, &block, UINT8_MAX);
@@ -54,20 +54,20 @@ static void optional_text_field(struct codec *codec, const char **text)
     }
 }
 
-/* Writes or reads one result of a job. A check uses slot and node. A compaction uses family (the kind of rows that
- * it has compacted) and the two sizes. Every item must have a result. */
+/* Writes or reads one item of a job. Every item has its outcome as a text, in `result`. A consistency check also uses
+ * slot and node. A compaction uses family (the kind of rows that it has compacted) and the two sizes. */
 static void item_fields(struct codec *codec, struct node_job_item *item)
 {
     codec_u32(codec, &item->slot, SLOTS_MAX - 1);
     codec_u64(codec, &item->node, WIRE_NODE_ID_MAX);
-    optional_text_field(codec, &item->result);
+    text_field(codec, &item->result);
     codec_check(codec, item->result != NULL);
     codec_string(codec, item->reason, sizeof(item->reason));
-    optional_text_field(codec, &item->family);
+    text_field(codec, &item->family);
     CODEC_NUMBERS(codec, &item->before_bytes, &item->after_bytes);
 }
 
-/* Writes or reads a job without its items. */
+/* Writes or reads a job without its items. The slot can be -1 (all slots), and is sent as an unsigned number. */
 static void summary_fields(struct codec *codec, struct node_job *job)
 {
     codec_string(codec, job->id, sizeof(job->id));
@@ -76,7 +76,7 @@ static void summary_fields(struct codec *codec, struct node_job *job)
     CODEC_NUMBERS(codec, (uint64_t *)&job->slot, &job->created_ms, &job->started_ms, &job->ended_ms, &job->eta_ms);
     codec_u32(codec, &job->progress, NODE_JOB_PROGRESS_MAX);
     codec_string(codec, job->text, sizeof(job->text));
-    codec_u32(codec, &job->items_left_out, UINT32_MAX);
+    codec_u32(codec, &job->items_left_out, UINT32_MAX); /* the number of items beyond NODE_JOB_ITEMS_MAX */
 }
 
 static void job_fields(struct codec *codec, struct node_job *job)
@@ -128,22 +128,22 @@ static void alarm_fields(struct codec *codec, struct node_alarm *alarm)
 }
 
 /* Writes or reads how late one kind of background work is: by how many ms, in which slot, and what it waits for. */
-static void overdue_fields(struct codec *codec, struct node_overdue *item)
+static void overdue_fields(struct codec *codec, struct node_overdue *overdue)
 {
-    codec_u64(codec, &item->ms, UINT64_MAX);
+    codec_u64(codec, &overdue->ms, UINT64_MAX);
 
     /* If nothing is overdue, the other fields are left out. */
-    if (item->ms == 0)
+    if (overdue->ms == 0)
         return;
 
     /* The slot can be -1 (none), so it is sent increased by one. */
-    uint32_t slot_plus_one = (uint32_t)(item->slot + 1);
+    uint32_t slot_plus_one = (uint32_t)(overdue->slot + 1);
     codec_u32(codec, &slot_plus_one, SLOTS_MAX);
     if (codec_is_reading(codec))
-        item->slot = (int32_t)slot_plus_one - 1;
+        overdue->slot = (int32_t)slot_plus_one - 1;
 
-    optional_text_field(codec, &item->blocked_by);
-    codec_check(codec, item->blocked_by != NULL);
+    text_field(codec, &overdue->blocked_by);
+    codec_check(codec, overdue->blocked_by != NULL);
 }
 
 /* Writes or reads a node's report. It ends with one entry for each kind of background work (NODE_WORKS), which says

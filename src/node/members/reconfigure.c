@@ -3,7 +3,7 @@
  * time:
  *
  *   1. It adds new nodes as learners. They count in no quorum and are brought up to date by log or
- *      install. From then on the delete log keeps the records that they need.
+ *      install. From then on the slot keeps the records of deletes that they need.
  *   2. When all of them have caught up, the voters become those of the table; a change of several
  *      voters goes through a joint configuration. A majority of the new voters must be up and near
  *      the end of the log, so a slot never depends on incomplete replicas.
@@ -13,13 +13,14 @@
  * its rows are replaced.
  *
  * The next step follows from the table and the configuration alone, so a new leader continues where the last
- * one stopped. A node moves at most MOVES_MAX slots at a time. A node that may not lead (draining, leaving)
- * transfers its leaderships.
+ * one stopped. A node moves at most MOVES_MAX slots at a time. A node that is draining (being relieved of its
+ * leaderships) or leaving the cluster transfers its leaderships.
  *
  * Terms:
  *   - slot: a shard of the data, with its own Raft group (struct group). Its Raft *configuration* lists its voters,
  *     and its *learners*: replicas without a vote.
  *   - member table: says which nodes should be the slot's voters (its *place*).
+ *   - move: a slot is moving while it has a learner that is up. The move begins when the learner is added.
  *   - complete: a replica that is up, and has stored and applied nearly the whole log.
  *   - install: the leader replaces the stored data (*rows*) of a replica by a copy of its own.
  *   - incarnation: the random id of a node's data directory. */
@@ -146,7 +147,7 @@ static uint32_t make_learner_config(const struct group *group, const struct raft
          * committed. So this leader becomes the only voter, and that node becomes a learner below. */
         if (must_give_up_vote(status, id)) {
             ret->voters[0] = status->self;
-            ret->voters[1] = 0;
+            ret->voters[1] = 0; /* clears the unused element */
             ret->voters_count = 1;
         }
         if (wire_ids_have(ret->voters, ret->voters_count, id))
@@ -186,8 +187,8 @@ struct config_step {
  * of slots that move at a time. */
 static bool next_step(const struct group *group, const struct raft_status *status, struct config_step *ret)
 {
-    assert(!status->config_pending); /* one change at a time */
-    assert(status->config.voters_old_count == 0);
+    assert(!status->config_pending);              /* one change at a time */
+    assert(status->config.voters_old_count == 0); /* not a joint configuration */
     const struct raft_config *config = &status->config;
     const struct members_place *place = &group->place;
 
@@ -220,8 +221,8 @@ static bool may_change_config(const struct group *group, const struct raft_statu
     return is_established && !is_changing && group->place.count > 0;
 }
 
-/* Asserts that the configuration `next` is safe. Each new voter must be in the place, recorded in the member table,
- * and complete. If there is a new voter, a majority of all voters must be complete. */
+/* Asserts that the configuration `next` is safe. Each new voter must be in the place and complete, and the member table
+ * must have its incarnation. If there is a new voter, a majority of all voters must be complete. */
 static void assert_is_safe(const struct group *group, const struct raft_status *status, const struct raft_config *next)
 {
     const struct raft_config *config = &status->config;
@@ -273,7 +274,7 @@ static void propose_next_config(struct group *group, const struct raft_status *s
 }
 
 /* Gives away the leadership of a slot, because this node is draining or leaving. Chooses the peer with the longest log
- * among those that can and may lead. If there is none, this node stays the leader. */
+ * among those that can and should lead. If there is none, this node stays the leader. */
 static void transfer_leadership(struct group *group, const struct raft_status *status)
 {
     node_id best = 0;
@@ -296,15 +297,16 @@ static void transfer_leadership(struct group *group, const struct raft_status *s
         (void)balance_hand_over(group, best);
 }
 
-/* Records on the slot's leader whether it still has the only copy of the data. This matters when a slot grows from
- * one replica to several: the leader is the only voter, and has the only copy until a learner is complete. */
+/* Updates group->reliance, which says how much the slot depends on this node, its leader. While a slot grows from one
+ * replica to several, the leader is the only voter. It also has the only copy until a learner is complete. */
 static void update_reliance(struct group *group, const struct raft_status *status)
 {
     bool has_only_copy = group_is_only_voter(group);
     for (uint32_t i = 0; i < status->peers_count; i++)
         has_only_copy &= !is_complete(group, status, status->peers[i].peer);
 
-    /* In all other cases the configuration alone decides the reliance, and group_update_reliance has set it. */
+    /* Only for a sole voter with learners does the reliance depend on the learners' progress. Otherwise it follows from
+     * the configuration, and is already set. */
     bool has_other_replicas = !group_is_alone(group);
     if (group_is_only_voter(group) && has_other_replicas)
         group->reliance = has_only_copy ? RELIANCE_ONLY_COPY : RELIANCE_ONLY_VOTER;
@@ -346,7 +348,7 @@ void reconfigure_each_second(struct node *node)
          * leaves the change of the configuration to the next leader. */
         if (!may_lead && status.peers_count > 0) {
             transfer_leadership(group, &status);
-            raft_status(group->raft, &status);
+            raft_status(group->raft, &status); /* refreshes status.transferring */
         }
         if (!status.transferring)
             propose_next_config(group, &status, &moves_count);
