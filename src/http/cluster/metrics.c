@@ -72,7 +72,7 @@ static void write_node_metrics(struct buf *out, const char *prefix, const struct
 
 /* Writes how often this node, as a leader, has brought a replica up to date: by the way in which it did so, and by
  * the reason why that was needed. */
-static void write_catchups(struct buf *out, const char *prefix, const struct node_metrics *metrics)
+static void write_replica_catchups(struct buf *out, const char *prefix, const struct node_metrics *metrics)
 {
     metrics_head(out, prefix, "catchup_total", "counter",
                  "Catch-ups completed by this node as leader, by mode and reason.");
@@ -124,7 +124,7 @@ static void write_comparison_counter(struct buf *out, const char *prefix, const 
 
 /* Writes the results of both ways in which replicas are compared: by their current digests, and by checks that read
  * all rows. */
-static void write_comparisons(struct buf *out, const char *prefix, const struct node_metrics *metrics)
+static void write_replica_comparisons(struct buf *out, const char *prefix, const struct node_metrics *metrics)
 {
     write_comparison_counter(out, prefix, "replica_comparisons_total",
                              "Comparisons of a replica's digest with that of this node.", metrics->digests_equal_total,
@@ -173,8 +173,8 @@ void metrics_run(struct request *req)
     }
 
     metrics_write_alarms(req, prefix);
-    write_catchups(out, prefix, metrics);
-    write_comparisons(out, prefix, metrics);
+    write_replica_catchups(out, prefix, metrics);
+    write_replica_comparisons(out, prefix, metrics);
 
     metrics_write(out, prefix, "http_connections", "gauge", "Open client connections.", req->http->connections_count);
     metrics_write(out, prefix, "http_readers", "gauge", "Requests that wait for changes, or stream them.",

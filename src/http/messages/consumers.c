@@ -90,6 +90,7 @@ static bool take_consumers(struct request *req, struct consumers_request *state)
     state->all = answer.consumers;
     for (uint32_t i = 0; i < state->all.count; i++) {
         const struct consumer_state *item = &state->all.items[i];
+        /* A path without a name asks for all consumers. */
         bool is_asked_for = req->name.len == 0 || bytes_is_equal(item->stated.name, req->name);
         if (is_asked_for && is_visible(req, &item->stated))
             state->shown[state->count++] = item;
@@ -101,14 +102,14 @@ static bool take_consumers(struct request *req, struct consumers_request *state)
  * has confirmed that slot. */
 static void ask_for_lags(struct slot_scan *scan, uint32_t slot, uint32_t limit, struct msg_query *ret)
 {
-    struct consumers_request *state = (struct consumers_request *)scan;
+    struct consumers_request *state = (struct consumers_request *)scan; /* scan is its first member */
 
     /* The query points to an array with an element for each consumer, which must last until the slot has answered. Up
      * to HTTP_LIST_SLOTS_AT_ONCE consecutive slots are asked at a time. So state->progress has that many arrays (rows),
      * and the slots use them in turn. */
     uint32_t row = slot % HTTP_LIST_SLOTS_AT_ONCE;
     struct consumer_progress *progress = &state->progress[row * state->count];
-    (void)limit;
+    (void)limit; /* the answer is not paged */
     for (uint32_t i = 0; i < state->count; i++)
         progress[i] = consumer_progress_in(state->shown[i], state->cluster, slot);
     *ret = (struct msg_query){.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {progress, state->count}};
@@ -308,7 +309,7 @@ static enum err error_of(const struct request *req, enum consumer_outcome outcom
                        "a cluster can have at most %d consumers, and a token for some channels %d: remove one",
                        CONSUMERS_MAX, LIMITED_CONSUMERS_MAX);
     case CONSUMER_ACCEPTED:
-    case CONSUMER_OUTCOMES:
+    case CONSUMER_OUTCOMES: /* only the number of outcomes */
         break;
     }
     return OK;
@@ -380,7 +381,7 @@ static bool is_cursor_ahead(const struct consumers_request *state, const struct 
          *
          * To break this loop, slot 0 reports its latest run of consecutive entries that changed only consumers:
          * run_after + 1 to run_last. The run has no deletes to confirm. So a consumer that has confirmed everything
-         * before the run counts as having confirmed the run too. */
+         * before the run counts as having confirmed the run too. Its first cursor is always stored. */
         bool has_confirmed_any = confirmed_index > 0;
         bool has_reached_run = slot == 0 && has_confirmed_any && confirmed_index >= state->all.run_after;
         if (has_reached_run)
@@ -458,14 +459,12 @@ static void continue_put(struct request *req)
         return;
     }
 
-    /* There are four cases, in this order:
-     * - The PUT would change nothing. Reply as to a GET.
-     * - The cursor is from a feed that began elsewhere than it should, and may have skipped deletes. Refuse it.
-     * - This node has applied all logs up to the cursor, so the cursor cannot confirm future deletes. Store it.
-     * - The cursor is ahead of this node. read_lags asks each slot, and refuses a cursor that is ahead of its log. */
+    /* A new cursor must not confirm deletes that the reader has not seen. So its feed must have begun at the stored
+     * cursor or, for a new consumer, at the start or "now" (is_right_feed). And it must not be ahead of any slot's log.
+     * If this node's own logs do not prove that, read_lags checks it with each slot before the command is sent. */
     bool would_change = choose_action(state, stored);
     if (!would_change)
-        read_lags(req, state, reply_consumer);
+        read_lags(req, state, reply_consumer); /* reply as to a GET */
     else if (!is_right_feed(state, stored))
         reply_problem(req, error_of(req, CONSUMER_OTHER_CURSOR, &why), &why);
     else if (is_cursor_applied_here(req, stated))
@@ -484,7 +483,7 @@ static enum err read_cursor(struct request *req, const struct jvalue *body, stru
     struct feed_cursor cursor;
     struct bytes encoded;
     stated->cluster = state->cluster;
-    state->origin = FEED_FROM_START;
+    state->origin = FEED_FROM_START; /* for a PUT without a cursor */
     if (state->cluster == 0)
         return why_set(why, ERR_STARTING, "this node is in no cluster yet");
 

@@ -198,7 +198,7 @@ static void note_failure(struct feed *feed, uint32_t slot, uint64_t pause_ms)
 }
 
 /* Sets query->progress, so that the query continues after the events that were already sent for its slot. */
-static void set_progress(struct feed *feed, struct feed_query *query)
+static void continue_query_at_cursor(struct feed *feed, struct feed_query *query)
 {
     query->progress = feed_cursor_get(&feed->cursor, query->slot);
     query->progress.sent_id = feed->lanes[query->slot].sent_id;
@@ -218,7 +218,7 @@ static void add_read(struct request *req, struct feed *feed, uint32_t slot, uint
                                          .max_items = max_items,
                                          .max_bytes = BATCH_BYTES,
                                          .may_scan = may_scan}};
-    set_progress(feed, &query->feed);
+    continue_query_at_cursor(feed, &query->feed);
 
     request_prepare_read(req, call, slot, NODE_LINEARIZABLE);
     call->read.queries = query;
@@ -282,7 +282,8 @@ static void advance_past_batch(struct feed *feed, const struct node_call *call, 
     }
 
     /* Start the lane afresh, which also clears its failures. A slot that has caught up pauses briefly, so that new
-     * events are collected into one batch. call->answer is set only if another node did the read. */
+     * events are collected into one batch. sent_id is the last message sent of a log entry that was sent only in part.
+     * call->answer is set only if another node did the read. */
     *lane = (struct lane){.sent_id = batch->next.sent_id,
                           .paused_until_ms = batch->more ? 0 : now_ms + GATHER_MS,
                           .periodic_read_ms = now_ms + CHECK_EVERY_MS,
@@ -331,8 +332,8 @@ static bool has_unsent_remote_answer(const struct feed *feed)
 }
 
 /* Ends the round, and chooses how many slots the next may read. If some slots did not get a turn, the next round
- * begins with them and has fewer slots, so that fewer READs are wasted. Otherwise the number doubles, up to
- * ROUND_SLOTS. */
+ * begins with them and reads only one slot more than this round has served, so that few READs are wasted. Otherwise the
+ * number doubles, up to ROUND_SLOTS. */
 static void end_round(struct feed *feed)
 {
     if (feed->turns_taken < feed->calls_count) {
@@ -347,8 +348,9 @@ static void end_round(struct feed *feed)
     feed->calls_count = feed->turns_taken = 0;
 }
 
-/* Writes events of the current round, whose READs have ended, to req->out. One call writes at most one batch from each
- * slot, so a round can take several calls. Ends the round when ROUND_MS have passed or no slot has more to send. */
+/* Writes events of the current round, whose READs have ended, to req->out. One part has at most one batch from each
+ * slot, so a round can take several parts. The clock is checked once per part. Ends the round when ROUND_MS have passed
+ * or no slot has more to send. */
 static enum err continue_round(struct request *req, struct feed *feed, struct why *why)
 {
     enum err err = OK;
@@ -356,7 +358,7 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
         feed->round_end_ms = clock_mono_ms() + ROUND_MS;
     bool has_time = feed->turns_taken == 0 || clock_mono_ms() < feed->round_end_ms;
 
-    /* Go round-robin through the slots, starting where the previous call stopped. On its first turn, a slot always
+    /* Go round-robin through the slots, starting where the previous part stopped. On its first turn, a slot always
      * writes a batch. On later turns it is skipped, unless it has more events in this node's store. */
     for (uint32_t i = 0; i < feed->calls_count; i++, feed->turns_taken++) {
         if (!has_time || err != OK || req->out.len >= PART_BYTES)
@@ -366,9 +368,9 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
         if (!is_first_turn && !can_read_again(feed, &feed->calls[at]))
             continue;
 
-        set_progress(feed, &feed->queries[at].feed);
+        continue_query_at_cursor(feed, &feed->queries[at].feed);
         err = write_batch(req, feed, &feed->calls[at], why);
-        node_call_free_result(&feed->calls[at]);
+        node_call_free_result(&feed->calls[at]); /* frees only another node's answer; a local READ stays usable */
     }
 
     /* The round continues in the next part if a slot still waits for its first turn, or can be read again. */
@@ -377,7 +379,7 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
         has_more |= can_read_again(feed, &feed->calls[i]);
 
     /* A local batch is fetched at its turn, so it is always fresh. But a batch from another node arrived with the READ.
-     * If it were kept for the next call, it could send messages that were deleted meanwhile. So end the round, which
+     * If it were kept for the next part, it could send messages that were deleted meanwhile. So end the round, which
      * drops the batch. The next round reads its slot again. */
     bool must_drop_batch = has_unsent_remote_answer(feed);
     if (err != OK || !has_time || !has_more || must_drop_batch)
@@ -457,8 +459,8 @@ static uint64_t cursor_due_ms(const struct feed *feed)
     return feed->cursor_written_ms + (feed->has_cursor_news ? CURSOR_EVERY_MS : EVENTS_ALIVE_MS);
 }
 
-/* Puts the stream to sleep when no slot can be read now. It wakes up when a watched slot changes, or at the earliest of
- * these times: a cursor event is due, a slot's pause ends, or a slot's periodic read is due. */
+/* Puts the stream to sleep when no slot can be read now. write_next_part runs again when a watched slot changes, or at
+ * the earliest of these times: a cursor event is due, a slot's pause ends, or a slot's periodic read is due. */
 static void wait_for_changes(struct request *req, struct feed *feed, uint64_t now_ms)
 {
     uint64_t wake_ms = cursor_due_ms(feed);
@@ -499,13 +501,13 @@ static bool is_in_round(const struct feed *feed)
 }
 
 /* The stream's callback, which runs whenever the client can take more data. Writes the next part, or waits for the
- * READs of a round or for changes. */
+ * READs of a round or for changes. These waits need no `next` handler, because this function runs again afterwards. */
 static enum stream_next write_next_part(struct request *req)
 {
     struct feed *feed = req->stream_state;
     struct why why = {.err = OK};
 
-    /* Access is checked for each part, because the tokens may have been reloaded. */
+    /* Access is checked for each part, because a reload may have revoked the client's token. */
     if (http_is_stopping(req->http) || check_access(req, feed, &why) != OK)
         return STREAM_ENDS;
 
@@ -517,7 +519,7 @@ static enum stream_next write_next_part(struct request *req)
     uint64_t now_ms = clock_mono_ms();
     bool is_first_part = feed->cursor_written_ms == 0;
     if (is_first_part)
-        events_write_retry(req);
+        events_write_retry(req); /* tells a browser how soon to reconnect */
     if (is_first_part || now_ms >= cursor_due_ms(feed)) {
         write_cursor_event(req, feed);
         feed->has_cursor_news = false;
@@ -575,7 +577,8 @@ static void check_slots(struct request *req)
     struct feed *feed = req->state;
     struct why why = {.err = OK};
 
-    /* Take the answers of the previous group, if there was one. */
+    /* Take the answers of the previous group, if there was one. An error is reported below, before any new READ
+     * starts. */
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < feed->calls_count; i++)
         err = take_check_answer(req, feed, &feed->calls[i], &why);
@@ -682,8 +685,8 @@ static enum err read_cursor(struct request *req, struct feed *feed, struct bytes
     return err;
 }
 
-/* Reads where the feed starts: at a cursor, now, or at the start. A browser's EventSource repeats its query when it
- * reconnects, so the cursor in its header Last-Event-ID takes precedence. */
+/* Parses where the feed begins: at a cursor, now, or at the oldest message (from=start). A browser's EventSource
+ * repeats its query when it reconnects, so the cursor in its header Last-Event-ID takes precedence. */
 static enum err read_start(struct request *req, struct feed *feed, struct why *why)
 {
     const char *last_id = req->headers.last_event_id;
@@ -722,7 +725,7 @@ static enum err read_query(struct request *req, struct feed *feed, struct why *w
     if (err != OK)
         return err;
 
-    /* Begin with a blank cursor. Its `cluster` is the id from node_history, which is 0 until the node is in a
+    /* Begin with a blank cursor. It carries the id of the cluster, which is 0 until the node is in a
      * cluster. */
     feed->cursor = feed_cursor_new(node_history(node), feed->filter, node_slot_count(node), &req->arena);
     if (feed->cursor.cluster == 0)

@@ -17,8 +17,8 @@ enum err json_fields_check(const struct request *req, const struct jvalue *objec
     const char *parameters = req->route->parameters;
     for (const struct jvalue *member = object->first; member != NULL; member = member->next) {
         if (allowed != NULL && words_has(allowed, member->key)) {
-            /* There are two exceptions: a route can declare that null means "absent", and null is a valid payload of a
-             * message. */
+            /* A known member may be null in two cases: a route can declare that null means "absent", and null is a
+             * valid payload of a message. */
             bool may_be_null = req->route->takes_null || bytes_is_equal(member->key, bytes_of_string("payload"));
             if (member->kind != JVALUE_NULL || may_be_null)
                 continue;

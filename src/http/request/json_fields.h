@@ -7,8 +7,8 @@
 #include "text/jvalue.h"
 #include "http/request/request.h"
 
-/* Parses the body, which must be an object with only the route's members (route.h). The tree has three levels, enough
- * for the members of objects in a list; deeper values stay unparsed. *ret_object is NULL if there is no body.
+/* Parses the body, which must be an object with only the members that req->route allows. The tree has three levels,
+ * enough for the members of objects in a list; deeper values stay unparsed. *ret_object is NULL if there is no body.
  * Errors: ERR_BAD_JSON, ERR_TOO_LARGE, and those of json_fields_check */
 MUST_USE enum err json_fields_parse(struct request *req, const struct jvalue **ret_object, struct why *why);
 /* Checks that an object has no unknown and no null members. Ignoring them would be dangerous: with a misspelt name or
@@ -17,7 +17,7 @@ MUST_USE enum err json_fields_parse(struct request *req, const struct jvalue **r
 MUST_USE enum err json_fields_check(const struct request *req, const struct jvalue *object, const char *allowed,
                                     struct why *why);
 /* Reads a number, and sets *ret_has (may be NULL) if the member is present.
- * Errors: ERR_BAD_PARAMETER not a whole number from min to max */
+ * Errors: ERR_BAD_PARAMETER if it is not a whole number from min to max */
 MUST_USE enum err json_fields_number(const struct jvalue *object, const char *name, uint64_t min, uint64_t max,
                                      uint64_t *ret, bool *ret_has, struct why *why);
 /* Reads the member channel_type. Errors: ERR_BAD_PARAMETER  not a whole number from 0 to 255 */
@@ -31,7 +31,7 @@ MUST_USE enum err json_fields_bool(const struct jvalue *object, const char *name
  * Errors: ERR_BAD_PARAMETER not a string, empty, or with control characters */
 MUST_USE enum err json_fields_name(const struct jvalue *object, const char *name, struct bytes *ret, struct why *why);
 /* Reads a string of 0 to max bytes. *ret is borrowed from the body.
- * Errors: ERR_BAD_PARAMETER not a string, too long, or with control characters */
+ * Errors: ERR_BAD_PARAMETER if it is not a string, is too long, or has control characters */
 MUST_USE enum err json_fields_string(const struct jvalue *object, const char *name, size_t max, struct bytes *ret,
                                      struct why *why);
 /* Calls json_fields_string for each field of `ret`, a struct of strings whose names and maximum sizes are in a table

@@ -80,8 +80,8 @@ void suspend_start_calls(struct loop *loop)
     while (next != NULL) {
         struct exchange *ex = CONTAINER_OF(next, struct exchange, mail);
 
-        /* Step on first. Once the calls have started, another thread may put ex into the mailbox, which overwrites
-         * this link. */
+        /* Read the link to the next request first. Once the calls have started, another thread may put ex into the
+         * mailbox, which overwrites this link. */
         next = next->next;
         start_calls(ex);
     }
@@ -111,11 +111,13 @@ void suspend_for_changes(struct exchange *ex)
 
 void suspend_wait(struct exchange *ex)
 {
-    assert(ex->req.status == 0);
+    assert(ex->req.status == 0); /* the handler has set no reply */
+
+    /* The request keeps its memory while it waits. Count that against the limit for all requests. */
     inflight_set(ex, exchange_memory(ex));
     ex->stage = REQUEST_WAITING;
 
-    bool waits_for_calls = ex->wake_ms == 0;
+    bool waits_for_calls = ex->wake_ms == 0; /* the other two waits always have an end time */
     if (waits_for_calls)
         suspend_for_calls(ex);
     else if (ex->watches)
@@ -138,6 +140,7 @@ void suspend_for_worker(struct exchange *ex)
     MHD_suspend_connection(connection_of(ex)->handle);
     atomic_fetch_add(&ex->mailbox->waiting, 1);
     struct http *http = connection->loop->http;
+    /* A handler asks for a disk-read thread with is_long. The server sets needs_disk for a read of the store. */
     bool may_wait_for_disk = ex->req.is_long || ex->needs_disk;
     worker_push(may_wait_for_disk ? &http->read_threads : &http->worker, ex);
 }
@@ -148,11 +151,11 @@ static void run_next_step(struct exchange *ex)
 {
     ex->worker_since_ms = clock_mono_ms();
     ex->is_on_worker = true;
-    ex->needs_disk = false;
+    ex->needs_disk = false; /* the flag applies to one step only */
 
     /* Only a stream has work left after its reply has begun. The loop will send the part that is written here. */
     if (ex->stage == REQUEST_REPLIED) {
-        ex->part_next = response_write_part(ex);
+        ex->part_next = response_write_part(ex); /* whether the stream continues, waits or ends */
         ex->has_part = true;
     } else {
         ex->next(&ex->req);
@@ -223,12 +226,13 @@ void suspend_resume(struct exchange *ex)
 
 void suspend_wake_sleepers(struct loop *loop)
 {
-    /* `item` moves on before a sleeper is resumed, because that takes the sleeper off the list. */
+    /* Visit each sleeper of the circular list, from the first to the last. `item` advances before its sleeper is
+     * removed from the list. */
     struct list *item = loop->sleepers.next, *last = loop->sleepers.previous;
-    bool is_last = item == &loop->sleepers;
-    while (!is_last) {
+    bool is_done = item == &loop->sleepers; /* the list is empty */
+    while (!is_done) {
         struct exchange *ex = CONTAINER_OF(item, struct exchange, wake_link);
-        is_last = item == last;
+        is_done = item == last;
         item = item->next;
         if (ex->wake_ms <= loop->now_ms || http_is_stopping(&loop->http->shared)) {
             list_remove(&ex->wake_link);
