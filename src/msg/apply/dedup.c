@@ -2,10 +2,11 @@
 /*
  * Deduplication of messages with a client_msg_no.
  *
- * Such a message has a dedup row (seq, log index, position) with the key (generation, channel, hash of from_uid and
- * client_msg_no). Deleting the message does not remove the row. A retry of a deleted message therefore stores nothing,
- * and its result is `duplicate` and `deleted`. The row must reveal nothing about a deleted payload, so the payload of a
- * retry is compared with the stored message instead. After a delete or an edit, any payload counts as a retry.
+ * Such a message has a dedup row (seq, log index, position in the log entry) with the key (generation, channel, hash of
+ * from_uid and client_msg_no). Deleting the message does not remove the row. A retry of a deleted message therefore
+ * stores nothing, and its result is `duplicate` and `deleted`. The row must reveal nothing about a deleted payload, so
+ * the payload of a retry is compared with the stored message instead. After a delete or an edit, any payload counts as
+ * a retry.
  *
  * Rows expire in groups, called generations. New rows belong to the newest generation, and a lookup searches all live
  * generations, newest first. The command DEDUP_GENERATION starts a new generation. It also drops each generation whose
@@ -16,6 +17,8 @@
  *
  * Terms:
  * - A *client_msg_no* is an id that the sender gives a message, so that a retry stores it only once.
+ * - The *first message* is the one that a retry repeats. The *id* of a dedup row is the hash in its key.
+ * - Two *caches of ids* save reads: msg->absent has ids without a row, and slot->ids has the ids of each generation.
  * - The *dedup window* is the time for which a retry must be recognized.
  * - A *slot* is one shard of the channels, with its own Raft log. An *entry* of that log carries one command.
  * - The *open batch* has the changes that are applied but not yet in the store. msg_apply_flush writes it.
@@ -145,8 +148,9 @@ static enum err find_deleted(struct msg *msg, struct head *head, struct dedup_hi
             return err;
     }
 
-    /* A seq is deleted if it lies in one of the channel's deleted ranges. */
-    enum err err = rows_find_deleted_range(head_rows(msg, head), hit->row.seq, &(struct row_deleted){0});
+    /* A seq is deleted if it lies in one of the channel's deleted ranges. It does not matter in which. */
+    struct row_deleted unused_range = {0};
+    enum err err = rows_find_deleted_range(head_rows(msg, head), hit->row.seq, &unused_range);
     hit->deleted = err == OK;
     if (err != OK && err != ERR_NOT_FOUND)
         return why_set(why, err, "cannot read a deleted range of slot %u", head->slot);
@@ -154,7 +158,8 @@ static enum err find_deleted(struct msg *msg, struct head *head, struct dedup_hi
 }
 
 /* Compares the payload of a possible retry with that of the first message. Sets hit->edited if that message was edited,
- * and otherwise hit->reused if the payloads differ. The first message must be in the store, and not deleted. */
+ * and otherwise hit->reused if the payloads differ: the sender has reused the client_msg_no. The first message must be
+ * in the store, and not deleted. */
 static enum err compare_payload(struct msg *msg, const struct head *head, struct bytes payload, struct dedup_hit *hit,
                                 struct why *why)
 {
@@ -183,7 +188,7 @@ enum err dedup_find(struct msg *msg, struct slot *slot, struct head *head, const
          * first. */
         return OK;
 
-    /* An earlier lookup may have shown that the row does not exist (ahead.c). */
+    /* The cache msg->absent has the ids for which an earlier lookup found no row. */
     if (absent_has(msg, ret->id))
         return OK;
 
@@ -267,7 +272,7 @@ enum err dedup_apply_generation(struct msg *msg, struct slot *slot, const struct
 
     /* Start the new generation. If the list is full, the newest one continues, and its rows are only kept longer. */
     if (slot->state.generations_count < MSG_GENERATIONS_MAX) {
-        /* No set of ids (dedup_ids.c) may be left in this place from a dropped generation. */
+        /* The new generation must not inherit the cached ids of a dropped one. */
         assert(slot->ids[slot->state.generations_count] == NULL);
         slot->state.generations[slot->state.generations_count++] =
             (struct generation){.id = entry->index, .started_ms = time_ms};
