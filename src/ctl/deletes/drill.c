@@ -16,7 +16,7 @@
  * repeated send. A blocked user is one whose messages are refused. To purge is to remove the bytes of deleted
  * messages from a node's files, including its Raft logs, which hold recent requests. To erase is to delete and purge
  * at once. A certificate is the nodes' signed statement that the purge is complete. An int result is an exit code
- * (enum ctl_exit). */
+ * (enum ctl_exit); CTL_REFUSED also means that the cluster has failed the drill. */
 #include "base/alloc.h"
 #include "base/hash.h"
 #include "client/url.h"
@@ -51,13 +51,13 @@ enum {
     NAME_BYTES = 32,
     HASHES_BYTES = 96, /* size of all encoded hashes of one payload */
     FIND_TIMEOUT_MS = 10000,
-    RETRY_MS = 100,
+    PAUSE_MS = 100,
     WAIT_STEP_MS = 9000
 };
 
 struct drill {
     struct ctl *ctl;
-    char id[64], blocked_user[64];
+    char channel_id[64], blocked_user[64];
     uint8_t (*values)[PAYLOAD_BYTES]; /* owned; VALUES of them */
     struct ctl_channel channel;
     uint64_t second_batch_ms; /* timestamp of the first message of the second batch */
@@ -73,8 +73,8 @@ static int send_to_channel(const struct drill *drill, enum client_method method,
 {
     struct buf path = BUF_INIT;
     ctl_channel_path(&drill->channel, suffix, &path);
-    json_t *tree = body == NULL ? NULL : json_loads(body, 0, NULL);
-    assert(body == NULL || tree != NULL); /* the drill writes all bodies itself */
+    json_t *tree = body == NULL ? NULL : json_loads(body, 0, NULL); /* ctl_send frees it */
+    assert(body == NULL || tree != NULL);                           /* the drill writes all bodies itself */
     int code = ctl_send(drill->ctl, method, buf_string(&path), tree, /* ret_location */ NULL, ret_json);
     buf_done(&path);
     return code;
@@ -220,7 +220,8 @@ static bool is_expected(const struct ctl_found *found, bool is_after_deletes)
     return is_after_deletes ? found->payloads == 0 : found->payloads >= VALUES - 1;
 }
 
-/* Searches one directory for the values, again and again until the result is as expected or until_ms has passed. */
+/* Searches one directory for the values, repeatedly until it has them (before the deletes) or has none (after them).
+ * Gives up at until_ms, which is not an error: the caller judges *ret. */
 static int search_until(const struct drill *drill, const char *dir, bool is_after_deletes, uint64_t until_ms,
                         struct ctl_found *ret)
 {
@@ -232,7 +233,7 @@ static int search_until(const struct drill *drill, const char *dir, bool is_afte
             return CTL_OK;
 
         buf_done(&ret->place);
-        ctl_sleep_ms(RETRY_MS);
+        ctl_sleep_ms(PAUSE_MS);
     }
 }
 
@@ -317,7 +318,8 @@ static int delete_with_form(struct drill *drill, unsigned form)
     return code;
 }
 
-/* Waits until all replicas have purged the last delete, and so also those before it. Reports how long that took. */
+/* Runs after the 8 deletes of delete_with_form. Waits until all replicas have purged the last one, and so also those
+ * before it. Reports how long that took. */
 static int wait_until_purged(struct drill *drill)
 {
     uint64_t began_ms = clock_mono_ms(), until_ms = began_ms + drill->ctl->flags.wait_ms;
@@ -344,6 +346,7 @@ static int wait_until_purged(struct drill *drill)
         code =
             ctl_fail(CTL_NOT_YET, "delete %s is not purged yet: %s", buf_string(&drill->delete_id), buf_string(&text));
 
+    /* Reuse `text` for the report of success. */
     uint64_t took_ms = clock_mono_ms() - began_ms;
     buf_clear(&text);
     buf_append_string(&text, "deleted in 8 ways, and purged on all replicas after ");
@@ -370,7 +373,7 @@ static int wait_for_certificate(const struct drill *drill, const char *kind, con
     buf_printf(&path, "/v1/%ss/%s/certificate", kind, id);
 
     while (ctl_get_quietly(drill->ctl, buf_string(&path), &certificate) != 200 && clock_mono_ms() < until_ms)
-        ctl_sleep_ms(RETRY_MS);
+        ctl_sleep_ms(PAUSE_MS);
     int code = CTL_OK;
     if (certificate == NULL)
         code =
@@ -409,7 +412,7 @@ static int erase_user(const struct drill *drill)
     json_t *reply = NULL;
 
     /* First resend the first message, as a client that retries would. This puts new copies of its payload and of the
-     * names into the Raft logs, which the job must also remove. */
+     * names into the Raft logs, which the job must also remove. The server accepts the message as a duplicate. */
     uint64_t sent_ms; /* not used */
     int code = send_values(drill, /* first */ 0, /* count */ 1, /* expected */ 1, &sent_ms);
     if (code != CTL_OK)
@@ -508,10 +511,10 @@ static int run_steps(struct drill *drill)
 {
     /* One of the deletes will select messages by time. So send an old batch and a new batch, with a pause between. */
     enum { NEW_MESSAGES = MESSAGES - OLD_MESSAGES };
-    uint64_t first_batch_ms = 0;
+    uint64_t first_batch_ms = 0; /* not used */
     int code =
         send_values(drill, /* first */ 0, /* count */ OLD_MESSAGES, /* expected */ OLD_MESSAGES, &first_batch_ms);
-    ctl_sleep_ms(RETRY_MS);
+    ctl_sleep_ms(PAUSE_MS);
 
     /* The new batch has one extra message, values[REFUSED]. The server refuses it, because it reuses the client_msg_no
      * of the first message. */
@@ -531,7 +534,7 @@ static int run_steps(struct drill *drill)
         return ctl_fail(CTL_UNPROVEN,
                         "the messages were not found before the delete: name data "
                         "directories of nodes with channel %d/%s",
-                        drill->channel.type, drill->id);
+                        drill->channel.type, drill->channel_id);
 
     /* Erase these two versions. Then erase all messages, a few with each form of delete request. */
     code = erase_versions(drill);
@@ -562,8 +565,9 @@ int ctl_run_erase_drill(struct ctl *ctl)
     make_name(drill.values[USER]);
     make_name(drill.values[CLIENT_MSG_NO]);
     make_name(drill.values[CHANNEL]);
-    snprintf(drill.id, sizeof(drill.id), "erase-drill-%.*s", NAME_BYTES, (const char *)drill.values[CHANNEL]);
-    drill.channel = (struct ctl_channel){.type = 1, .id = drill.id};
+    snprintf(drill.channel_id, sizeof(drill.channel_id), "erase-drill-%.*s", NAME_BYTES,
+             (const char *)drill.values[CHANNEL]);
+    drill.channel = (struct ctl_channel){.type = 1, .id = drill.channel_id}; /* any type would do */
 
     /* Prepare the two searches of the data directories: for the values, and for hashes of the payloads. */
     drill.search = ctl_search_new((const uint8_t *)drill.values, VALUES, PAYLOAD_BYTES);
