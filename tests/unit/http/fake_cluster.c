@@ -18,7 +18,6 @@ struct blob *fake_placement(void)
     buf_put_varint(&buf, 7);
     buf_put_block(&buf, bytes_of_string("seven"));
     buf_put_u8(&buf, NODE_PLACED_DRAINING);
-    buf_put_u8(&buf, 0);
     buf_put_block(&buf, bytes_of_string("rack-1"));
     buf_put_varint(&buf, 4);
     buf_put_varint(&buf, 3);
