@@ -32,17 +32,22 @@ def flip(path, at, bit=0):
         file.write(bytes([byte ^ (1 << bit)]))
 
 
+def forget_synced_rows(node):
+    """Clears the number in the promise file that says how far a stopped node has synced its rows, as a torn write does.
+    A node syncs rows at times that a test cannot know, and refuses to start if it has lost any of those."""
+    with open(os.path.join(node.data_dir, "promise"), "r+b") as promise:
+        promise.seek(3584)  # see src/store/promise.c
+        promise.write(bytes(8))
+
+
 def kill_and_lose_rows(node):
-    """Leaves what a power cut can: the Raft log is complete, but the rows since the last flush are gone. The node may
-    have synced rows by chance, so this also clears that number in the promise file, as a torn write does.
+    """Leaves what a power cut can: the Raft log is complete, but the rows since the last flush are gone.
 
     A flush syncs the older files of the write-ahead log, so they stay. One of them has the batches that came between
     the flushes of the two column families."""
     node.kill()
     os.truncate(files_of(node.data_dir)[-1], 0)
-    with open(os.path.join(node.data_dir, "promise"), "r+b") as promise:
-        promise.seek(3584)  # see src/store/promise.c
-        promise.write(bytes(8))
+    forget_synced_rows(node)
 
 
 def content_bytes(path):

@@ -55,6 +55,7 @@ def forgets_alone(cluster, client):
     first.kill()
     for part in parts:
         faults.put_back(part + "-old", part)
+    faults.forget_synced_rows(third)
     second.start()
     third.start()
     end = time.monotonic() + ALONE_S
