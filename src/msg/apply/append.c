@@ -85,8 +85,8 @@ static bool has_client_msg_no(const struct message_body *message)
     return message->client_msg_no.len != 0;
 }
 
-/* Counts the messages of an append and those with a client_msg_no, and allocates plan->originals if a part has
- * originals. */
+/* Sizes a zeroed plan. The counts let later steps skip work: an append without a client_msg_no needs no search for one,
+ * and an append without originals needs none of the checks of an import. */
 static void plan_init(const struct command_append *append, struct arena *arena, struct append_plan *plan)
 {
     bool has_originals = false;

@@ -457,7 +457,9 @@ static enum err add_channels_of_user(struct job_source source, const struct sele
  * row->state must already say how the job ends. */
 static enum err list_user_channels(struct job_source source, struct row_delete_job *row, struct why *why)
 {
-    /* Only the purge after an erasure of users needs the list. That erasure may be this job or a later one. */
+    /* Only the purge after an erasure of users needs the list. But a job that is no erasure may remove its users' rows,
+     * while their deleted bytes are still in the files. A later erasure can no longer find these channels by the rows,
+     * so its purge takes them from this list. */
     if (!job_has_users(row) || !job_concerns_erasures(row))
         return OK;
 

@@ -302,14 +302,16 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
         /* The usual case: the filter says that the row exists and is not idle, and no job will remove it. */
         if (job_index == 0 && filter_has(msg, hash))
             return;
-        /* Otherwise the channel is new, so user_look_up had no row to read. */
+        /* For an existing channel, user_look_up has either found the pair in the filter or made it known. So this
+         * channel is new, and has no user rows yet. */
         known = add_known(msg, hash);
     }
 
     /* Write the row in three cases: it does not exist, it is idle, or it is older than the user's running job. The job
-     * removes such older rows when it ends, but the new message still needs its row. */
-    bool survives_jobs = known->exists && known->row.log_index >= job_index;
-    if (survives_jobs && !known->row.is_idle)
+     * removes such older rows when it ends. A later erasure finds the user's channels by these rows, so it would then
+     * miss the new message. */
+    bool has_lasting_row = known->exists && known->row.log_index >= job_index;
+    if (has_lasting_row && !known->row.is_idle)
         return;
 
     assert_in_tests(user_row_changed_index(&known->row) <= index);
@@ -325,7 +327,7 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
 
     /* A new row, or one that the job would remove, gets this entry's log index. A row that was merely idle keeps its
      * own: the row's id (user_row_id) is derived from it, and ended jobs may have stored that id. */
-    if (!survives_jobs)
+    if (!has_lasting_row)
         known->row.log_index = index;
     if (known->row.is_idle) {
         known->row.is_idle = false;
@@ -334,7 +336,7 @@ void user_update_row(struct msg *msg, struct slot *slot, const struct head *head
 
     slot_digest_add(slot, row_user_channel_hash(slot->id, head->channel, from_uid, &known->row));
     store_put_user_channel(msg->batch, slot->id, from_uid, head->channel, &known->row);
-    msg->users_batch_no = msg->batch_no;
+    msg->users_batch_no = msg->batch_no; /* makes users_trim_cache keep the row until this batch is written */
 }
 
 /* ---- jobs ------------------------------------------------------------------------------------- */

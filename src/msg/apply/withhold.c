@@ -66,8 +66,9 @@ static void make_part_writable(struct arena *arena, struct command_part *part, s
     part->originals = *ret_originals;
 }
 
-/* Withholds the payloads in one part of an append that will not be stored anyway: those of blocked senders, and those
- * that an import will skip, for example because the channel has deleted the message before.
+/* Withholds the payload of each message of `part` that will not be stored. Either its sender is blocked, or an import
+ * will skip it, for example because the channel has deleted it before.
+ *
  * After a read error, a message counts as not skipped. The error is reported when the command is applied. */
 static void withhold_part(struct withholding *state, struct command_part *part)
 {
@@ -77,8 +78,9 @@ static void withhold_part(struct withholding *state, struct command_part *part)
     uint64_t seq_base = 0;
     bool has_head = false;
 
-    /* Only an import has originals. Whether it skips a message depends on what the channel already has, so read the
-     * channel's head, and seq_base, the seq after which the channel begins if it is new. */
+    /* A part that arrives with originals is an import. Whether it skips a message depends on what the channel already
+     * has, so read the channel's head, and seq_base, the seq after which the channel begins if it is new. There is no
+     * reader if the append is no import, or if the slot's state could not be read. */
     if (state->reader != NULL && part->originals != NULL)
         has_head = append_look_up_channel(state->reader, &state->slot, part->channel, &head, &seq_base, NULL) == OK;
 
@@ -94,7 +96,8 @@ static void withhold_part(struct withholding *state, struct command_part *part)
         if (!is_skipped && !blocks_has(state->blocks, state->slot.id, part->messages[m].from_uid))
             continue;
 
-        /* Withhold this message's payload and topic. The part's arrays are read-only, so copy them the first time. */
+        /* Withhold this message's payload and topic. The part's arrays are read-only, so copy them the first time. A
+         * part that is no import gets zeroed originals here, only to carry is_withheld. */
         if (messages == NULL)
             make_part_writable(state->arena, part, &messages, &originals);
         originals[m].is_withheld = true;
@@ -102,8 +105,8 @@ static void withhold_part(struct withholding *state, struct command_part *part)
         messages[m].topic = BYTES_NONE;
 
         /* A skipped message may be a copy of an erased one, so keep its sender and its client_msg_no (the sender's own
-         * id) out of the log too. The exception is a message that the channel still has in an edited version: applying
-         * the command compares these two fields to recognize it as a duplicate. */
+         * id) out of the log too. But an import also skips a message that the channel has edited since. That message is
+         * not erased, and applying the command needs both fields to recognize it as a duplicate. */
         if (is_skipped && !found.result.edited)
             messages[m].from_uid = messages[m].client_msg_no = BYTES_NONE;
     }

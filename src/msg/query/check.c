@@ -263,8 +263,9 @@ static void walk_edit(struct row_check *check, struct channel_check_walk *walk, 
     walk->totals.bytes -= edit->excess.bytes;
     walk->totals.digest = hash128_sub(walk->totals.digest, edit->excess.digest);
 
-    /* The size of a channel is totals.bytes - deleted_bytes. An edit cannot change the totals, so it adds its excess to
-     * the size by subtracting it from deleted_bytes, which may wrap around. Do the same in the walk's count. */
+    /* The size of a channel is totals.bytes - deleted_bytes, and an edit cannot change the totals. So to make the size
+     * 4 bytes larger, the edit makes deleted_bytes 4 smaller. Do the same here. The unsigned value may wrap below 0,
+     * but the difference is still right. */
     walk->deleted_bytes -= edit->excess.bytes;
     walk->edited_count++;
     check->edited_messages++;
