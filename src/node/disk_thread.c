@@ -151,15 +151,18 @@ static enum err stop_run_for_parking(struct node *node, struct disk_entry *entri
     return err;
 }
 
-/* Applies the entries of a run in order. If an entry needs a damaged row or a disk read, the run is shortened to end
- * before it, and run->damage or run->unapplied_count says why. Neither case is an error. */
+/* Applies the entries of a run in order. It may stop early, which is no error: run->count is then reduced to the number
+ * of applied entries.
+ *
+ * If an entry needs a damaged row, run->damage gets the error text. If it needs a row that is not in memory, or the job
+ * has no time left to load the entry itself, run->unapplied_count gets the number of entries left for later. */
 static enum err apply_run(struct node *node, struct disk_apply *apply, struct disk_run *run, struct log_reads *reads,
                           struct why *why)
 {
     struct disk_entry *entries = &apply->entries[run->first];
     for (uint32_t i = 0; i < run->count; i++) {
-        /* An entry that is not in memory must be read from the Raft log. A job has limited time for such reads. When
-         * that is used up, the rest of the run waits for a later job. */
+        /* Unlike a row, an entry that is not in memory is read here, from the Raft log. All runs of a job share
+         * LOG_READS_US for such reads, which keeps the job well below the time at which the disk counts as slow. */
         if (!has_time_to_load(reads, &entries[i]))
             return stop_run_for_parking(node, entries, run, i, reads, why);
         enum err err = load_entry(node, run->slot, &entries[i], reads, why);

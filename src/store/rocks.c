@@ -612,10 +612,12 @@ static enum err rocks_iter_close(struct engine_iter *iter)
 {
     struct rocks_iter *it = iter_of(iter);
 
-    copy_position(it); /* sets it->err if the last move has failed */
+    /* The position is not needed, but copy_position also sets it->err if RocksDB's last move has failed. */
+    copy_position(it);
     enum err err = it->err;
 
-    /* watch_for_slow_moves checks the elapsed time only after every few rows. Check it for the remaining ones. */
+    /* A thread that must not wait times its reads, so that it can avoid a slow disk in later ones. watch_for_slow_moves
+     * does that only every few rows. Time the rest here, or a short iteration would go unnoticed. */
     if (it->untimed_bytes > 0)
         rocks_time_reads();
 
