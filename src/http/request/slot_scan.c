@@ -57,11 +57,11 @@ static bool is_page_full(const struct request *req, const struct slot_scan *scan
     return scan->items_left == 0 || req->out.len >= HTTP_REPLY_MAX_BYTES;
 }
 
-/* Runs when the READ calls of a group have ended. Adds the items of its slots to the page, one slot after the other. If
- * the page still has room then, starts the next group.
+/* Runs when the READ calls of a group have ended. Adds the items of its slots to the page, one slot after the other.
+ * Then finishes the page, or starts the next group.
  *
- * scan->more says that the list continues in scan->slot. Each visit sets it if its slot has more items. If it is set
- * when the page ends, the list has another page. */
+ * scan->more means that the list must continue at scan->slot: on this page if it has room, and otherwise on the
+ * next. */
 static void visit_group(struct request *req)
 {
     struct slot_scan *scan = req->state;
@@ -98,10 +98,11 @@ static void visit_group(struct request *req)
         }
     }
 
-    /* Here, `more` is true only if the loop has stopped at a full page. */
-    bool has_filled_page = scan->more;
+    /* If the last item of the group's last slot has just filled the page, the loop has ended without setting `more`.
+     * The next group, if any, is then started all the same, and finishes the page before its first visit. */
+    bool needs_next_page = scan->more;
     bool has_visited_all = scan->slot >= scan->end_slot;
-    if (has_visited_all || has_filled_page)
+    if (has_visited_all || needs_next_page)
         scan->finish(req);
     else
         slot_scan_start(req);
