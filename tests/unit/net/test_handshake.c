@@ -782,11 +782,12 @@ START_TEST(a_peer_whose_name_fails_is_called_back)
 }
 END_TEST
 
-/* A socket at 127.0.0.2. */
+/* A socket at a loopback address that only this process uses: 127.64.0.0 plus its id, which has at most 22 bits. At a
+ * common one such as 127.0.0.2, a connection of another test could have the port. */
 static int bound_elsewhere(uint16_t port)
 {
-    struct sockaddr_in own = {
-        .sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK + 1)};
+    uint32_t address = 0x7f400000 + (uint32_t)getpid();
+    struct sockaddr_in own = {.sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(address)};
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     ck_assert_int_eq(bind(fd, (struct sockaddr *)&own, sizeof(own)), 0);
     return fd;
