@@ -5,6 +5,7 @@
 
 #include "certificate/certificate.h"
 #include "helpers.h"
+#include "msg/jobs.h"
 #include "node/erasure/erasure.h"
 #include "node/limits.h"
 #include "node/state/node_state.h"
@@ -647,6 +648,25 @@ START_TEST(a_change_after_the_end_does_not_delay_a_certificate)
 }
 END_TEST
 
+/* The job is already signed when its user is unblocked. That change does not wait for the next routine purge. */
+START_TEST(a_change_after_the_end_is_purged_at_once)
+{
+    struct rig rig = rig_new();
+    rig.blocks = true;
+    step_in(&rig, 0, DELETE_JOB_BEGIN, true);
+    world_run(rig.world, PURGE_MS);
+    ck_assert_uint_eq(signed_slots(&rig, rig.leader), 1);
+
+    step_in(&rig, 0, DELETE_JOB_UNBLOCK, false);
+    world_run(rig.world, PURGE_MS);
+    uint64_t unpurged_index;
+    struct msg *msg = world_node(rig.world, rig.leader)->msg;
+    ck_assert_int_eq(msg_find_unpurged_job(msg, /* slot */ 0, /* floor */ 0, UINT64_MAX, &unpurged_index), OK);
+    ck_assert_uint_eq(unpurged_index, 0);
+    rig_free(&rig);
+}
+END_TEST
+
 /* It has deleted nothing. But messages that were deleted earlier can be the user's, too. */
 START_TEST(nodes_sign_a_job_when_they_have_purged_all_slots)
 {
@@ -723,5 +743,5 @@ Suite *suite_attest(void)
         a_first_copy_that_begins_again_leaves_no_erased_user, a_cancelled_job_is_not_signed,
         a_certificate_needs_no_particular_node, retries_and_refusals_neither_delay_nor_change_a_certificate,
         the_end_of_a_block_does_not_change_a_certificate, a_change_after_the_end_does_not_delay_a_certificate,
-        the_time_of_a_purge_survives_later_ones_and_a_restart);
+        a_change_after_the_end_is_purged_at_once, the_time_of_a_purge_survives_later_ones_and_a_restart);
 }
