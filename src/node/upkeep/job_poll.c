@@ -8,8 +8,8 @@
  * awaits, by began_ms, which is the same in all slots. The result is one period that includes all these times. No slot
  * awaits a job that began outside it, even if clocks were wrong.
  *
- * The result stays true, because a slot that has stopped awaiting a job never awaits it again. But it says nothing
- * about later jobs. So it *covers* only the jobs that were already old when the poll began.
+ * The result stays valid, because a client that has had its time to fetch a certificate is owed no more. But it says
+ * nothing about later jobs. So it *covers* only the jobs that were already old when the poll began.
  *
  * Nothing is stored. After a restart or a change of leader, jobs stay until a poll covers them. While any slot does not
  * answer, the poll does not end.
