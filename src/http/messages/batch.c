@@ -585,7 +585,7 @@ static void fail_bad_timestamps(struct request *req, struct batch_request *batch
 /* Reads If-Match, and checks that the batch can have this condition. */
 static enum err read_if_match_header(struct request *req, struct batch_request *batch, bool is_atomic, struct why *why)
 {
-    enum err err = etag_read(req, &batch->if_match, why);
+    enum err err = etag_parse_if_match(req, &batch->if_match, why);
     if (err != OK || batch->if_match.kind == ETAG_NONE)
         return err;
     if (!is_atomic)

@@ -19,7 +19,7 @@ struct blocked_users {
     struct bytes after;    /* the page begins after this name */
     struct bytes *users;   /* in the arena; ascending. Has room for two pages */
     uint32_t count, limit;
-    bool more;
+    bool has_next_page;
 };
 
 static uint64_t blocks_scope(void)
@@ -57,12 +57,12 @@ static void add_users(struct request *req, struct blocked_users *page, const str
     /* Another page follows if the slot has more names than it has returned, or if names are cut off here. */
     bool slot_has_more = found->more && page->count > 0; /* an empty page has no name for a cursor */
     if (slot_has_more || page->count > page->limit)
-        page->more = true;
+        page->has_next_page = true;
     page->count = MIN(page->count, page->limit);
 }
 
 /* Runs when scan->slot has answered. Merges its blocked users into the page. */
-static enum err take_blocks(struct request *req, struct slot_scan *scan, struct why *why)
+static enum err merge_slot_blocks(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct msg_answer answer;
     struct arena arena;
@@ -89,7 +89,7 @@ static void reply_blocks(struct request *req)
     }
     buf_put_u8(&req->out, ']');
 
-    page->scan.more = page->more; /* the cursor is sent only if this is set */
+    page->scan.more = page->has_next_page; /* the cursor is sent only if this is set */
     slot_scan_reply(req, &page->scan, &next);
 }
 
@@ -129,7 +129,7 @@ void blocks_run(struct request *req)
                                     .consistency = NODE_LINEARIZABLE,
                                     .items_left = 1,
                                     .ask = ask_blocks,
-                                    .visit = take_blocks,
+                                    .visit = merge_slot_blocks,
                                     .finish = reply_blocks};
     slot_scan_start(req);
 }

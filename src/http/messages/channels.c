@@ -151,18 +151,18 @@ struct channels_state {
     struct bytes prefix;
     bool is_by_time, includes_empty, includes_first_message;
     uint64_t scope;
-    struct rank after;          /* the last channel of the previous page; empty id: none */
-    uint32_t first_piece_limit; /* limit of the first query in each slot */
-    uint32_t piece_limit;       /* limit of the next query in scan.slot */
-    struct kept_rank last_read; /* the last channel that was read in scan.slot */
-    struct kept_rank bound;     /* this channel and all later ones do not fit on the page */
+    struct rank previous_page_last; /* from the cursor; has an empty id on the first page */
+    uint32_t first_piece_limit;     /* limit of the first query in each slot */
+    uint32_t piece_limit;           /* limit of the next query in scan.slot */
+    struct kept_rank last_read;     /* the last channel that was read in scan.slot */
+    struct kept_rank bound;         /* this channel and all later ones do not fit on the page */
     /* In a list by name: a slot was read only as far as this channel, so the page ends here, full or not. */
     struct kept_rank horizon;
     uint32_t channels_read_count;                    /* channels that were read in all slots */
     uint32_t empty_skipped_count, empty_skipped_max; /* in scan.slot, and the limit for one slot */
-    struct ranked_channel *items;                    /* in request_scratch, with their strings */
-    uint32_t count, capacity;
-    uint64_t bytes;
+    struct ranked_channel *candidates;               /* in request_scratch, with their strings */
+    uint32_t candidates_count, candidates_capacity;
+    uint64_t candidates_bytes; /* the total length of their JSON */
     /* For include_first_message: */
     uint32_t written_count;    /* items that are in the reply */
     struct node_call *calls;   /* FIRST_MESSAGES_AT_ONCE, for the next items */
@@ -218,21 +218,22 @@ static bool is_beyond_page(const struct channels_state *state, const struct rank
 static void add_candidate(struct request *req, struct channels_state *state, struct ranked_channel item)
 {
     struct arena *arena = request_scratch(req);
-    if (state->count == state->capacity)
-        state->items = arena_grow(arena, state->items, state->count, &state->capacity, sizeof(item));
+    if (state->candidates_count == state->candidates_capacity)
+        state->candidates =
+            arena_grow(arena, state->candidates, state->candidates_count, &state->candidates_capacity, sizeof(item));
     item.rank.channel.id = arena_copy(arena, item.rank.channel.id);
     item.json = arena_copy(arena, item.json);
-    state->items[state->count++] = item;
-    state->bytes += item.json.len;
+    state->candidates[state->candidates_count++] = item;
+    state->candidates_bytes += item.json.len;
 }
 
-/* Reduces the candidates (state->items) to one page: sorts them, and keeps the first ones, up to the client's limit
+/* Reduces the candidates (state->candidates) to one page: sorts them, and keeps the first ones, up to the client's limit
  * (scan.items_left) or the maximum size of a reply. The first candidate that does not fit becomes the bound. */
 static void trim_candidates(struct request *req, struct channels_state *state)
 {
     struct arena old_arena = *request_scratch(req); /* holds the candidates */
-    struct ranked_channel *sorted = state->items;
-    uint32_t sorted_count = state->count;
+    struct ranked_channel *sorted = state->candidates;
+    uint32_t sorted_count = state->candidates_count;
     if (sorted_count == 0)
         return;
 
@@ -243,12 +244,14 @@ static void trim_candidates(struct request *req, struct channels_state *state)
     /* The candidates are in the request's scratch arena, which cannot free single items. So start a new arena and an
      * empty list, add the candidates that fit again, and free the old arena. */
     arena_init(request_scratch(req));
-    state->items = NULL;
-    state->bytes = state->count = state->capacity = 0;
-    while (state->count < MIN(sorted_count, state->scan.items_left) && state->bytes < HTTP_REPLY_MAX_BYTES)
-        add_candidate(req, state, sorted[state->count]); /* raises state->count and state->bytes */
-    if (state->count < sorted_count)
-        copy_rank(&state->bound, sorted[state->count].rank);
+    state->candidates = NULL;
+    state->candidates_bytes = state->candidates_count = state->candidates_capacity = 0;
+    while (state->candidates_count < MIN(sorted_count, state->scan.items_left) &&
+           state->candidates_bytes < HTTP_REPLY_MAX_BYTES)
+        add_candidate(req, state,
+                      sorted[state->candidates_count]); /* raises state->candidates_count and state->candidates_bytes */
+    if (state->candidates_count < sorted_count)
+        copy_rank(&state->bound, sorted[state->candidates_count].rank);
     arena_done(&old_arena);
 }
 
@@ -270,7 +273,7 @@ static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
     if (continues_slot)
         ret->channels.after = state->last_read.rank.channel;
     else if (!state->is_by_time)
-        ret->channels.after = state->after.channel;
+        ret->channels.after = state->previous_page_last.channel;
 }
 
 /* Adds the channels of one answer to the candidates, if they can be on the page. Returns the rank of the answer's last
@@ -283,12 +286,12 @@ static struct rank add_candidates(struct request *req, struct channels_state *st
     for (uint32_t i = 0; i < found->count; i++) {
         const struct msg_channel *channel = &found->channels[i];
         rank = (struct rank){state->is_by_time ? channel->last_timestamp_ms : 0, channel->channel};
-        bool has_cursor = state->after.channel.id.len > 0;
-        bool is_on_earlier_page = has_cursor && compare_ranks(&rank, &state->after) <= 0;
-        bool is_left_out = channel->message_count == 0 && !state->includes_empty;
-        if (is_left_out)
+        bool has_cursor = state->previous_page_last.channel.id.len > 0;
+        bool is_on_earlier_page = has_cursor && compare_ranks(&rank, &state->previous_page_last) <= 0;
+        bool is_skipped_as_empty = channel->message_count == 0 && !state->includes_empty;
+        if (is_skipped_as_empty)
             state->empty_skipped_count++;
-        if (is_on_earlier_page || is_left_out || is_beyond_page(state, &rank))
+        if (is_on_earlier_page || is_skipped_as_empty || is_beyond_page(state, &rank))
             continue;
 
         buf_clear(&json);
@@ -304,12 +307,13 @@ static struct rank add_candidates(struct request *req, struct channels_state *st
 static bool should_trim(const struct channels_state *state)
 {
     uint64_t page_limit = state->scan.items_left;
-    return state->count > page_limit + page_limit / 4 || state->bytes > HTTP_REPLY_MAX_BYTES + HTTP_REPLY_MAX_BYTES / 4;
+    return state->candidates_count > page_limit + page_limit / 4 ||
+           state->candidates_bytes > HTTP_REPLY_MAX_BYTES + HTTP_REPLY_MAX_BYTES / 4;
 }
 
 /* Adds the channels that the current slot has returned (`found`) to the candidates. Then decides whether the scan reads
  * another piece of this slot (scan->more), or goes on to the next slot. */
-static void take_piece(struct request *req, struct channels_state *state, const struct msg_channels *found)
+static void add_piece_and_advance(struct request *req, struct channels_state *state, const struct msg_channels *found)
 {
     struct slot_scan *scan = &state->scan;
     struct rank last = add_candidates(req, state, found);
@@ -343,7 +347,7 @@ static void take_piece(struct request *req, struct channels_state *state, const 
 
 /* Runs when scan->slot has answered with a piece, and adds its channels to the candidates. Fails a list by time that
  * has read too many channels. */
-static enum err take_channels(struct request *req, struct slot_scan *scan, struct why *why)
+static enum err visit_slot_channels(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct channels_state *state = (struct channels_state *)scan; /* scan is its first member */
     struct msg_answer answer;
@@ -351,7 +355,7 @@ static enum err take_channels(struct request *req, struct slot_scan *scan, struc
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
     if (err == OK)
-        take_piece(req, state, &answer.channels);
+        add_piece_and_advance(req, state, &answer.channels);
     arena_done(&arena);
 
     if (err == OK && state->is_by_time && state->channels_read_count > CHANNELS_READ_MAX)
@@ -362,7 +366,7 @@ static enum err take_channels(struct request *req, struct slot_scan *scan, struc
     return err;
 }
 
-/* Ends and sends the reply, into which all of state->items have been written. Its cursor is the rank after which the
+/* Ends and sends the reply, into which all of state->candidates have been written. Its cursor is the rank after which the
  * next page begins. */
 static void send_page(struct request *req, struct channels_state *state)
 {
@@ -370,8 +374,8 @@ static void send_page(struct request *req, struct channels_state *state)
     buf_put_u8(&req->out, ']');
 
     /* Normally the next page begins after the last channel of this one. */
-    if (state->count > 0) {
-        const struct rank *last = &state->items[state->count - 1].rank;
+    if (state->candidates_count > 0) {
+        const struct rank *last = &state->candidates[state->candidates_count - 1].rank;
         next.numbers[CURSOR_TIME] = last->time_ms;
         next.numbers[CURSOR_TYPE] = last->channel.type;
         next.name = last->channel.id;
@@ -424,12 +428,12 @@ static void write_first_messages(struct request *req)
         return;
 
     for (uint32_t i = 0; i < req->calls_count; i++) {
-        const struct ranked_channel *item = &state->items[state->written_count];
+        const struct ranked_channel *item = &state->candidates[state->written_count];
         /* The messages can fill the reply before all channels are written. Then cut the page before this channel, and
          * make it the bound, so that the reply says that another page follows. */
         if (req->out.len >= HTTP_REPLY_MAX_BYTES) {
             copy_rank(&state->bound, item->rank);
-            state->count = state->written_count;
+            state->candidates_count = state->written_count;
             break;
         }
         enum err err = write_with_first_message(req, item, &state->calls[i], &why);
@@ -449,14 +453,14 @@ static void write_first_messages(struct request *req)
  * if all channels are written. */
 static void read_first_messages(struct request *req, struct channels_state *state)
 {
-    uint32_t count = MIN(state->count - state->written_count, (uint32_t)FIRST_MESSAGES_AT_ONCE);
+    uint32_t count = MIN(state->candidates_count - state->written_count, (uint32_t)FIRST_MESSAGES_AT_ONCE);
     if (count == 0) {
         send_page(req, state);
         return;
     }
 
     for (uint32_t i = 0; i < count; i++) {
-        struct channel channel = state->items[state->written_count + i].rank.channel;
+        struct channel channel = state->candidates[state->written_count + i].rank.channel;
         uint32_t slot = channel_slot(channel, node_slot_count(http_node(req->http)));
         state->queries[i] = (struct msg_query){.kind = MSG_QUERY_PAGE, .page = {.channel = channel, .limit = 1}};
         request_prepare_read(req, &state->calls[i], slot, state->scan.consistency);
@@ -481,14 +485,14 @@ static void finish_list(struct request *req)
         return;
     }
 
-    for (uint32_t i = 0; i < state->count; i++) {
+    for (uint32_t i = 0; i < state->candidates_count; i++) {
         jwrite_comma(&req->out);
-        buf_append_bytes(&req->out, state->items[i].json);
+        buf_append_bytes(&req->out, state->candidates[i].json);
     }
     send_page(req, state);
 }
 
-/* Sets state->after, the rank at which the previous page has ended, from the parameter `cursor`, if there is one. */
+/* Sets state->previous_page_last, the rank at which the previous page has ended, from the parameter `cursor`, if there is one. */
 static enum err read_cursor(struct request *req, struct channels_state *state, struct why *why)
 {
     struct bytes text;
@@ -500,11 +504,11 @@ static enum err read_cursor(struct request *req, struct channels_state *state, s
     if (err != OK)
         return err;
 
-    state->after = (struct rank){.time_ms = state->is_by_time ? cursor.numbers[CURSOR_TIME] : 0,
-                                 .channel = {(uint8_t)cursor.numbers[CURSOR_TYPE], cursor.name}};
+    state->previous_page_last = (struct rank){.time_ms = state->is_by_time ? cursor.numbers[CURSOR_TIME] : 0,
+                                              .channel = {(uint8_t)cursor.numbers[CURSOR_TYPE], cursor.name}};
 
     /* A client can forge a cursor that cursor_parse accepts, so the channel in it must be checked. */
-    if (channel_check(state->after.channel, /* why */ NULL) != OK)
+    if (channel_check(state->previous_page_last.channel, /* why */ NULL) != OK)
         return why_set(why, ERR_BAD_PARAMETER, "'cursor' is damaged");
     return OK;
 }
@@ -595,7 +599,7 @@ void channels_run(struct request *req)
     struct why why = {.err = OK};
     struct channels_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
     state->scan.ask = ask_channels;
-    state->scan.visit = take_channels;
+    state->scan.visit = visit_slot_channels;
     state->scan.finish = finish_list;
     enum err err = read_list_parameters(req, state, &why);
     if (err != OK)

@@ -3,7 +3,7 @@
  * the channels that match a filter (base/consumer.h).
  *
  * A request has three steps, and waits for other threads or nodes between them. First it reads all consumers from
- * slot 0 (confirmations_ask, take_consumers). Then a PUT or DELETE sends one CONSUMER command to slot 0
+ * slot 0 (confirmations_ask, load_consumers_or_fail). Then a PUT or DELETE sends one CONSUMER command to slot 0
  * (send_command), after which a PUT continues as a GET. Last, a GET asks every slot for each consumer's lag
  * (read_lags), and replies.
  *
@@ -35,11 +35,11 @@ struct consumers_request {
     const struct consumer_state *shown[CONSUMERS_MAX];
     /* For each of `shown`: since when its oldest unconfirmed delete has waited; 0: it has confirmed all deletes. */
     uint64_t pending_since_ms[CONSUMERS_MAX];
-    uint32_t count; /* of `shown` */
-    /* In the arena. For each of the slots that are read at the same time, the progress of all `count` consumers. */
+    uint32_t shown_count;
+    /* In the arena. For each of the slots that are read at the same time, the progress of all shown consumers. */
     struct consumer_progress *progress;
     struct command_consumer command; /* PUT, DELETE */
-    uint64_t origin;                 /* PUT: where the feed of the cursor in the body began (origin_of) */
+    uint64_t cursor_origin;          /* PUT: where the feed of the cursor in the body began (origin_of) */
 };
 
 /* ---- reading ---------------------------------------------------------------------------------- */
@@ -74,7 +74,7 @@ static void read_consumers_or_refuse(struct request *req, enum err err, const st
 
 /* Stores the consumers that slot 0 has returned in state->all, and those that belong in the reply in state->shown.
  * If the read failed, replies with the error and returns false. */
-static bool take_consumers(struct request *req, struct consumers_request *state)
+static bool load_consumers_or_fail(struct request *req, struct consumers_request *state)
 {
     struct why why = {.err = OK};
     struct msg_answer answer;
@@ -93,7 +93,7 @@ static bool take_consumers(struct request *req, struct consumers_request *state)
         /* A path without a name asks for all consumers. */
         bool is_asked_for = req->name.len == 0 || bytes_is_equal(item->stated.name, req->name);
         if (is_asked_for && is_visible(req, &item->stated))
-            state->shown[state->count++] = item;
+            state->shown[state->shown_count++] = item;
     }
     return true;
 }
@@ -108,16 +108,16 @@ static void ask_for_lags(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
      * to HTTP_LIST_SLOTS_AT_ONCE consecutive slots are asked at a time. So state->progress has that many arrays (rows),
      * and the slots use them in turn. */
     uint32_t row = slot % HTTP_LIST_SLOTS_AT_ONCE;
-    struct consumer_progress *progress = &state->progress[row * state->count];
+    struct consumer_progress *progress = &state->progress[row * state->shown_count];
     (void)limit; /* the answer is not paged */
-    for (uint32_t i = 0; i < state->count; i++)
+    for (uint32_t i = 0; i < state->shown_count; i++)
         progress[i] = consumer_progress_in(state->shown[i], state->cluster, slot);
-    *ret = (struct msg_query){.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {progress, state->count}};
+    *ret = (struct msg_query){.kind = MSG_QUERY_LAGS, .slot = slot, .lags = {progress, state->shown_count}};
 }
 
 /* Runs when scan->slot has answered. For each consumer, the answer has the time of the oldest delete that it has not
  * confirmed there, or 0 if there is none. Keeps the earliest time of all slots in state->pending_since_ms. */
-static enum err take_lags(struct request *req, struct slot_scan *scan, struct why *why)
+static enum err merge_lags_and_check_cursor(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct consumers_request *state = req->state;
     struct msg_answer answer;
@@ -131,7 +131,7 @@ static enum err take_lags(struct request *req, struct slot_scan *scan, struct wh
     if (err == OK && new_cursor_index > answer.lags.applied_index)
         err = why_set(why, ERR_BAD_PARAMETER, "'cursor' lies in the future: it must be one that the feed has sent");
 
-    for (uint32_t i = 0; err == OK && i < state->count; i++) {
+    for (uint32_t i = 0; err == OK && i < state->shown_count; i++) {
         /* A delete that is older than the consumer has waited only since the consumer was created. */
         uint64_t since_ms = consumer_pending_since(state->shown[i], answer.lags.since_ms[i]);
         bool is_earliest = state->pending_since_ms[i] == 0 || since_ms < state->pending_since_ms[i];
@@ -147,12 +147,12 @@ static enum err take_lags(struct request *req, struct slot_scan *scan, struct wh
  * whose cursor is ahead of a slot's log. */
 static void read_lags(struct request *req, struct consumers_request *state, request_handler *finish)
 {
-    state->progress = arena_alloc(&req->arena, HTTP_LIST_SLOTS_AT_ONCE * state->count * sizeof(*state->progress));
+    state->progress = arena_alloc(&req->arena, HTTP_LIST_SLOTS_AT_ONCE * state->shown_count * sizeof(*state->progress));
     state->scan = (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                      .consistency = NODE_LINEARIZABLE,
                                      .items_left = 1, /* never decreases, so every slot is visited */
                                      .ask = ask_for_lags,
-                                     .visit = take_lags,
+                                     .visit = merge_lags_and_check_cursor,
                                      .finish = finish};
     slot_scan_start(req);
 }
@@ -167,17 +167,17 @@ static uint64_t origin_of(const struct consumer_state *stored)
 }
 
 /* ---- replies ---------------------------------------------------------------------------------- */
-static void write_string_or_null(struct buf *out, const char *key, struct bytes name)
+static void write_string_or_null(struct buf *out, const char *key, struct bytes text)
 {
-    if (name.len > 0)
-        jwrite_member_string(out, key, name);
+    if (text.len > 0)
+        jwrite_member_string(out, key, text);
     else
         jwrite_member_null(out, key);
 }
 
 /* Writes a consumer as a JSON object, without its cursor and without the closing brace. pending_since_ms: since when
  * its oldest unconfirmed delete has waited; 0: there is none. */
-static void write_summary(struct request *req, const struct consumer_state *item, uint64_t pending_since_ms)
+static void begin_consumer_object(struct request *req, const struct consumer_state *item, uint64_t pending_since_ms)
 {
     const struct consumer *consumer = &item->stated;
     struct buf *out = &req->out;
@@ -221,7 +221,7 @@ static void write_cursor(struct request *req, const struct consumer_state *store
 static bool reply_if_missing(struct request *req, const struct consumers_request *state)
 {
     struct why why;
-    if (state->count > 0)
+    if (state->shown_count > 0)
         return false;
     why_set(&why, ERR_NOT_FOUND, "there is no consumer '%.*s'", (int)req->name.len, (const char *)req->name.data);
     reply_problem(req, ERR_NOT_FOUND, &why);
@@ -232,7 +232,7 @@ static bool reply_if_missing(struct request *req, const struct consumers_request
 static void reply_consumer(struct request *req)
 {
     struct consumers_request *state = req->state;
-    write_summary(req, state->shown[0], state->pending_since_ms[0]);
+    begin_consumer_object(req, state->shown[0], state->pending_since_ms[0]);
     write_cursor(req, state->shown[0]);
     buf_put_u8(&req->out, '}');
     reply_send(req, 200, MEDIA_JSON);
@@ -243,10 +243,10 @@ static void reply_list(struct request *req)
 {
     const struct consumers_request *state = req->state;
     buf_append_string(&req->out, "{\"consumers\":[");
-    for (uint32_t i = 0; i < state->count; i++) {
+    for (uint32_t i = 0; i < state->shown_count; i++) {
         jwrite_comma(&req->out);
-        write_summary(req, state->shown[i], state->pending_since_ms[i]);
-        buf_put_u8(&req->out, '}'); /* write_summary leaves the object open */
+        begin_consumer_object(req, state->shown[i], state->pending_since_ms[i]);
+        buf_put_u8(&req->out, '}');
     }
     buf_append_string(&req->out, "]}");
     reply_send(req, 200, MEDIA_JSON);
@@ -256,9 +256,9 @@ static void reply_list(struct request *req)
 static void continue_list(struct request *req)
 {
     struct consumers_request *state = req->state;
-    if (!take_consumers(req, state))
+    if (!load_consumers_or_fail(req, state))
         return;
-    if (state->count == 0)
+    if (state->shown_count == 0)
         reply_list(req);
     else
         read_lags(req, state, reply_list);
@@ -275,7 +275,7 @@ void consumers_run(struct request *req)
 static void continue_get(struct request *req)
 {
     struct consumers_request *state = req->state;
-    if (take_consumers(req, state) && !reply_if_missing(req, state))
+    if (load_consumers_or_fail(req, state) && !reply_if_missing(req, state))
         read_lags(req, state, reply_consumer);
 }
 
@@ -289,7 +289,7 @@ void consumer_get_run(struct request *req)
 
 /* ---- changes ---------------------------------------------------------------------------------- */
 /* Translates the outcome of creating, confirming or removing a consumer into the error for the client, or OK. */
-static enum err error_of(const struct request *req, enum consumer_outcome outcome, struct why *why)
+static enum err outcome_to_error(const struct request *req, enum consumer_outcome outcome, struct why *why)
 {
     int len = (int)req->name.len;
     const char *name = (const char *)req->name.data;
@@ -340,7 +340,7 @@ static void reply_after_command(struct request *req)
     if (reply_calls_error(req))
         return;
 
-    enum err err = error_of(req, req->call.result->consumer_outcome, &why);
+    enum err err = outcome_to_error(req, req->call.result->consumer_outcome, &why);
     node_call_free_result(&req->call);
 
     if (err != OK) {
@@ -430,11 +430,11 @@ static bool choose_action(struct consumers_request *state, const struct consumer
 /* Whether the feed that produced the cursor of a PUT began at the right place. To confirm, the feed must have begun
  * at the consumer's stored cursor, because another feed may have skipped deletes. To create a consumer, the feed
  * must have begun at the start or at "now", not at the cursor of a consumer. */
-static bool is_right_feed(const struct consumers_request *state, const struct consumer_state *stored)
+static bool has_valid_cursor_origin(const struct consumers_request *state, const struct consumer_state *stored)
 {
     if (state->command.action == CONSUMER_CONFIRM)
-        return state->origin == origin_of(stored);
-    return state->origin == FEED_FROM_START || state->origin == FEED_FROM_NOW;
+        return state->cursor_origin == origin_of(stored);
+    return state->cursor_origin == FEED_FROM_START || state->cursor_origin == FEED_FROM_NOW;
 }
 
 /* Continues a PUT after the consumers were read. A PUT creates a consumer, or stores a newer cursor for one. */
@@ -444,7 +444,7 @@ static void continue_put(struct request *req)
     const struct consumer *stated = &state->command.stated;
     const struct consumer_state *stored = NULL; /* NULL: the consumer is new */
     struct why why = {.err = OK};
-    if (!take_consumers(req, state))
+    if (!load_consumers_or_fail(req, state))
         return;
 
     /* Search all consumers, because a name is taken even if the caller may not see its consumer. */
@@ -453,27 +453,27 @@ static void continue_put(struct request *req)
             stored = &state->all.items[i];
 
     /* An existing consumer must keep its owner and its filter. */
-    enum err err = stored == NULL ? OK : error_of(req, consumer_check_same(&stored->stated, stated), &why);
+    enum err err = stored == NULL ? OK : outcome_to_error(req, consumer_check_same(&stored->stated, stated), &why);
     if (err != OK) {
         reply_problem(req, err, &why);
         return;
     }
 
     /* A new cursor must not confirm deletes that the reader has not seen. So its feed must have begun at the stored
-     * cursor or, for a new consumer, at the start or "now" (is_right_feed). And it must not be ahead of any slot's log.
+     * cursor or, for a new consumer, at the start or "now" (has_valid_cursor_origin). And it must not be ahead of any slot's log.
      * If this node's own logs do not prove that, read_lags checks it with each slot before the command is sent. */
     bool would_change = choose_action(state, stored);
     if (!would_change)
         read_lags(req, state, reply_consumer); /* reply as to a GET */
-    else if (!is_right_feed(state, stored))
-        reply_problem(req, error_of(req, CONSUMER_OTHER_CURSOR, &why), &why);
+    else if (!has_valid_cursor_origin(state, stored))
+        reply_problem(req, outcome_to_error(req, CONSUMER_OTHER_CURSOR, &why), &why);
     else if (is_cursor_applied_here(req, stated))
         send_command(req);
     else
         read_lags(req, state, send_command);
 }
 
-/* Reads the optional member `cursor` of a PUT into state->command, and sets state->origin. The cursor must be one of
+/* Reads the optional member `cursor` of a PUT into state->command, and sets state->cursor_origin. The cursor must be one of
  * this cluster, and of a feed with the consumer's filter. */
 static enum err read_cursor(struct request *req, const struct jvalue *body, struct consumers_request *state,
                             struct why *why)
@@ -483,7 +483,7 @@ static enum err read_cursor(struct request *req, const struct jvalue *body, stru
     struct feed_cursor cursor;
     struct bytes encoded;
     stated->cluster = state->cluster;
-    state->origin = FEED_FROM_START; /* for a PUT without a cursor */
+    state->cursor_origin = FEED_FROM_START; /* for a PUT without a cursor */
     if (state->cluster == 0)
         return why_set(why, ERR_STARTING, "this node is in no cluster yet");
 
@@ -510,7 +510,7 @@ static enum err read_cursor(struct request *req, const struct jvalue *body, stru
         indexes[slot] = cursor.slots[slot].is_included ? cursor.slots[slot].index : 0;
     stated->indexes = indexes;
     stated->slots_count = cursor.slot_count;
-    state->origin = cursor.origin;
+    state->cursor_origin = cursor.origin;
     return OK;
 }
 
@@ -548,7 +548,7 @@ static void continue_delete(struct request *req)
 {
     struct consumers_request *state = req->state;
     struct why why = {.err = OK};
-    if (!take_consumers(req, state) || reply_if_missing(req, state))
+    if (!load_consumers_or_fail(req, state) || reply_if_missing(req, state))
         return;
 
     /* shown[0] is the consumer that the path names. Only its owner must match, but consumer_check_same also compares
@@ -556,7 +556,7 @@ static void continue_delete(struct request *req)
     const struct consumer *stored = &state->shown[0]->stated;
     state->command.stated.channel_type = stored->channel_type;
     state->command.stated.channel_prefix = stored->channel_prefix;
-    enum err err = error_of(req, consumer_check_same(stored, &state->command.stated), &why);
+    enum err err = outcome_to_error(req, consumer_check_same(stored, &state->command.stated), &why);
     if (err == OK)
         send_command(req);
     else

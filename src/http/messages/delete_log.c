@@ -44,8 +44,8 @@ struct status_state {
     struct msg_delete_record record;
     struct msg_proof proof; /* only this decides whether the delete is applied or purged everywhere */
     struct confirmations confirmations;
-    struct node_admin *answers; /* in the arena; what the replicas have said, if the proof does not tell */
-    bool has_asked_replicas;    /* in this round: a second read of the proof must not ask them again */
+    struct node_admin *replica_reports; /* in the arena; what the replicas have said, if the proof does not tell */
+    bool has_asked_replicas;            /* in this round: a second read of the proof must not ask them again */
 };
 
 enum { FIRST_PAUSE_MS = 20, LONGEST_PAUSE_MS = 250 };
@@ -101,8 +101,8 @@ static void write_replicas(struct buf *out, const struct status_state *state)
         for (uint32_t i = 0; i < proof->replicas.count; i++)
             write_replica(out, proof->replicas.ids[i], PURGED, /* blocked_by */ "");
     } else {
-        for (uint32_t i = 0; i < state->answers->items_count; i++) {
-            const struct node_admin_item *item = &state->answers->items[i];
+        for (uint32_t i = 0; i < state->replica_reports->items_count; i++) {
+            const struct node_admin_item *item = &state->replica_reports->items[i];
             write_replica(out, item->node, replica_state_of(item, state), item->skipped_reason);
         }
     }
@@ -145,8 +145,8 @@ static void refuse_certificate(struct request *req, const struct status_state *s
 {
     struct buf nodes = BUF_INIT;
     struct why why;
-    for (uint32_t i = 0; i < state->answers->items_count; i++) {
-        const struct node_admin_item *item = &state->answers->items[i];
+    for (uint32_t i = 0; i < state->replica_reports->items_count; i++) {
+        const struct node_admin_item *item = &state->replica_reports->items[i];
         if (!has_purged(item, state))
             buf_printf(&nodes, "%snode %u (%s)", nodes.len == 0 ? "waits for " : ", ", (unsigned)item->node,
                        item->skipped_reason[0] != '\0' ? item->skipped_reason : "not purged yet");
@@ -199,31 +199,31 @@ static void reply_or_wait(struct request *req)
 /* Returns whether the proof is out of date: all replicas have answered that they have applied the delete, or purged it,
  * but the proof does not say so. Replicas are asked only while the proof lacks the purge, so that needs no check
  * here. */
-static bool are_answers_ahead_of_proof(const struct status_state *state)
+static bool is_proof_outdated(const struct status_state *state)
 {
-    bool are_applied = true, are_purged = true;
-    for (uint32_t i = 0; i < state->answers->items_count; i++) {
-        are_applied &= state->answers->items[i].applied >= state->log_index;
-        are_purged &= has_purged(&state->answers->items[i], state);
+    bool all_applied = true, all_purged = true;
+    for (uint32_t i = 0; i < state->replica_reports->items_count; i++) {
+        all_applied &= state->replica_reports->items[i].applied >= state->log_index;
+        all_purged &= has_purged(&state->replica_reports->items[i], state);
     }
-    return are_purged || (are_applied && !state->proof.is_applied);
+    return all_purged || (all_applied && !state->proof.is_applied);
 }
 
 /* Runs when the slot's leader has asked the replicas how far they have applied and purged. Keeps their answers for the
  * reply, and normally ends the round. */
-static void take_replica_answers(struct request *req)
+static void on_replicas_answered(struct request *req)
 {
     struct status_state *state = req->state;
     if (reply_calls_error(req))
         return;
 
-    *state->answers = *req->call.admin; /* the call's result: one item for each replica */
+    *state->replica_reports = *req->call.admin; /* the call's result: one item for each replica */
     node_call_free_result(&req->call);
     state->has_asked_replicas = true;
 
     /* If the leader finds that all replicas have applied or purged the delete, it records that in the proof before it
      * answers. state->proof was read earlier and is then out of date, so read the record and the proof again. */
-    if (are_answers_ahead_of_proof(state))
+    if (is_proof_outdated(state))
         read_record(req);
     else
         reply_or_wait(req);
@@ -231,7 +231,7 @@ static void take_replica_answers(struct request *req)
 
 /* The second step of a round. Runs when slot 0, which stores the consumers, has returned them. Notes which of them have
  * confirmed the delete, and goes on to ask the replicas. */
-static void take_consumers(struct request *req)
+static void on_consumers_read(struct request *req)
 {
     struct status_state *state = req->state;
 
@@ -245,19 +245,19 @@ static void take_consumers(struct request *req)
     (void)err; /* if slot 0 could not be read, the reply says that the consumers are unknown */
 
     /* The replicas have nothing to add if the proof says that all have purged the delete. They have already answered if
-     * take_replica_answers has sent this round back to read a newer proof. */
+     * on_replicas_answered has sent this round back to read a newer proof. */
     if (state->proof.is_purged || state->has_asked_replicas) {
         reply_or_wait(req);
     } else {
         req->timed_from_ms = clock_mono_ms(); /* restarts the request's timeout, which a wait may exceed */
         request_prepare_call(req, &req->call, NODE_CALL_REPLICAS, req->slot);
         req->call.replicas.delete_index = state->log_index;
-        request_wait_calls(req, &req->call, 1, take_replica_answers);
+        request_wait_calls(req, &req->call, 1, on_replicas_answered);
     }
 }
 
 /* Runs when the delete's record and proof were read. Checks the caller's access, and continues with the consumers. */
-static void take_record(struct request *req)
+static void on_record_read(struct request *req)
 {
     struct status_state *state = req->state;
     struct why why = {.err = OK};
@@ -278,7 +278,7 @@ static void take_record(struct request *req)
     if (err != OK)
         reply_problem(req, err, &why);
     else
-        confirmations_ask(req, take_consumers);
+        confirmations_ask(req, on_consumers_read);
 }
 
 /* Starts reading the record of the delete and its proof. Each round begins here. */
@@ -289,7 +289,7 @@ static void read_record(struct request *req)
     req->queries_count = 0;               /* drops the query of the last round */
     request_ask(req, MSG_QUERY_DELETE)->number = state->log_index;
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-    request_wait_calls(req, &req->call, 1, take_record);
+    request_wait_calls(req, &req->call, 1, on_record_read);
 }
 
 /* Parses the delete id "<slot>-<log_index>" of the path. */
@@ -331,7 +331,7 @@ static void start_status(struct request *req, bool is_certificate)
     struct status_state *state = req->state = arena_zero(&req->arena, sizeof(*state));
     state->is_certificate = is_certificate;
     state->wait_for = is_certificate ? WAIT_PURGED : WAIT_NONE;
-    state->answers = arena_zero(&req->arena, sizeof(*state->answers));
+    state->replica_reports = arena_zero(&req->arena, sizeof(*state->replica_reports));
 
     enum err err = read_delete_id(req, state, &why);
     if (err == OK && is_certificate)
@@ -360,7 +360,7 @@ struct list_state {
     struct slot_scan scan; /* must be the first member */
     struct msg_deletes_query query;
     struct selection channels; /* only records of these channels are listed */
-    bool has_channel, is_one_slot;
+    bool is_one_channel, is_one_slot;
     uint64_t floor, scope;
 };
 
@@ -587,7 +587,7 @@ static enum err read_channel_filter(struct request *req, struct list_state *stat
     if (err != OK)
         return err;
     req->slot = channel_slot(req->channel, node_slot_count(http_node(req->http)));
-    state->has_channel = true;
+    state->is_one_channel = true;
     return OK;
 }
 
@@ -600,7 +600,7 @@ static enum err set_slots(struct request *req, struct list_state *state, struct 
     if (err != OK)
         return err;
 
-    if (state->has_channel) {
+    if (state->is_one_channel) {
         if (slot != UINT64_MAX && slot != req->slot)
             return why_set(why, ERR_BAD_PARAMETER, "the channel is in slot %u, but 'slot' is %u", req->slot,
                            (unsigned)slot);
@@ -622,7 +622,7 @@ static enum err read_cursor(struct request *req, struct list_state *state, struc
 {
     struct bytes text;
     struct cursor cursor;
-    if (state->has_channel)
+    if (state->is_one_channel)
         state->scope = cursor_scope("deletes", req->channel, /* other parameters */ BYTES_NONE);
     else
         state->scope = cursor_scope_of_selection("deletes", &state->channels);
@@ -655,7 +655,7 @@ static void start_list(struct request *req, bool is_channel_in_path)
     state->scan.ask = ask_records;
     state->scan.visit = write_slot_records;
     state->scan.finish = finish_list;
-    state->has_channel = is_channel_in_path;
+    state->is_one_channel = is_channel_in_path;
 
     enum err err = read_filters(req, state, &why);
     if (err == OK && !is_channel_in_path)

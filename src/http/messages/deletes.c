@@ -2,7 +2,7 @@
 /* The routes that delete messages in one channel: by range, seqs, age or number to keep, or all of them. The server
  * resolves the request against the channel's current state after a linearizable read, and writes explicit ranges to
  * the Raft log. Every replica therefore deletes the same messages. A dry run stops after the read. A short delete of
- * given seqs needs no read (needs_read).
+ * given seqs needs no read (needs_preview).
  *
  * Terms: A seq is the number of a message in its channel. A linearizable read sees every write that was acknowledged
  * before it began. Its result, the preview, has the ranges and counts that the delete would have. The form of a
@@ -57,7 +57,7 @@ static void set_range(struct request *req, struct delete_state *state, uint64_t 
     state->request.ranges_count = 1;
 }
 
-static enum err reversed_range(uint64_t start, uint64_t end, struct why *why)
+static enum err reversed_range_error(uint64_t start, uint64_t end, struct why *why)
 {
     return why_set(why, ERR_BAD_RANGE, "'start_seq' is %" PRIu64 ", but must not be above 'end_seq', which is %" PRIu64,
                    start, end);
@@ -79,7 +79,7 @@ static enum err read_range(const struct jvalue *object, struct range *ret, struc
     if (err == OK)
         err = read_whole_number(jvalue_find(object, "end_seq"), "end_seq", /* min */ 1, &ret->end, why);
     if (err == OK && ret->start > ret->end)
-        return reversed_range(ret->start, ret->end, why);
+        return reversed_range_error(ret->start, ret->end, why);
     return err;
 }
 
@@ -389,7 +389,7 @@ static enum err check_if_match(struct request *req, const struct etag *etag, str
 /* Replies to a delete of given seqs in a forgotten channel. Such a channel has no seqs, so the client gets
  * ERR_END_BEYOND_LAST. A command was still sent, and has now ended: it has recorded the demand (store/forgotten.h), so
  * that no undo brings these messages back. */
-static void refuse_beyond_last(struct request *req)
+static void refuse_after_demand(struct request *req)
 {
     if (reply_calls_error(req))
         return;
@@ -399,7 +399,7 @@ static void refuse_beyond_last(struct request *req)
 
 /* Runs when the preview of a delete was read. Normally sends the preview's ranges to the slot. Replies at once if the
  * delete is refused, is a dry run, or has nothing to do. */
-static void delete_resolved(struct request *req)
+static void on_preview_read(struct request *req)
 {
     struct delete_state *state = req->state;
     struct msg_answer answer;
@@ -425,9 +425,9 @@ static void delete_resolved(struct request *req)
 
     /* ERR_END_BEYOND_LAST comes with a demand if the channel was forgotten. The channel has no seqs now, so every range
      * ends beyond its last seq, but an undo could bring its messages back. So first send a command that only records
-     * the demand. refuse_beyond_last then replies with the error. */
+     * the demand. refuse_after_demand then replies with the error. */
     if (err == ERR_END_BEYOND_LAST && has_demand) {
-        delete_parts_send(req, &state->parts, refuse_beyond_last);
+        delete_parts_send(req, &state->parts, refuse_after_demand);
         return;
     }
     if (err != OK) {
@@ -443,7 +443,7 @@ static void delete_resolved(struct request *req)
 
 /* Returns whether the channel must be read before the delete is sent. A plain delete of a few given seqs needs no read,
  * because the slot checks it when it applies the command. */
-static bool needs_read(const struct delete_state *state)
+static bool needs_preview(const struct delete_state *state)
 {
     /* If the outcome is unknown, the reply lists the ranges for a retry. They must already be cut at the last seq,
      * or the retry would delete newer messages. */
@@ -463,13 +463,13 @@ static bool needs_read(const struct delete_state *state)
 static void start_or_reject_delete(struct request *req, struct delete_state *state, enum err err, struct why *why)
 {
     if (err == OK)
-        err = etag_read(req, &state->if_match, why);
+        err = etag_parse_if_match(req, &state->if_match, why);
     if (err != OK) {
         reply_problem(req, err, why);
         return;
     }
 
-    if (!needs_read(state)) {
+    if (!needs_preview(state)) {
         /* No preview has compared the ranges with the last seq. The slot does that when it applies the command. */
         state->parts.is_unchecked = true;
         send_ranges(req, state, state->request.ranges, state->request.ranges_count);
@@ -483,7 +483,7 @@ static void start_or_reject_delete(struct request *req, struct delete_state *sta
     if (state->if_match.kind != ETAG_NONE)
         request_ask(req, MSG_QUERY_CHANNEL);
     request_prepare_read(req, &req->call, req->slot, NODE_LINEARIZABLE);
-    request_wait_calls(req, &req->call, 1, delete_resolved);
+    request_wait_calls(req, &req->call, 1, on_preview_read);
 }
 
 static struct delete_state *new_state(struct request *req)
@@ -506,7 +506,7 @@ void delete_range_run(struct request *req)
         err = why_set(&why, ERR_BAD_PARAMETER, "'%s' is missing; to delete all messages, DELETE the channel",
                       start_seq == 0 ? "start_seq" : "end_seq");
     if (err == OK && start_seq > end_seq)
-        err = reversed_range(start_seq, end_seq, &why);
+        err = reversed_range_error(start_seq, end_seq, &why);
 
     if (err == OK)
         set_range(req, state, start_seq, end_seq);

@@ -54,9 +54,9 @@ void etag_set_message(struct request *req, const struct msg_message *message, bo
 
 bool etag_matches_message(const struct request *req, const struct msg_message *message)
 {
-    /* etag_read succeeds in three cases: no If-Match and "*", which match any message, and the ETag of a channel. */
+    /* etag_parse_if_match succeeds in three cases: no If-Match and "*", which match any message, and the ETag of a channel. */
     struct etag if_match;
-    if (etag_read(req, &if_match, /* why */ NULL) == OK) {
+    if (etag_parse_if_match(req, &if_match, /* why */ NULL) == OK) {
         if (if_match.kind != ETAG_EXACT)
             return true;
 
@@ -90,7 +90,7 @@ enum err etag_add_condition(const struct etag *etag, struct command_part *part, 
     return OK;
 }
 
-enum err etag_read(const struct request *req, struct etag *ret, struct why *why)
+enum err etag_parse_if_match(const struct request *req, struct etag *ret, struct why *why)
 {
     const char *text = req->headers.if_match;
     char tag[sizeof(req->etag)], *end;

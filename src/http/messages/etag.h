@@ -37,7 +37,7 @@ bool etag_matches_message(const struct request *req, const struct msg_message *m
 MUST_USE enum err etag_add_condition(const struct etag *etag, struct command_part *part, struct why *why);
 /* Parses If-Match. Without that header, ret->kind is ETAG_NONE.
  * Errors: ERR_BAD_PARAMETER  it is not a single ETag of a channel, nor "*" */
-MUST_USE enum err etag_read(const struct request *req, struct etag *ret, struct why *why);
+MUST_USE enum err etag_parse_if_match(const struct request *req, struct etag *ret, struct why *why);
 /* Compares the state of a channel with If-Match. Errors: ERR_SEQ_MISMATCH, ERR_CHANNEL_EMPTY */
 MUST_USE enum err etag_check(const struct etag *etag, const struct msg_channel *channel, struct why *why);
 /* Sets why for a channel that does not match If-Match. Returns ERR_SEQ_MISMATCH. */

@@ -17,12 +17,15 @@
 
 enum { PART_MAX_MESSAGES = 1000, PART_MAX_BYTES = 64 * 1024 };
 
+/* Special values of export.next_seq_to_send and export.end_seq. Real seqs begin at 1. */
+enum { NO_SEQ_LEFT = 0, END_NOT_GIVEN = 0 };
+
 struct export
 {
     struct read_options options;
-    uint64_t next_seq_to_send, end_seq;  /* the seqs that remain; the first is 0 after the last page */
+    uint64_t next_seq_to_send, end_seq;  /* the seqs that remain */
     uint64_t messages, deleted, damaged; /* the seqs of each kind that were sent */
-    bool is_done;
+    bool has_sent_totals;
     struct stream_query reader;
 };
 
@@ -80,14 +83,13 @@ static enum stream_next write_next_part(struct request *req)
 {
     struct export *export = req->stream_state;
     struct why why = {.err = OK};
-    if (export->is_done)
+    if (export->has_sent_totals)
         return STREAM_ENDS;
     if (http_is_stopping(req->http))
         return STREAM_BREAKS;
 
-    /* 0 means that all pages have been sent. */
-    if (export->next_seq_to_send == 0) {
-        export->is_done = true;
+    if (export->next_seq_to_send == NO_SEQ_LEFT) {
+        export->has_sent_totals = true;
         write_totals(export, &req->out);
         return STREAM_WROTE;
     }
@@ -112,7 +114,7 @@ static enum stream_next write_next_part(struct request *req)
 
     const struct msg_page *page = &export->reader.answers[0].page;
     write_page(export, page, &req->out);
-    export->next_seq_to_send = page->more ? page->next_seq : 0;
+    export->next_seq_to_send = page->more ? page->next_seq : NO_SEQ_LEFT;
     return req->out.len > 0 ? STREAM_WROTE : STREAM_AGAIN;
 }
 
@@ -134,15 +136,13 @@ static void begin_stream(struct request *req)
         return;
     }
 
-    /* The end is fixed now, so that the export ends even if the channel keeps growing. end_seq is 0 if the client gave
-     * none. */
-    if (export->end_seq == 0 || export->end_seq > channel.last_seq)
+    /* The end is fixed now, so that the export ends even if the channel keeps growing. */
+    if (export->end_seq == END_NOT_GIVEN || export->end_seq > channel.last_seq)
         export->end_seq = channel.last_seq;
 
-    /* The range is empty if it starts after the channel's last message. Setting 0 tells write_next_part that no page is
-     * left, so that it sends only the totals. */
+    /* A range that starts after the channel's last message is empty. The stream then has only the totals. */
     if (export->next_seq_to_send > export->end_seq)
-        export->next_seq_to_send = 0;
+        export->next_seq_to_send = NO_SEQ_LEFT;
 
     reply_set_applied_header(req, channel.applied_index);
 
@@ -161,13 +161,13 @@ void export_run(struct request *req)
     /* This only sets the query. read_options_start, below, starts the read. */
     request_ask(req, MSG_QUERY_CHANNEL);
 
-    /* Without start_seq, the export begins at 1. Without end_seq, that field stays 0, which means "to the end". */
+    /* Both ends are optional. The defaults are 1 and END_NOT_GIVEN (0), which exports up to the last message. */
     enum err err = read_options_parse(req, &export->options, &why);
     if (err == OK)
         err = query_number(&req->query, "start_seq", 1, HTTP_MAX_INTEGER, &export->next_seq_to_send, &why);
     if (err == OK)
         err = query_number(&req->query, "end_seq", 1, HTTP_MAX_INTEGER, &export->end_seq, &why);
-    if (err == OK && export->end_seq != 0 && export->next_seq_to_send > export->end_seq)
+    if (err == OK && export->end_seq != END_NOT_GIVEN && export->next_seq_to_send > export->end_seq)
         err = why_set(&why, ERR_BAD_RANGE, "the range starts at %" PRIu64 ", but ends at %" PRIu64,
                       export->next_seq_to_send, export->end_seq);
 

@@ -41,7 +41,7 @@ enum {
     ROUND_MS = 250,             /* a round reads no more batches after this time */
     CURSOR_EVERY_MS = 100,      /* a cursor event is written at most this often */
     LEADERLESS_MS = 250,        /* a failed slot is not read for this long while it has no known leader */
-    CHECK_EVERY_MS = 5000,      /* an idle slot is read this often, to notice that it has lost its leader */
+    PERIODIC_READ_MS = 5000,    /* an idle slot is read this often, to notice that it has lost its leader */
     READ_TIMEOUT_STEP_MS = 1000 /* timeout of a slot's READ; grows by this much with each failure */
 };
 
@@ -62,24 +62,24 @@ struct feed {
     bool begins_now;        /* from=now: only later changes are sent */
     bool any_slot_answered; /* some slot has answered check_slots */
     /* no slot answered check_slots in time, so it is repeated with the full request timeout */
-    bool uses_full_timeout;
+    bool is_second_check_pass;
     struct lane *lanes; /* one for each slot */
     struct request_interest *interests;
     /* The channel at which the scan in cursor.scan continues. A scan goes through all channels of a slot
      * (msg/feed.h). */
-    uint8_t scan_type, scan_id[CHANNEL_ID_MAX_BYTES];
-    size_t scan_id_len;
+    uint8_t scan_channel_type, scan_channel_id[CHANNEL_ID_MAX_BYTES];
+    size_t scan_channel_id_len;
 
-    uint32_t next_slot;   /* where the next round begins */
-    uint32_t round_width; /* maximum number of slots in the next round */
-    uint32_t calls_count; /* number of slots (calls) in the current round; 0: no round */
-    uint32_t turns_taken; /* turns so far in the current round, which cycles through its slots */
+    uint32_t next_slot;       /* where the next round begins */
+    uint32_t round_slots_max; /* maximum number of slots in the next round */
+    uint32_t calls_count;     /* number of slots (calls) in the current round; 0: no round */
+    uint32_t turns_taken;     /* turns so far in the current round, which cycles through its slots */
     uint64_t round_end_ms;
     struct node_call calls[ROUND_SLOTS];
     struct msg_query queries[ROUND_SLOTS];
 
-    bool has_cursor_news;       /* the next cursor event would differ from the last */
-    uint64_t cursor_written_ms; /* when the last cursor event was written; 0: none was */
+    bool is_cursor_event_outdated; /* the next cursor event would differ from the last */
+    uint64_t cursor_written_ms;    /* when the last cursor event was written; 0: none was */
 };
 
 /* ---- writing events -------------------------------------------------------------------------- */
@@ -186,11 +186,11 @@ static uint64_t read_timeout_ms(struct request *req, const struct lane *lane)
 }
 
 /* Marks a slot as unavailable. It is not read again for pause_ms. */
-static void note_failure(struct feed *feed, uint32_t slot, uint64_t pause_ms)
+static void mark_unavailable(struct feed *feed, uint32_t slot, uint64_t pause_ms)
 {
     struct lane *lane = &feed->lanes[slot];
     if (lane->failures == 0)
-        feed->has_cursor_news = true; /* the next cursor event lists the slot as unavailable */
+        feed->is_cursor_event_outdated = true; /* the next cursor event lists the slot as unavailable */
     if (lane->failures < UINT16_MAX)
         lane->failures++;
     lane->is_behind = true;
@@ -203,7 +203,8 @@ static void continue_query_at_cursor(struct feed *feed, struct feed_query *query
     query->progress = feed_cursor_get(&feed->cursor, query->slot);
     query->progress.sent_id = feed->lanes[query->slot].sent_id;
     if (query->progress.scan.phase != FEED_NO_SCAN)
-        query->progress.at = (struct channel){feed->scan_type, bytes_of(feed->scan_id, feed->scan_id_len)};
+        query->progress.at =
+            (struct channel){feed->scan_channel_type, bytes_of(feed->scan_channel_id, feed->scan_channel_id_len)};
 }
 
 /* Adds a READ of one slot to the round. With VALIDATE_ONLY as max_items, the query returns no events. may_scan: the
@@ -226,8 +227,8 @@ static void add_read(struct request *req, struct feed *feed, uint32_t slot, uint
 
     /* A READ gets a short timeout, so that one unavailable slot does not hold up the others. It keeps the request's
      * full timeout only if check_slots tries again because no slot at all has answered. */
-    bool is_second_check = max_items == VALIDATE_ONLY && feed->uses_full_timeout;
-    if (!is_second_check)
+    bool keeps_full_timeout = max_items == VALIDATE_ONLY && feed->is_second_check_pass;
+    if (!keeps_full_timeout)
         call->deadline_ms = clock_mono_ms() + read_timeout_ms(req, &feed->lanes[slot]);
 }
 
@@ -269,16 +270,16 @@ static void advance_past_batch(struct feed *feed, const struct node_call *call, 
     bool has_progress = batch->next.index != feed->cursor.slots[call->slot].index || batch->count > 0;
     bool is_or_was_behind = batch->more || lane->is_behind;
     if (has_progress || is_or_was_behind)
-        feed->has_cursor_news = true;
+        feed->is_cursor_event_outdated = true;
     feed_cursor_set(&feed->cursor, call->slot, &batch->next);
 
     /* If a scan is under way, remember the type and id of the channel at which it continues. The cursor has only that
      * channel's number, and knowing the name saves the next query some work. */
     if (batch->next.scan.phase != FEED_NO_SCAN) {
-        feed->scan_type = batch->next.at.type;
-        feed->scan_id_len = batch->next.at.id.len;
-        if (feed->scan_id_len > 0)
-            memcpy(feed->scan_id, batch->next.at.id.data, feed->scan_id_len);
+        feed->scan_channel_type = batch->next.at.type;
+        feed->scan_channel_id_len = batch->next.at.id.len;
+        if (feed->scan_channel_id_len > 0)
+            memcpy(feed->scan_channel_id, batch->next.at.id.data, feed->scan_channel_id_len);
     }
 
     /* Start the lane afresh, which also clears its failures. A slot that has caught up pauses briefly, so that new
@@ -286,7 +287,7 @@ static void advance_past_batch(struct feed *feed, const struct node_call *call, 
      * call->answer is set only if another node did the read. */
     *lane = (struct lane){.sent_id = batch->next.sent_id,
                           .paused_until_ms = batch->more ? 0 : now_ms + GATHER_MS,
-                          .periodic_read_ms = now_ms + CHECK_EVERY_MS,
+                          .periodic_read_ms = now_ms + PERIODIC_READ_MS,
                           .is_behind = batch->more,
                           .needs_scan = batch->needs_scan,
                           .is_remote = call->answer != NULL};
@@ -305,9 +306,9 @@ static enum err write_batch(struct request *req, struct feed *feed, const struct
     if (err == OK)
         advance_past_batch(feed, call, &batch);
     else if (call->err != OK) /* the slot is unavailable: pause for longer with each failure */
-        note_failure(feed, call->slot, /* pause_ms */ read_timeout_ms(req, &feed->lanes[call->slot]));
+        mark_unavailable(feed, call->slot, /* pause_ms */ read_timeout_ms(req, &feed->lanes[call->slot]));
     else /* the READ has succeeded, but getting the batch has failed */
-        note_failure(feed, call->slot, /* pause_ms */ READ_TIMEOUT_STEP_MS);
+        mark_unavailable(feed, call->slot, /* pause_ms */ READ_TIMEOUT_STEP_MS);
 
     arena_done(&arena);
     return is_cursor_wrong(err) ? err : OK;
@@ -338,9 +339,9 @@ static void end_round(struct feed *feed)
 {
     if (feed->turns_taken < feed->calls_count) {
         feed->next_slot = feed->calls[feed->turns_taken].slot;
-        feed->round_width = feed->turns_taken + 1;
+        feed->round_slots_max = feed->turns_taken + 1;
     } else {
-        feed->round_width = MIN(2 * feed->round_width, ROUND_SLOTS);
+        feed->round_slots_max = MIN(2 * feed->round_slots_max, ROUND_SLOTS);
     }
 
     for (uint32_t i = 0; i < feed->calls_count; i++)
@@ -432,7 +433,7 @@ static void begin_round(struct request *req, struct feed *feed, uint64_t now_ms)
 {
     uint32_t slots_count = feed->cursor.slot_count, first_slot = feed->next_slot;
     bool may_scan = make_room_for_scan(feed);
-    for (uint32_t i = 0; i < slots_count && feed->calls_count < feed->round_width; i++) {
+    for (uint32_t i = 0; i < slots_count && feed->calls_count < feed->round_slots_max; i++) {
         uint32_t slot = (first_slot + i) % slots_count;
         struct lane *lane = &feed->lanes[slot];
         if (!should_read(req, feed, slot, may_scan, now_ms))
@@ -456,7 +457,7 @@ static void begin_round(struct request *req, struct feed *feed, uint64_t now_ms)
 /* Returns when the next cursor event is due: soon if it has news, and otherwise in time to keep the stream alive. */
 static uint64_t cursor_due_ms(const struct feed *feed)
 {
-    return feed->cursor_written_ms + (feed->has_cursor_news ? CURSOR_EVERY_MS : EVENTS_ALIVE_MS);
+    return feed->cursor_written_ms + (feed->is_cursor_event_outdated ? CURSOR_EVERY_MS : EVENTS_ALIVE_MS);
 }
 
 /* Puts the stream to sleep when no slot can be read now. write_next_part runs again when a watched slot changes, or at
@@ -522,7 +523,7 @@ static enum stream_next write_next_part(struct request *req)
         events_write_retry(req); /* tells a browser how soon to reconnect */
     if (is_first_part || now_ms >= cursor_due_ms(feed)) {
         write_cursor_event(req, feed);
-        feed->has_cursor_news = false;
+        feed->is_cursor_event_outdated = false;
         feed->cursor_written_ms = now_ms;
     }
 
@@ -544,7 +545,8 @@ static enum stream_next write_next_part(struct request *req)
 /* Handles the result of one slot's READ for check_slots, and prepares the slot's lane for the stream. Returns an error
  * if the request must be refused: the cursor is wrong, or from=now finds no starting point. After any other failure the
  * slot is only marked as unavailable, and the stream tries it again. */
-static enum err take_check_answer(struct request *req, struct feed *feed, const struct node_call *call, struct why *why)
+static enum err init_lane_from_check(struct request *req, struct feed *feed, const struct node_call *call,
+                                     struct why *why)
 {
     struct feed_batch batch = {0};
     enum err err = read_batch(req, call, &req->arena, &batch, why);
@@ -565,7 +567,7 @@ static enum err take_check_answer(struct request *req, struct feed *feed, const 
     feed->any_slot_answered |= err == OK;
     feed->lanes[call->slot].is_behind = true; /* so that a round reads the slot */
     if (err != OK)
-        note_failure(feed, call->slot, /* pause_ms */ 0);
+        mark_unavailable(feed, call->slot, /* pause_ms */ 0);
     return OK;
 }
 
@@ -581,13 +583,13 @@ static void check_slots(struct request *req)
      * starts. */
     enum err err = OK;
     for (uint32_t i = 0; err == OK && i < feed->calls_count; i++)
-        err = take_check_answer(req, feed, &feed->calls[i], &why);
+        err = init_lane_from_check(req, feed, &feed->calls[i], &why);
 
     /* The first pass over the slots uses a short timeout. If no slot at all has answered, the cluster may just be slow.
      * So make a second pass, with the request's full timeout. */
     bool has_tried_all = feed->next_slot == feed->cursor.slot_count;
-    if (has_tried_all && !feed->any_slot_answered && !feed->uses_full_timeout) {
-        feed->uses_full_timeout = true;
+    if (has_tried_all && !feed->any_slot_answered && !feed->is_second_check_pass) {
+        feed->is_second_check_pass = true;
         feed->next_slot = 0;
     }
 
@@ -750,6 +752,6 @@ void feed_run(struct request *req)
 
     feed->lanes = arena_zero(&req->arena, feed->cursor.slot_count * sizeof(*feed->lanes));
     feed->interests = arena_alloc(&req->arena, feed->cursor.slot_count * sizeof(*feed->interests));
-    feed->round_width = ROUND_SLOTS;
+    feed->round_slots_max = ROUND_SLOTS;
     check_slots(req);
 }

@@ -28,12 +28,12 @@ struct holds_state {
 
     /* for the list */
     uint64_t oldest_revision; /* among the slots that could be read */
-    bool has_unread_slot;
+    bool has_unreadable_slot;
 
     /* for the dry run of setting a hold */
     uint64_t channels, messages, bytes;
-    struct channel after; /* the last channel that was read in the current slot; its id points to after_id */
-    uint8_t after_id[CHANNEL_ID_MAX_BYTES];
+    struct channel last_read; /* the last channel that was read in the current slot; its id points to last_read_id */
+    uint8_t last_read_id[CHANNEL_ID_MAX_BYTES];
 };
 
 /* Allocates the request's state. decide runs when the holds have been read from slot 0. */
@@ -62,7 +62,7 @@ static void write_string_or_null(struct buf *out, const char *name, struct bytes
 }
 
 /* Writes a hold as a JSON object, without the closing brace. */
-static void write_hold(struct buf *out, const struct hold *hold)
+static void begin_hold_object(struct buf *out, const struct hold *hold)
 {
     buf_put_u8(out, '{');
     jwrite_member_string(out, "name", hold->name);
@@ -94,7 +94,7 @@ static void ask_revision(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
 /* The reply to a GET says for each hold whether all slots have it. For that, a slot scan calls this function with each
  * slot's copy of the list, to find the oldest revision. A slot that cannot be read is only noted, and does not fail the
  * request. */
-static enum err take_revision(struct request *req, struct slot_scan *scan, struct why *why)
+static enum err track_oldest_revision(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct holds_state *state = (struct holds_state *)scan; /* the state begins with the scan */
     struct msg_answer answer;
@@ -103,7 +103,7 @@ static enum err take_revision(struct request *req, struct slot_scan *scan, struc
     if (slot_scan_call(scan)->err == OK && slot_scan_answer(req, scan, &arena, &answer, why) == OK)
         state->oldest_revision = MIN(state->oldest_revision, answer.rules.rules.revision);
     else
-        state->has_unread_slot = true;
+        state->has_unreadable_slot = true;
     arena_done(&arena);
     return OK;
 }
@@ -119,8 +119,8 @@ static void reply_list(struct request *req)
         /* A hold's revision is that of the first list that had it. A slot with an older list lacks the hold. */
         bool is_missing_in_a_slot = holds->items[i].revision > state->oldest_revision;
         jwrite_comma(&req->out);
-        write_hold(&req->out, &holds->items[i]);
-        if (state->has_unread_slot && !is_missing_in_a_slot)
+        begin_hold_object(&req->out, &holds->items[i]);
+        if (state->has_unreadable_slot && !is_missing_in_a_slot)
             jwrite_member_null(&req->out, "complete");
         else
             jwrite_member_bool(&req->out, "complete", !is_missing_in_a_slot);
@@ -144,7 +144,7 @@ static void read_revisions(struct request *req)
     start_scan(req, (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                        .items_left = 1, /* never decreases, so every slot is visited */
                                        .ask = ask_revision,
-                                       .visit = take_revision,
+                                       .visit = track_oldest_revision,
                                        .finish = reply_list,
                                        .takes_errors = true});
 }
@@ -169,7 +169,7 @@ static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
                                            .prefix = hold->channel_id.len > 0 ? hold->channel_id : hold->channel_prefix,
                                            .limit = limit}};
     if (slot == scan->slot)
-        ret->channels.after = state->after;
+        ret->channels.after = state->last_read;
 }
 
 /* The dry run of a PUT reads each slot's channels page by page, to count what the new hold would protect. This function
@@ -189,17 +189,17 @@ static void add_covered_channels(struct holds_state *state, const struct msg_cha
     /* If the slot has more channels, the scan asks it again, for those after this page's last one. That channel's id is
      * copied, because the caller frees the page. */
     state->update.scan.more = found->more;
-    state->after = (struct channel){0};
+    state->last_read = (struct channel){0};
     if (found->more) {
         struct channel last = found->channels[found->count - 1].channel;
-        memcpy(state->after_id, last.id.data, last.id.len);
-        state->after = (struct channel){last.type, bytes_of(state->after_id, last.id.len)};
+        memcpy(state->last_read_id, last.id.data, last.id.len);
+        state->last_read = (struct channel){last.type, bytes_of(state->last_read_id, last.id.len)};
     }
 }
 
 /* Runs in the dry run of a PUT when scan->slot has answered with some channels. Counts those that the hold would
  * cover. */
-static enum err take_channels(struct request *req, struct slot_scan *scan, struct why *why)
+static enum err count_slot_channels(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct msg_answer answer;
     struct arena arena;
@@ -215,7 +215,7 @@ static enum err take_channels(struct request *req, struct slot_scan *scan, struc
 static void reply_covered_counts(struct request *req)
 {
     const struct holds_state *state = req->state;
-    write_hold(&req->out, &state->hold);
+    begin_hold_object(&req->out, &state->hold);
     jwrite_member_bool(&req->out, "dry_run", true);
     jwrite_member_u64(&req->out, "channel_count", state->channels);
     jwrite_member_u64(&req->out, "message_count", state->messages);
@@ -229,7 +229,7 @@ static void count_covered(struct request *req)
     start_scan(req, (struct slot_scan){.end_slot = node_slot_count(http_node(req->http)),
                                        .items_left = HTTP_PIECE_ITEMS, /* channels in one query; never decreases */
                                        .ask = ask_channels,
-                                       .visit = take_channels,
+                                       .visit = count_slot_channels,
                                        .finish = reply_covered_counts,
                                        .is_unbounded = true});
 }
@@ -305,7 +305,7 @@ static void set_hold(struct request *req)
 static void reply_after_set(struct request *req)
 {
     const struct holds_state *state = req->state;
-    write_hold(&req->out, &state->hold);
+    begin_hold_object(&req->out, &state->hold);
     jwrite_member_bool(&req->out, "complete", true);
     close_object_and_reply(req);
 }
@@ -369,7 +369,7 @@ void hold_put_run(struct request *req)
 static void reply_expiring_counts(struct request *req)
 {
     const struct holds_state *state = req->state;
-    write_hold(&req->out, &state->hold);
+    begin_hold_object(&req->out, &state->hold);
     jwrite_member_bool(&req->out, "dry_run", true);
     jwrite_member_u64(&req->out, "channel_count", state->update.counted.channels);
     jwrite_member_u64(&req->out, "message_count", state->update.counted.messages);
@@ -404,7 +404,7 @@ static void reply_after_lift(struct request *req)
 {
     const struct holds_state *state = req->state;
     if (state->hold.name.len > 0) {
-        write_hold(&req->out, &state->hold);
+        begin_hold_object(&req->out, &state->hold);
         close_object_and_reply(req);
         return;
     }

@@ -165,7 +165,7 @@ void send_run(struct request *req)
     if (err == OK)
         err = read_idempotency_key(req, &send->item.message.client_msg_no, &why);
     if (err == OK)
-        err = etag_read(req, &send->if_match, &why);
+        err = etag_parse_if_match(req, &send->if_match, &why);
     if (err == OK)
         err = start_append(req, send, &why);
     if (err != OK)
