@@ -227,8 +227,9 @@ static void add_candidate(struct request *req, struct channels_state *state, str
     state->candidates_bytes += item.json.len;
 }
 
-/* Reduces the candidates (state->candidates) to one page: sorts them, and keeps the first ones, up to the client's limit
- * (scan.items_left) or the maximum size of a reply. The first candidate that does not fit becomes the bound. */
+/* Reduces the candidates to one page: sorts them, drops those past the horizon, and keeps the first ones, up to the
+ * client's limit (scan.items_left) or the maximum size of a reply. The first candidate that does not fit becomes the
+ * bound. */
 static void trim_candidates(struct request *req, struct channels_state *state)
 {
     struct arena old_arena = *request_scratch(req); /* holds the candidates */
@@ -248,8 +249,7 @@ static void trim_candidates(struct request *req, struct channels_state *state)
     state->candidates_bytes = state->candidates_count = state->candidates_capacity = 0;
     while (state->candidates_count < MIN(sorted_count, state->scan.items_left) &&
            state->candidates_bytes < HTTP_REPLY_MAX_BYTES)
-        add_candidate(req, state,
-                      sorted[state->candidates_count]); /* raises state->candidates_count and state->candidates_bytes */
+        add_candidate(req, state, sorted[state->candidates_count]); /* raises the count and the bytes */
     if (state->candidates_count < sorted_count)
         copy_rank(&state->bound, sorted[state->candidates_count].rank);
     arena_done(&old_arena);
@@ -276,8 +276,9 @@ static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
         ret->channels.after = state->previous_page_last.channel;
 }
 
-/* Adds the channels of one answer to the candidates, if they can be on the page. Returns the rank of the answer's last
- * channel, which has an empty id if there is none. */
+/* Adds the channels of one answer to the candidates, if they can be on the page, and counts those that
+ * include_empty=false leaves out. Returns the rank of the answer's last channel, added or not. For an empty answer,
+ * that rank has an empty id. */
 static struct rank add_candidates(struct request *req, struct channels_state *state, const struct msg_channels *found)
 {
     struct slot_scan *scan = &state->scan;
@@ -329,8 +330,9 @@ static void add_piece_and_advance(struct request *req, struct channels_state *st
         scan->more = false;
 
     /* With include_empty=false, a slot could return any number of empty channels without filling the page. To keep the
-     * request short, give up after empty_skipped_max of them. The last channel read becomes the horizon. A list by
-     * time cannot give up, because any unread channel may sort first. */
+     * request short, give up after empty_skipped_max of them. The last channel read becomes the horizon: the page must
+     * end there. This can only move an existing horizon back, because `last` is not beyond the page. A list by time
+     * cannot give up, because any unread channel may sort first. */
     if (scan->more && !state->is_by_time && state->empty_skipped_count >= state->empty_skipped_max) {
         copy_rank(&state->horizon, last);
         scan->more = false;
@@ -381,9 +383,12 @@ static void send_page(struct request *req, struct channels_state *state)
         next.name = last->channel.id;
     }
 
-    /* The page is full if a channel before the horizon did not fit (the bound). If the page is not full but there is a
-     * horizon, reading has stopped in a long run of empty channels. The next page then begins after the horizon, so
-     * that it does not read the same empty channels again. Only a list by name has a horizon, so it needs no time. */
+    /* A page can end before the end of the list for two reasons: a channel did not fit (the bound), or reading gave up
+     * in a long run of empty channels (the horizon). The one that sorts first counts.
+     *
+     * If that is the horizon, the next page begins after it. For example, the page ends with "c", and the empty
+     * channels "d" to "m" were skipped: continuing after "c" would only read those again. CURSOR_TIME stays 0, because
+     * only a list by name has a horizon. */
     bool is_full = has_rank(&state->bound) && !is_past_horizon(state, &state->bound.rank);
     if (!is_full && has_rank(&state->horizon)) {
         next.numbers[CURSOR_TYPE] = state->horizon.rank.channel.type;
@@ -419,7 +424,9 @@ static enum err write_with_first_message(struct request *req, const struct ranke
 
 static void read_first_messages(struct request *req, struct channels_state *state);
 
-/* Writes the items whose first messages have been read, and continues with the next items. */
+/* For include_first_message: runs when the first messages of a group of channels were read, with one call for each.
+ * Writes these channels to the reply. read_first_messages then starts the next group, or sends the page if no channel
+ * is left. */
 static void write_first_messages(struct request *req)
 {
     struct channels_state *state = req->state;
@@ -492,7 +499,7 @@ static void finish_list(struct request *req)
     send_page(req, state);
 }
 
-/* Sets state->previous_page_last, the rank at which the previous page has ended, from the parameter `cursor`, if there is one. */
+/* Sets state->previous_page_last from the parameter `cursor`, if there is one. */
 static enum err read_cursor(struct request *req, struct channels_state *state, struct why *why)
 {
     struct bytes text;
@@ -542,10 +549,13 @@ static enum err read_order_and_include_empty(struct request *req, struct channel
 static void set_slot_limits(struct channels_state *state)
 {
     uint32_t slots_count = state->scan.end_slot - state->scan.slot;
+
+    /* A request skips about CHANNELS_READ_MAX empty channels at most. Each slot gets an equal share. */
     state->empty_skipped_max = CHANNELS_READ_MAX / slots_count;
 
     /* A list by name first asks a slot for twice its even share of the page, so that most slots need only one query.
-     * A list by time reads all channels anyway. */
+     * With a page of 100 (scan.items_left) and 20 slots, that is 10 channels, plus a margin. A list by time reads all
+     * channels anyway. */
     uint64_t double_share = 2 * state->scan.items_left / slots_count + PIECE_MIN_ITEMS;
     state->first_piece_limit = state->is_by_time ? HTTP_PIECE_ITEMS : (uint32_t)MIN(double_share, HTTP_PIECE_ITEMS);
 }

@@ -116,7 +116,8 @@ static void ask_for_lags(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
 }
 
 /* Runs when scan->slot has answered. For each consumer, the answer has the time of the oldest delete that it has not
- * confirmed there, or 0 if there is none. Keeps the earliest time of all slots in state->pending_since_ms. */
+ * confirmed there, or 0 if there is none. Keeps the earliest time of all slots in state->pending_since_ms. Fails a PUT
+ * whose cursor is ahead of the slot's log. */
 static enum err merge_lags_and_check_cursor(struct request *req, struct slot_scan *scan, struct why *why)
 {
     struct consumers_request *state = req->state;
@@ -125,8 +126,8 @@ static enum err merge_lags_and_check_cursor(struct request *req, struct slot_sca
     arena_init(&arena);
     enum err err = slot_scan_answer(req, scan, &arena, &answer, why);
 
-    /* A PUT also uses this scan to check its new cursor, which must not be ahead of the slot's log. Other requests have
-     * no cursor in state->command, and always pass. */
+    /* A cursor that is ahead of the log would confirm deletes that have not happened yet. For a request without a
+     * cursor, such as a GET, new_cursor_index is 0 and passes. */
     uint64_t new_cursor_index = consumer_confirmed(&state->command.stated, state->cluster, scan->slot);
     if (err == OK && new_cursor_index > answer.lags.applied_index)
         err = why_set(why, ERR_BAD_PARAMETER, "'cursor' lies in the future: it must be one that the feed has sent");
@@ -157,9 +158,12 @@ static void read_lags(struct request *req, struct consumers_request *state, requ
     slot_scan_start(req);
 }
 
-/* Returns the origin (feed_cursor.origin) of a feed that begins at this consumer's stored cursor. It is a hash of
- * the cluster, the name, and the log index of the consumer's creation, so it changes if the consumer is created
- * again. The bit FEED_FROM_CONSUMER sets it apart from the origins "start" and "now". */
+/* Returns a number that identifies this consumer in a cursor (feed_cursor.origin). The consumer's stored cursor is sent
+ * to clients with this number, and a feed that begins there repeats it in all its cursors. So a PUT can tell whether
+ * its cursor continues the stored one.
+ *
+ * The number is a hash of the cluster, the name, and the log index of the consumer's creation, so it changes if the
+ * consumer is created again. The bit FEED_FROM_CONSUMER sets it apart from the origins "start" and "now". */
 static uint64_t origin_of(const struct consumer_state *stored)
 {
     uint64_t name_hash = hash64_of_pair(stored->stated.cluster, stored->stated.name);
@@ -332,7 +336,8 @@ static struct consumers_request *new_change_state(struct request *req)
     return state;
 }
 
-/* Runs when slot 0 has applied the command of a PUT or DELETE, or has failed to. */
+/* Replies to a PUT or DELETE when its command in slot 0 has ended. Logs the creation or removal of a consumer, but not
+ * a new cursor. */
 static void reply_after_command(struct request *req)
 {
     const struct consumers_request *state = req->state;
@@ -381,7 +386,9 @@ static bool is_cursor_ahead(const struct consumers_request *state, const struct 
          *
          * To break this loop, slot 0 reports its latest run of consecutive entries that changed only consumers:
          * run_after + 1 to run_last. The run has no deletes to confirm. So a consumer that has confirmed everything
-         * before the run counts as having confirmed the run too. Its first cursor is always stored. */
+         * before the run counts as having confirmed the run too.
+         *
+         * A consumer that has confirmed nothing yet is left out of this rule, so that its first cursor is stored. */
         bool has_confirmed_any = confirmed_index > 0;
         bool has_reached_run = slot == 0 && has_confirmed_any && confirmed_index >= state->all.run_after;
         if (has_reached_run)
@@ -459,9 +466,9 @@ static void continue_put(struct request *req)
         return;
     }
 
-    /* A new cursor must not confirm deletes that the reader has not seen. So its feed must have begun at the stored
-     * cursor or, for a new consumer, at the start or "now" (has_valid_cursor_origin). And it must not be ahead of any slot's log.
-     * If this node's own logs do not prove that, read_lags checks it with each slot before the command is sent. */
+    /* A new cursor must not confirm deletes that the reader has not seen. That takes two checks. First, its feed must
+     * have begun at the right place (its origin). Second, it must not be ahead of any slot's log. The second is certain
+     * if this node has itself applied all slots that far. */
     bool would_change = choose_action(state, stored);
     if (!would_change)
         read_lags(req, state, reply_consumer); /* reply as to a GET */
@@ -470,7 +477,7 @@ static void continue_put(struct request *req)
     else if (is_cursor_applied_here(req, stated))
         send_command(req);
     else
-        read_lags(req, state, send_command);
+        read_lags(req, state, send_command); /* not for the lags: it makes the second check in each slot */
 }
 
 /* Reads the optional member `cursor` of a PUT into state->command, and sets state->cursor_origin. The cursor must be one of
@@ -482,7 +489,7 @@ static enum err read_cursor(struct request *req, const struct jvalue *body, stru
     struct consumer *stated = &state->command.stated;
     struct feed_cursor cursor;
     struct bytes encoded;
-    stated->cluster = state->cluster;
+    stated->cluster = state->cluster;       /* stored with the consumer even if the PUT has no cursor */
     state->cursor_origin = FEED_FROM_START; /* for a PUT without a cursor */
     if (state->cluster == 0)
         return why_set(why, ERR_STARTING, "this node is in no cluster yet");
@@ -563,6 +570,7 @@ static void continue_delete(struct request *req)
         reply_problem(req, err, &why);
 }
 
+/* Handles the DELETE of a consumer. */
 void consumer_delete_run(struct request *req)
 {
     struct why why = {.err = OK};

@@ -71,7 +71,8 @@ static enum delete_state replica_state_of(const struct node_admin_item *item, co
     if (!has_applied)
         return PENDING;
 
-    /* Only the replica itself knows whether it has also purged. If it did not answer this time, that is open. */
+    /* APPLIED tells the client "applied, but not purged yet". A replica that did not answer this time may have purged
+     * meanwhile, so its state is unknown. */
     return item->is_silent ? UNKNOWN : APPLIED;
 }
 
@@ -196,9 +197,8 @@ static void reply_or_wait(struct request *req)
         refuse_certificate(req, state);
 }
 
-/* Returns whether the proof is out of date: all replicas have answered that they have applied the delete, or purged it,
- * but the proof does not say so. Replicas are asked only while the proof lacks the purge, so that needs no check
- * here. */
+/* Returns whether the replicas' reports are ahead of state->proof: all replicas have purged the delete, or all have
+ * applied it, and the proof does not say so yet. Requires that state->proof.is_purged is false. */
 static bool is_proof_outdated(const struct status_state *state)
 {
     bool all_applied = true, all_purged = true;
@@ -209,8 +209,8 @@ static bool is_proof_outdated(const struct status_state *state)
     return all_purged || (all_applied && !state->proof.is_applied);
 }
 
-/* Runs when the slot's leader has asked the replicas how far they have applied and purged. Keeps their answers for the
- * reply, and normally ends the round. */
+/* The last step of a round. Runs when the slot's leader has asked the replicas how far they have applied and purged.
+ * Keeps their reports for the reply. Then ends the round, or first reads the proof again if it is out of date. */
 static void on_replicas_answered(struct request *req)
 {
     struct status_state *state = req->state;
@@ -229,8 +229,8 @@ static void on_replicas_answered(struct request *req)
         reply_or_wait(req);
 }
 
-/* The second step of a round. Runs when slot 0, which stores the consumers, has returned them. Notes which of them have
- * confirmed the delete, and goes on to ask the replicas. */
+/* The second step of a round. Runs when slot 0, which stores the consumers, has returned them. Finds out which of them
+ * have confirmed the delete. Then asks the replicas how far they are, or ends the round if that is known. */
 static void on_consumers_read(struct request *req)
 {
     struct status_state *state = req->state;
@@ -244,8 +244,9 @@ static void on_consumers_read(struct request *req)
     enum err err = confirmations_take(req, &this_delete, &state->confirmations, /* why */ NULL);
     (void)err; /* if slot 0 could not be read, the reply says that the consumers are unknown */
 
-    /* The replicas have nothing to add if the proof says that all have purged the delete. They have already answered if
-     * on_replicas_answered has sent this round back to read a newer proof. */
+    /* The replicas have nothing to add if the proof says that all have purged the delete. And they are asked only once
+     * in a round: if their reports are newer than the proof, the round repeats its reads and gets here a second
+     * time. */
     if (state->proof.is_purged || state->has_asked_replicas) {
         reply_or_wait(req);
     } else {
@@ -509,6 +510,7 @@ static enum err write_slot_records(struct request *req, struct slot_scan *scan, 
     }
     arena_done(&arena);
 
+    /* A floor and an applied index belong to one slot's log, so the reply has them only if it lists a single slot. */
     state->floor = found.floor;
     state->query.since_index = found.more ? found.next_index : 0; /* 0: start of the next slot */
     scan->more = found.more;
@@ -537,9 +539,9 @@ static enum err read_filters(struct request *req, struct list_state *state, stru
 {
     struct msg_deletes_query *query = &state->query;
 
-    /* The server also writes delete records when messages expire or are edited. By default the list leaves out these
-     * "automatic" records. But a client that filters by operator or reason gets them, so that it can find the expiries,
-     * whose operator is always "retention". */
+    /* The server also writes delete records when messages expire or are edited. `include_automatic` says whether to
+     * list these. Its default is false, unless the client filters by operator or reason. Otherwise operator=retention,
+     * which selects the records of expired messages, would find nothing. */
     bool includes_automatic = query_has(&req->query, "operator") || query_has(&req->query, "reason");
     enum err err = slot_scan_parse(req, &state->scan, why); /* `limit` and `consistency` */
     if (err == OK)
@@ -559,7 +561,8 @@ static enum err read_filters(struct request *req, struct list_state *state, stru
     return err;
 }
 
-/* Reads the parameters that choose channels, and checks the caller's access to them. */
+/* Reads the parameters that choose channels into state->channels, and checks the caller's access to them. If they name
+ * a single channel, also sets req->channel and req->slot, as if that channel were in the URL path. */
 static enum err read_channel_filter(struct request *req, struct list_state *state, struct why *why)
 {
     struct selection *channels = &state->channels;

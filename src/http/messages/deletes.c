@@ -138,8 +138,9 @@ enum err deletes_read_before(const struct request *req, struct bytes text, uint6
                        "'before' must be an RFC 3339 time, milliseconds since 1970, or a duration "
                        "before now like -1h");
 
-    /* times_parse has subtracted a duration such as -1h from now_ms. If that clock is ahead, too many messages would be
-     * deleted. So recover the duration, and subtract it from the time that a majority of the nodes confirms. */
+    /* For a duration such as -1h, times_parse has returned now_ms minus one hour. If now_ms is ahead of the true time,
+     * too many messages would be deleted. So recover the duration, and subtract it from the time that a majority of the
+     * nodes confirms. */
     bool is_duration = text.data[0] == '-';
     if (is_duration) {
         uint64_t trusted_ms = node_ago_ms(node, /* age_ms */ 0); /* the confirmed "now"; 0: there is none */
@@ -376,9 +377,9 @@ static void send_ranges(struct request *req, struct delete_state *state, const s
     delete_parts_send(req, &state->parts, reply_after_commands);
 }
 
-/* Checks If-Match against the channel's state, which is the second query of the read. Call this after the preview was
- * taken. In the other order, a message could arrive between the two, and be deleted although the client has not seen
- * it. */
+/* Checks If-Match against the channel's state, which is query 1 of the read. The caller must already have fetched the
+ * preview, query 0. The order matters because a local query may run only when its answer is fetched. If the check came
+ * first, a message could arrive after it, get into the preview, and be deleted although the client has not seen it. */
 static enum err check_if_match(struct request *req, const struct etag *etag, struct why *why)
 {
     struct msg_answer answer;
@@ -386,9 +387,9 @@ static enum err check_if_match(struct request *req, const struct etag *etag, str
     return err == OK ? etag_check(etag, &answer.channel, why) : err;
 }
 
-/* Replies to a delete of given seqs in a forgotten channel. Such a channel has no seqs, so the client gets
- * ERR_END_BEYOND_LAST. A command was still sent, and has now ended: it has recorded the demand (store/forgotten.h), so
- * that no undo brings these messages back. */
+/* Ends a delete of given seqs in a forgotten channel. Runs after a command that has deleted nothing and has only
+ * recorded the demand (store/forgotten.h), so that no undo brings these messages back. Although that command has
+ * succeeded, the client gets ERR_END_BEYOND_LAST, because the last seq of a forgotten channel is 0. */
 static void refuse_after_demand(struct request *req)
 {
     if (reply_calls_error(req))
@@ -427,7 +428,7 @@ static void on_preview_read(struct request *req)
      * ends beyond its last seq, but an undo could bring its messages back. So first send a command that only records
      * the demand. refuse_after_demand then replies with the error. */
     if (err == ERR_END_BEYOND_LAST && has_demand) {
-        delete_parts_send(req, &state->parts, refuse_after_demand);
+        delete_parts_send(req, &state->parts, refuse_after_demand); /* parts has no ranges */
         return;
     }
     if (err != OK) {
@@ -445,16 +446,19 @@ static void on_preview_read(struct request *req)
  * because the slot checks it when it applies the command. */
 static bool needs_preview(const struct delete_state *state)
 {
-    /* If the outcome is unknown, the reply lists the ranges for a retry. They must already be cut at the last seq,
-     * or the retry would delete newer messages. */
+    /* After a timeout, the error reply lists the ranges for the client to retry. With `clamp`, the preview must have
+     * cut them at the last seq. If 1-1000 were listed for a channel that ended at 10, the retry would also delete
+     * messages that have arrived since. */
     if (state->request.clamp)
         return true;
 
-    /* A command writes the channel's name to the Raft log. A late retry must not do that after the name was erased,
-     * so it first looks whether there is anything to send. */
+    /* An erase may be retried after the channel was forgotten and its name removed from all files. A command would
+     * write that name to the Raft log again. The preview shows whether a command is needed at all. */
     if (state->request.erase)
         return true;
 
+    /* "Long" covers many seqs, and also every form that names no seqs (keep, before, all), whose ranges only the
+     * preview can find. */
     return delete_parts_is_long(&state->request) || state->dry_run || state->if_match.kind != ETAG_NONE;
 }
 

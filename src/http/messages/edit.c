@@ -34,6 +34,7 @@ struct edit_state {
 static enum err read_json_body(struct request *req, struct message_input *input, struct command_edit *edit,
                                bool *ret_erases, struct why *why)
 {
+    /* These parameters belong in the JSON body. Only an edit with a raw body has them in the URL. */
     static const char *const members[] = {"expected_version", "erase", "reason", "operator"};
     const struct jvalue *body;
     for (size_t i = 0; i < ARRAY_LEN(members); i++)
@@ -183,7 +184,8 @@ static void check_and_send_edit(struct request *req)
         return;
 
     enum err err = request_answer(req, &req->call, /* query */ 0, &answer, &why);
-    /* Error replies also get the header Lethe-Applied-Index. If the answer has no index, use that of the call. */
+    /* Even an error reply tells the client up to which log index the slot was applied (Lethe-Applied-Index). A failed
+     * query may leave answer.applied_index at 0; the index at which the read call ended is used then. */
     reply_set_applied_header(req, answer.applied_index != 0 ? answer.applied_index : req->call.applied_index);
     if (err != OK) {
         reply_problem(req, err, &why);
@@ -194,8 +196,8 @@ static void check_and_send_edit(struct request *req)
     bool etag_matches = etag_matches_message(req, &answer.message); /* also true without If-Match */
 
     /* The command needs a version number, even if the client sent only If-Match. If the ETag matches, the client means
-     * the current version. If not, the client may be retrying an edit that has succeeded and so changed the ETag.
-     * Assume the previous version then; is_retry checks this below. */
+     * the current version. If not, the client may be retrying an edit that has succeeded and so changed the ETag. That
+     * edit replaced version - 1, so assume this number. is_retry below tests the guess by comparing the payloads. */
     if (!state->has_expected_version)
         edit->expected_version = etag_matches ? version : version - 1;
 
@@ -209,7 +211,7 @@ static void check_and_send_edit(struct request *req)
         return;
     }
 
-    state->message_id = answer.message.message_id;
+    state->message_id = answer.message.message_id; /* for the ETag of the reply */
     request_prepare_command(req, &req->call, req->slot, command_encode(&state->command));
     request_wait_calls(req, &req->call, 1, reply_after_command);
 }

@@ -26,9 +26,9 @@ void etag_set_channel(struct request *req, const struct msg_channel *channel)
 
 void etag_set_sent(struct request *req, const struct etag *if_match, const struct msg_append_result *result)
 {
-    /* The ETag must stand for a state that the client has seen. Normally result has that delete version. But for a
-     * retry it has the current one, which may count later deletes. So prefer the one that the client has named in
-     * If-Match. */
+    /* The ETag must not cover deletes that the client has not seen, or its next If-Match would pass in spite of them.
+     * Suppose that a send succeeds at delete version 3, someone deletes a message, and the client retries the send.
+     * result then has version 4, but the client knows only 3. So prefer the version in its If-Match. */
     format_channel_etag(req->etag, sizeof(req->etag), result->seq,
                         if_match->kind == ETAG_EXACT ? if_match->delete_version : result->delete_version,
                         /* is_held */ false);
@@ -54,7 +54,8 @@ void etag_set_message(struct request *req, const struct msg_message *message, bo
 
 bool etag_matches_message(const struct request *req, const struct msg_message *message)
 {
-    /* etag_parse_if_match succeeds in three cases: no If-Match and "*", which match any message, and the ETag of a channel. */
+    /* This parser accepts a missing header and "*", which both match any message, and the ETag of a channel
+     * (ETAG_EXACT). It fails for the ETag of a message, which is handled further down. */
     struct etag if_match;
     if (etag_parse_if_match(req, &if_match, /* why */ NULL) == OK) {
         if (if_match.kind != ETAG_EXACT)

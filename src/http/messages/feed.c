@@ -70,7 +70,7 @@ struct feed {
     uint8_t scan_channel_type, scan_channel_id[CHANNEL_ID_MAX_BYTES];
     size_t scan_channel_id_len;
 
-    uint32_t next_slot;       /* where the next round begins */
+    uint32_t next_slot;       /* where the next round, or the next group of check_slots, begins */
     uint32_t round_slots_max; /* maximum number of slots in the next round */
     uint32_t calls_count;     /* number of slots (calls) in the current round; 0: no round */
     uint32_t turns_taken;     /* turns so far in the current round, which cycles through its slots */
@@ -197,7 +197,9 @@ static void mark_unavailable(struct feed *feed, uint32_t slot, uint64_t pause_ms
     lane->paused_until_ms = clock_mono_ms() + pause_ms;
 }
 
-/* Sets query->progress, so that the query continues after the events that were already sent for its slot. */
+/* Sets query->progress, so that the query continues after the events that were already sent for its slot. The cursor
+ * has the position. Two hints that it does not store save the query some work: the last message sent of a partly sent
+ * log entry, and the name of the channel that a scan has reached. */
 static void continue_query_at_cursor(struct feed *feed, struct feed_query *query)
 {
     query->progress = feed_cursor_get(&feed->cursor, query->slot);
@@ -232,7 +234,8 @@ static void add_read(struct request *req, struct feed *feed, uint32_t slot, uint
         call->deadline_ms = clock_mono_ms() + read_timeout_ms(req, &feed->lanes[slot]);
 }
 
-/* Gets the batch for a READ that has ended. *ret is allocated in arena, and is not changed after an error. */
+/* Gets a batch for a READ that has ended. If another node did the read, decodes its answer. Otherwise runs the call's
+ * query on this node's store now. *ret is allocated in arena, and is not changed after an error. */
 static enum err read_batch(struct request *req, const struct node_call *call, struct arena *arena,
                            struct feed_batch *ret, struct why *why)
 {
@@ -293,7 +296,8 @@ static void advance_past_batch(struct feed *feed, const struct node_call *call, 
                           .is_remote = call->answer != NULL};
 }
 
-/* Writes the next batch of a call's slot. Returns an error only for a wrong cursor; other errors pause the slot. */
+/* Writes the next batch of a call's slot, and moves the cursor past it. After any error, writes nothing and pauses the
+ * slot. Returns the error only if the client's cursor is wrong; otherwise the stream goes on with the other slots. */
 static enum err write_batch(struct request *req, struct feed *feed, const struct node_call *call, struct why *why)
 {
     struct arena arena;
@@ -314,16 +318,16 @@ static enum err write_batch(struct request *req, struct feed *feed, const struct
     return is_cursor_wrong(err) ? err : OK;
 }
 
-/* Returns whether another batch of this call's slot can be read from this node's store, without a new READ. */
+/* Returns whether this call's slot has more events that can be read from this node's store, without a new READ. A slot
+ * that needs to begin a scan must wait for a new round, because only begin_round permits scans. */
 static bool can_read_again(const struct feed *feed, const struct node_call *call)
 {
     const struct lane *lane = &feed->lanes[call->slot];
     return lane->is_behind && lane->failures == 0 && !lane->is_remote && !lane->needs_scan;
 }
 
-/* Returns whether another node has sent a batch for a slot that has not had its turn yet. A local batch is read only at
- * its turn, but this one already contains payloads. They could be deleted before the client takes the next part, so the
- * batch must not be kept that long. */
+/* Returns whether a slot that has not had its first turn in this round holds a batch from another node (call->answer).
+ * Slots take their first turns in the order of feed->calls. */
 static bool has_unsent_remote_answer(const struct feed *feed)
 {
     for (uint32_t i = feed->turns_taken; i < feed->calls_count; i++)
@@ -332,9 +336,9 @@ static bool has_unsent_remote_answer(const struct feed *feed)
     return false;
 }
 
-/* Ends the round, and chooses how many slots the next may read. If some slots did not get a turn, the next round
- * begins with them and reads only one slot more than this round has served, so that few READs are wasted. Otherwise the
- * number doubles, up to ROUND_SLOTS. */
+/* Ends the round, and chooses how many slots the next may read. The READ of a slot that got no turn was wasted. So if
+ * only 5 of 32 slots got a turn, the next round begins with the sixth, and reads at most 5 + 1 slots. If all got a
+ * turn, the limit doubles, up to ROUND_SLOTS. */
 static void end_round(struct feed *feed)
 {
     if (feed->turns_taken < feed->calls_count) {
@@ -349,9 +353,10 @@ static void end_round(struct feed *feed)
     feed->calls_count = feed->turns_taken = 0;
 }
 
-/* Writes events of the current round, whose READs have ended, to req->out. One part has at most one batch from each
- * slot, so a round can take several parts. The clock is checked once per part. Ends the round when ROUND_MS have passed
- * or no slot has more to send. */
+/* Writes the next part of the stream to req->out: at most one batch from each slot of the current round, whose READs
+ * have ended. A round can take several such parts. It ends when no slot has more to send, ROUND_MS have passed since
+ * its first part, or a batch from another node did not fit into this part. It also ends with the only error that is
+ * returned: a slot has refused the client's cursor. */
 static enum err continue_round(struct request *req, struct feed *feed, struct why *why)
 {
     enum err err = OK;
@@ -369,6 +374,8 @@ static enum err continue_round(struct request *req, struct feed *feed, struct wh
         if (!is_first_turn && !can_read_again(feed, &feed->calls[at]))
             continue;
 
+        /* calls[at] points to queries[at], and write_batch runs that query anew for each local batch. So first move the
+         * query past the events that were already sent. */
         continue_query_at_cursor(feed, &feed->queries[at].feed);
         err = write_batch(req, feed, &feed->calls[at], why);
         node_call_free_result(&feed->calls[at]); /* frees only another node's answer; a local READ stays usable */
@@ -396,9 +403,9 @@ static bool has_changes(struct request *req, const struct feed *feed, uint32_t s
            node_has_changed(http_node(req->http), slot, /* any channel */ 0, feed->cursor.slots[slot].index);
 }
 
-/* Returns whether a slot may begin a scan. A cursor can record only one scan, so normally a slot must wait while
- * another has one. But the scan of an unavailable slot must not hold up the others: it is dropped from the cursor if an
- * available slot needs to scan. */
+/* Returns whether the cursor has room for a new scan. It can record only one, so normally there is no room while a slot
+ * is scanning. But if that slot is unavailable, and an available slot is waiting to scan, this function drops the stuck
+ * scan from the cursor. The unavailable slot must then begin its scan again later. */
 static bool make_room_for_scan(struct feed *feed)
 {
     struct feed_scan *scan = &feed->cursor.scan;
@@ -530,7 +537,7 @@ static enum stream_next write_next_part(struct request *req)
     if (req->out.len > 0)
         return STREAM_WROTE;
     if (is_in_round(feed))
-        return STREAM_AGAIN;
+        return STREAM_AGAIN; /* these batches had no events, but the round has more to read */
 
     /* A round begins only if some slot needs a read. */
     begin_round(req, feed, now_ms);
@@ -608,7 +615,7 @@ static void check_slots(struct request *req)
         req->is_long = true;
         request_wait_calls(req, feed->calls, feed->calls_count, check_slots);
     } else {
-        feed->next_slot = 0;
+        feed->next_slot = 0; /* from here on: the slot with which the next round begins */
         events_start(req, write_next_part, feed);
     }
 }
@@ -648,7 +655,8 @@ static enum err parse_slot_list(struct bytes text, uint32_t slot_count, bool *re
     return OK;
 }
 
-/* Narrows the cursor to the slots of the parameter `slots`, if there is one. */
+/* Narrows the cursor to the slots of the parameter `slots`, if there is one. Fails for a slot that an earlier request
+ * has left out of the cursor, because the cursor has no position for it. */
 static enum err choose_slots(struct request *req, struct feed_cursor *cursor, struct why *why)
 {
     struct bytes text;
@@ -706,6 +714,8 @@ static enum err read_start(struct request *req, struct feed *feed, struct why *w
     if (has_cursor)
         return read_cursor(req, feed, cursor, why);
 
+    /* A new feed includes all slots, each at log index 0. For from=now, check_slots later moves these indexes to the
+     * present. */
     feed->begins_now = is_now;
     feed->cursor.origin = is_now ? FEED_FROM_NOW : FEED_FROM_START;
     for (uint32_t slot = 0; slot < feed->cursor.slot_count; slot++)

@@ -149,6 +149,7 @@ static void read_revisions(struct request *req)
                                        .takes_errors = true});
 }
 
+/* Handles GET /v1/admin/holds. */
 void holds_run(struct request *req)
 {
     new_state(req, read_revisions);
@@ -168,6 +169,8 @@ static void ask_channels(struct slot_scan *scan, uint32_t slot, uint32_t limit, 
                                            .type = type_filter_get(hold->channel_type),
                                            .prefix = hold->channel_id.len > 0 ? hold->channel_id : hold->channel_prefix,
                                            .limit = limit}};
+
+    /* Only the current slot can have been read in part. Later slots are asked in advance, from their beginning. */
     if (slot == scan->slot)
         ret->channels.after = state->last_read;
 }
@@ -291,7 +294,7 @@ static void set_hold(struct request *req)
         count_covered(req);
     } else if (exists) {
         /* This is a retry. Slot 0 has the hold, but other slots may still lack it. */
-        state->hold = holds->items[at];
+        state->hold = holds->items[at]; /* the reply shows the original time and operator */
         rules_update_copy(req);
     } else {
         /* The hold records the first revision of the list that has it, which is the one proposed here. */
@@ -384,7 +387,7 @@ static void lift_hold(struct request *req)
     struct holds *holds = &state->update.all.holds;
     bool exists;
     uint32_t at = holds_find(holds, req->name, &exists);
-    state->hold = exists ? holds->items[at] : (struct hold){0};
+    state->hold = exists ? holds->items[at] : (struct hold){0}; /* for reply_after_lift; empty means 404 */
 
     if (!exists) {
         /* The reply will be 404, which must mean that no slot has the hold. But an earlier DELETE may have failed after
