@@ -58,8 +58,8 @@ int ctl_run_certificate_get(struct ctl *ctl)
 static uint64_t count_replicas(const json_t *cluster)
 {
     uint64_t nodes = json_array_size(json_object_get(cluster, "nodes"));
-    uint64_t wanted = jtree_get_u64(cluster, "replica_count", 0);
-    return MIN(nodes, wanted);
+    uint64_t configured = jtree_get_u64(cluster, "replica_count", 0);
+    return MIN(nodes, configured);
 }
 
 /* Returns the output of `key list -o json`, which the caller frees. `cluster` is the reply to CTL_CLUSTER_REPORTS_PATH.
@@ -148,20 +148,21 @@ static struct bytes trim(struct bytes text)
 
 int ctl_read_salt(const char *path, struct buf *salt)
 {
-    struct buf name = BUF_INIT, text = BUF_INIT;
+    struct buf salt_path = BUF_INIT, text = BUF_INIT;
     struct why why = {.text = ""};
-    buf_printf(&name, "%s" CTL_SALT_SUFFIX, path);
-    enum err err = file_read(buf_string(&name), SALT_FILE_MAX_BYTES, &text, &why);
+    buf_printf(&salt_path, "%s" CTL_SALT_SUFFIX, path);
+    enum err err = file_read(buf_string(&salt_path), SALT_FILE_MAX_BYTES, &text, &why);
 
     int code = CTL_OK;
     if (err == OK && certificate_is_salt(trim(buf_bytes(&text))))
         buf_append_bytes(salt, trim(buf_bytes(&text)));
     else if (err == OK)
-        code = ctl_fail(CTL_LOCAL_ERROR, "%s must have only %d hex digits", buf_string(&name), CERTIFICATE_SALT_DIGITS);
+        code = ctl_fail(CTL_LOCAL_ERROR, "%s must have only %d hex digits", buf_string(&salt_path),
+                        CERTIFICATE_SALT_DIGITS);
     else if (err != ERR_NOT_FOUND)
         code = ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
 
-    buf_done(&name);
+    buf_done(&salt_path);
     buf_done(&text);
     return code;
 }
@@ -175,8 +176,8 @@ static bool has_line_end(const char *name)
 
 /* Puts the user and channel names of the command line into *ret. The caller hashes them, and compares the result with
  * the hash in `job`, the job that the certificate describes. */
-static int build_selection(struct ctl *ctl, const struct certificate_job *job, struct arena *arena,
-                           struct selection *ret)
+static int read_given_names(struct ctl *ctl, const struct certificate_job *job, struct arena *arena,
+                            struct selection *ret)
 {
     const struct ctl_flags *flags = &ctl->flags;
     /* Newlines separate the names that are hashed, so a name with one could pass for two names. */
@@ -240,8 +241,8 @@ static const struct {
 /* The result of the checks of a certificate. */
 struct finding {
     enum verdict verdict;
-    struct why why; /* for each verdict but "valid" */
-    bool is_parsed; /* `certificate` is set, and its signatures fit its keys */
+    struct why why;            /* for each verdict but "valid" */
+    bool has_valid_signatures; /* `certificate` is set, and its signatures fit its keys */
     struct certificate certificate;
     const struct selection *matched_names; /* from the command line; NULL: not checked */
     uint64_t replicas;                     /* of the cluster, by the saved keys */
@@ -258,7 +259,7 @@ static void set_verdict(struct finding *finding, enum verdict verdict, const cha
 static void parse_and_check_signatures(struct bytes document, struct arena *arena, struct finding *finding)
 {
     enum err err = certificate_verify(document, arena, &finding->certificate, &finding->why);
-    finding->is_parsed = err == OK;
+    finding->has_valid_signatures = err == OK;
     if (err != OK)
         finding->verdict = err == ERR_NOT_SUPPORTED ? VERDICT_UNCHECKED : VERDICT_FORGED;
 }
@@ -287,7 +288,7 @@ static int check_names(struct ctl *ctl, const char *path, struct arena *arena, s
     struct buf salt = BUF_INIT;
     int code = find_salt(ctl, path, &salt);
     if (code == CTL_OK)
-        code = build_selection(ctl, job, arena, given_names);
+        code = read_given_names(ctl, job, arena, given_names);
 
     if (code == CTL_OK) {
         if (bytes_is_equal(certificate_hash_names(buf_string(&salt), given_names, arena), job->selection.names_hash))
@@ -316,10 +317,10 @@ static void check_keys(const struct ctl *ctl, struct bytes keys, bool is_from_cl
 
 /* Returns whether the claims of the certificate are printed. They are if it is valid. They also are if no keys were
  * given, because that user only wants to read the certificate. */
-static bool shows_claims(const struct ctl *ctl, const struct finding *finding)
+static bool should_show_claims(const struct ctl *ctl, const struct finding *finding)
 {
     bool is_unchecked_without_keys =
-        finding->is_parsed && finding->verdict == VERDICT_UNCHECKED && ctl->flags.keys == NULL;
+        finding->has_valid_signatures && finding->verdict == VERDICT_UNCHECKED && ctl->flags.keys == NULL;
     return finding->verdict == VERDICT_VALID || is_unchecked_without_keys;
 }
 
@@ -333,7 +334,7 @@ static bool has_matched_nothing(const struct certificate *certificate)
  * in a hurry does not take it for a success. */
 static void append_heading(const struct ctl *ctl, const struct finding *finding, struct buf *out)
 {
-    if (shows_claims(ctl, finding) && has_matched_nothing(&finding->certificate))
+    if (should_show_claims(ctl, finding) && has_matched_nothing(&finding->certificate))
         buf_append_string(out,
                           "NOTHING MATCHED: the erasure found no message. Names must match exactly, also in case.\n");
 
@@ -370,28 +371,29 @@ static int write_finding_text(const struct ctl *ctl, const struct finding *findi
 
     /* The heading of a valid certificate already states the main claim ("3 messages were erased ..."). An unchecked
      * certificate is only quoted. */
-    if (shows_claims(ctl, finding) && finding->verdict != VERDICT_VALID) {
+    if (should_show_claims(ctl, finding) && finding->verdict != VERDICT_VALID) {
         buf_append_string(&out, "The certificate says that ");
         summary_append_claim(certificate, &out);
         buf_append_string(&out, ".\n");
     }
-    if (shows_claims(ctl, finding)) {
+    if (should_show_claims(ctl, finding)) {
         summary_append(certificate, finding->matched_names, &out);
         append_signers(ctl, finding, &out);
         summary_append_consumers(certificate, &out);
     }
 
-    if (finding->is_parsed && ctl->flags.is_verbose)
+    if (finding->has_valid_signatures && ctl->flags.is_verbose)
         summary_append_details(certificate, &out);
     return ctl_write_and_free(&out);
 }
 
-/* Prints the finding as JSON. It includes `document`, the text of the certificate, if finding->is_parsed. */
+/* Prints the finding as JSON. It includes `document`, the text of the certificate, if finding->has_valid_signatures. */
 static int write_finding_json(const struct ctl *ctl, const struct finding *finding, struct bytes document)
 {
     struct buf json = BUF_INIT;
     buf_put_u8(&json, '{');
-    jwrite_member_bool(&json, "nothing_matched", finding->is_parsed && has_matched_nothing(&finding->certificate));
+    jwrite_member_bool(&json, "nothing_matched",
+                       finding->has_valid_signatures && has_matched_nothing(&finding->certificate));
     jwrite_member_text(&json, "verdict", verdicts[finding->verdict].name);
     if (finding->verdict == VERDICT_VALID)
         jwrite_member_null(&json, "detail");
@@ -402,7 +404,7 @@ static int write_finding_json(const struct ctl *ctl, const struct finding *findi
 
     struct arena arena;
     arena_init(&arena);
-    if (finding->is_parsed) {
+    if (finding->has_valid_signatures) {
         /* The file may have a byte order mark before its JSON object. */
         const uint8_t *brace = memchr(document.data, '{', document.len);
         struct bytes object = bytes_of(brace, document.len - (size_t)(brace - document.data));

@@ -34,11 +34,11 @@ static void append_cursor(const json_t *consumer, struct buf *out)
 static const char *const headings[] = {"NAME", ">TYPE", "PREFIX", "OWNER", "STATE", ">LAG", "UPDATED"};
 static const struct ctl_named_kind consumers = {
     .path = "/v1/consumers",
-    .list = "consumers",
+    .list_key = "consumers",
     .headings = headings,
     .headings_count = ARRAY_LEN(headings),
     .add_row = add_row,
-    .print_details = append_cursor,
+    .append_details = append_cursor,
 };
 
 int ctl_run_consumer_list(struct ctl *ctl)
@@ -48,7 +48,7 @@ int ctl_run_consumer_list(struct ctl *ctl)
 
 int ctl_run_consumer_show(struct ctl *ctl)
 {
-    return ctl_named_show(ctl, &consumers, CLIENT_GET, /* body */ NULL);
+    return ctl_named_call_and_show(ctl, &consumers, CLIENT_GET, /* body */ NULL);
 }
 
 int ctl_run_consumer_set(struct ctl *ctl)
@@ -58,7 +58,7 @@ int ctl_run_consumer_set(struct ctl *ctl)
         JTREE_OBJECT({"channel_type", flags->has_channel_type ? jtree_u64(flags->channel_type) : NULL},
                      {"channel_prefix", flags->channel_prefix != NULL ? jtree_text(flags->channel_prefix) : NULL},
                      {"cursor", flags->cursor != NULL ? jtree_text(flags->cursor) : NULL});
-    return ctl_named_show(ctl, &consumers, CLIENT_PUT, body);
+    return ctl_named_call_and_show(ctl, &consumers, CLIENT_PUT, body);
 }
 
 int ctl_run_consumer_remove(struct ctl *ctl)

@@ -18,7 +18,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SHOWN_DEFAULT = 100, SHOWN_MAX = 1000000, WAIT_STEP_MS = 9000 };
+enum { SHOWN_DEFAULT = 100, SHOWN_MAX = 1000000, LONG_POLL_MAX_MS = 9000 };
 
 /* ---- the list ----------------------------------------------------------------------------------- */
 
@@ -277,12 +277,12 @@ static int show_one_delete(const struct ctl *ctl, const json_t *reply)
 }
 
 /* Appends the query that asks the server to delay its reply until the delete has the awaited state. The delay ends 1 ms
- * after until_ms, so that it is never 0, or after WAIT_STEP_MS if that is sooner. */
+ * after until_ms, so that it is never 0, or after LONG_POLL_MAX_MS if that is sooner. */
 static void append_wait(const struct ctl *ctl, uint64_t until_ms, struct buf *path)
 {
     uint64_t now_ms = clock_mono_ms();
     uint64_t left_ms = until_ms > now_ms ? until_ms - now_ms : 0;
-    uint64_t wait_ms = MIN(left_ms + 1, WAIT_STEP_MS);
+    uint64_t wait_ms = MIN(left_ms + 1, LONG_POLL_MAX_MS);
     buf_printf(path, "?wait_for=%s&wait=%" PRIu64 "ms", awaited_state(ctl), wait_ms);
 }
 
@@ -293,16 +293,16 @@ static void append_wait(const struct ctl *ctl, uint64_t until_ms, struct buf *pa
  * *ret_reply must be NULL at first. It gets the last reply, which the caller frees. */
 static int poll_delete(struct ctl *ctl, json_t **ret_reply)
 {
-    struct client_line line;
+    struct client_line progress;
     uint64_t until_ms = clock_mono_ms() + ctl->flags.wait_ms;
     int code = CTL_OK;
-    client_line_start(&line, /* is_quiet */ ctl->flags.is_quiet || !ctl->flags.has_wait);
+    client_line_start(&progress, /* is_quiet */ ctl->flags.is_quiet || !ctl->flags.has_wait);
 
-    bool is_first = true, is_last = !ctl->flags.has_wait;
+    bool is_first_request = true, is_last_request = !ctl->flags.has_wait;
     for (;;) {
         /* Most requests are long polls: the server delays its reply while the state is not reached. Two ask for an
          * immediate reply: the first, so that the user sees the state at once, and the last, as no time is left. */
-        bool lets_server_wait = !is_first && !is_last;
+        bool lets_server_wait = !is_first_request && !is_last_request;
         struct buf path = BUF_INIT;
         buf_append_string(&path, "/v1/deletes/");
         client_url_append_encoded(&path, bytes_of_string(ctl->words[0]));
@@ -313,19 +313,19 @@ static int poll_delete(struct ctl *ctl, json_t **ret_reply)
         *ret_reply = NULL;
         code = ctl_get(ctl, buf_string(&path), ret_reply);
         buf_done(&path);
-        if (code != CTL_OK || is_last || has_reached_state(ctl, *ret_reply))
+        if (code != CTL_OK || is_last_request || has_reached_state(ctl, *ret_reply))
             break;
 
         char text[160], state[80];
         (void)format_progress(ctl, *ret_reply, state, sizeof(state));
         snprintf(text, sizeof(text), "delete %.60s: %s", ctl->words[0], state);
-        client_line_set(&line, state, text); /* shows text, at once if state has changed */
+        client_line_set(&progress, state, text); /* shows text, at once if state has changed */
 
-        is_first = false;
-        is_last = clock_mono_ms() >= until_ms;
+        is_first_request = false;
+        is_last_request = clock_mono_ms() >= until_ms;
     }
 
-    client_line_end(&line);
+    client_line_end(&progress);
     return code;
 }
 

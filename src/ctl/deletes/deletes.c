@@ -134,7 +134,7 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, con
          * --all are then only 6 to 9, but the user also wants 1 to 5 to stay deleted. */
         append_keep_or_before(ctl, &body);
     } else if (client_json_count(ranges) == 0) {
-        /* The user has named seqs, but the dry run has found none. needs_request lets that pass only if the channel has
+        /* The user has named seqs, but the dry run has found none. must_send_delete lets that pass only if the channel has
          * no seqs at all. It may have been forgotten, and an undo would then bring the named messages back. Record
          * "keep 0 messages" to prevent that. This deletes nothing now, because `ranges` is empty. */
         jwrite_member_u64(&body, "keep", 0);
@@ -160,7 +160,7 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, con
 }
 
 /* Appends a line about the reply to a delete or its dry run. verb is "deleted" or "would delete". */
-static void append_delete(const struct ctl *ctl, const char *verb, const struct jvalue *reply, struct buf *out)
+static void append_result_line(const struct ctl *ctl, const char *verb, const struct jvalue *reply, struct buf *out)
 {
     char count[CLIENT_COUNT_SIZE];
     buf_printf(out, "%s %s of %s", verb, client_plural(client_json_u64(reply, "deleted_count", 0), "message").text,
@@ -195,27 +195,27 @@ static int show_delete(struct ctl *ctl, const char *verb, const struct jvalue *r
         return ctl_write_json(ctl, reply->raw, /* list */ NULL);
 
     struct buf out = BUF_INIT;
-    append_delete(ctl, verb, reply, &out);
+    append_result_line(ctl, verb, reply, &out);
     int code = ctl_write(buf_bytes(&out));
     buf_done(&out);
     return code;
 }
 
-/* Shows what `planned`, the reply to the dry run, would delete, and asks for confirmation. */
-static int confirm_delete(struct ctl *ctl, const struct jvalue *planned)
+/* Shows what `dry_run_reply`, the reply to the dry run, would delete, and asks for confirmation. */
+static int confirm_delete(struct ctl *ctl, const struct jvalue *dry_run_reply)
 {
     struct buf text = BUF_INIT;
-    append_delete(ctl, "would delete", planned, &text);
+    append_result_line(ctl, "would delete", dry_run_reply, &text);
     text.len--; /* remove the final newline */
     int code = ctl_confirm(ctl, buf_string(&text), "Delete them permanently?");
     buf_done(&text);
     return code;
 }
 
-/* Returns whether the command must send a delete after its dry run, whose reply is `planned`. */
-static bool needs_request(const struct ctl *ctl, const struct jvalue *planned)
+/* Returns whether the command must send a delete after its dry run, whose reply is `dry_run_reply`. */
+static bool must_send_delete(const struct ctl *ctl, const struct jvalue *dry_run_reply)
 {
-    const struct jvalue *ranges = client_json_find(planned, "ranges");
+    const struct jvalue *ranges = client_json_find(dry_run_reply, "ranges");
     if (ranges == NULL)
         return false;
     if (client_json_count(ranges) > 0)
@@ -225,7 +225,7 @@ static bool needs_request(const struct ctl *ctl, const struct jvalue *planned)
      * an undo of it would bring them back. To prevent that, the request is still sent, so that the server records it:
      * - with --keep, --all or --before, because their ranges leave out messages that are already deleted;
      * - in a channel without any seq, because it may have had the named seqs before it was forgotten. */
-    bool may_be_forgotten = client_json_u64(planned, "last_seq", 0) == 0;
+    bool may_be_forgotten = client_json_u64(dry_run_reply, "last_seq", 0) == 0;
     return !has_seq_arguments(ctl) || may_be_forgotten;
 }
 
@@ -234,31 +234,31 @@ int ctl_run_delete(struct ctl *ctl)
 {
     struct ctl_channel channel;
     struct why why = {0};
-    struct jvalue *planned = NULL, *deleted = NULL;
+    struct jvalue *dry_run_reply = NULL, *delete_reply = NULL;
     if (ctl_parse_channel(ctl->words[0], &channel, &why) != OK)
         return ctl_fail(CTL_USAGE, "%s", why.text);
     if (count_selection_forms(ctl) != 1)
         return ctl_fail(CTL_USAGE, "select messages in one way: SEQ or START-END, --keep, --before or --all");
 
-    int code = send_dry_run(ctl, &channel, &planned);
-    if (code == CTL_OK && (ctl->flags.is_dry_run || !needs_request(ctl, planned))) {
+    int code = send_dry_run(ctl, &channel, &dry_run_reply);
+    if (code == CTL_OK && (ctl->flags.is_dry_run || !must_send_delete(ctl, dry_run_reply))) {
         /* The user wants only the dry run, or there is nothing to delete and nothing to record for an undo. The reply
          * to the dry run is the result. */
-        code = show_delete(ctl, ctl->flags.is_dry_run ? "would delete" : "deleted", planned);
+        code = show_delete(ctl, ctl->flags.is_dry_run ? "would delete" : "deleted", dry_run_reply);
     } else if (code == CTL_OK) {
-        const struct jvalue *ranges = client_json_find(planned, "ranges");
+        const struct jvalue *ranges = client_json_find(dry_run_reply, "ranges");
 
         /* A request without ranges removes nothing, and so needs no confirmation. The server only records it, so that
          * an undo of an earlier delete does not bring the selected messages back. */
         if (client_json_count(ranges) > 0)
-            code = confirm_delete(ctl, planned);
+            code = confirm_delete(ctl, dry_run_reply);
         if (code == CTL_OK)
-            code = delete_ranges(ctl, &channel, ranges, &deleted);
+            code = delete_ranges(ctl, &channel, ranges, &delete_reply);
         if (code == CTL_OK)
-            code = show_delete(ctl, "deleted", deleted);
+            code = show_delete(ctl, "deleted", delete_reply);
     }
 
-    client_json_free(planned);
-    client_json_free(deleted);
+    client_json_free(dry_run_reply);
+    client_json_free(delete_reply);
     return code;
 }

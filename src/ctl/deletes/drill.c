@@ -37,33 +37,33 @@ enum {
     MESSAGES = DELETE_FORMS * MESSAGES_PER_FORM,
     /* Messages in the first batch. The first six forms of delete remove them; the sixth selects by time (`before`). */
     OLD_MESSAGES = 60,
-    /* Indexes into drill.values. The payloads of the stored messages come first, at 0 to MESSAGES - 1. PAYLOADS and
-     * VALUES are counts. */
-    REFUSED = MESSAGES, /* a payload that the server refuses */
-    BLOCKED,            /* the payload of the blocked user */
-    EDITED,             /* version 2 of the first message */
-    PAYLOADS,
-    USER = PAYLOADS,
-    CHANNEL,
+    /* Indexes into drill.values. The payloads of the stored messages come first, at 0 to MESSAGES - 1. PAYLOAD_COUNT and
+     * VALUE_COUNT are counts. */
+    CONFLICTING_PAYLOAD = MESSAGES, /* a payload that the server refuses */
+    BLOCKED_PAYLOAD,                /* the payload of the blocked user */
+    EDITED_PAYLOAD,                 /* version 2 of the first message */
+    PAYLOAD_COUNT,
+    USER_NAME = PAYLOAD_COUNT,
+    CHANNEL_NAME,
     CLIENT_MSG_NO,
-    VALUES,
+    VALUE_COUNT,
     PAYLOAD_BYTES = 256, /* size of each value; a name is repeated to fill this size */
     NAME_BYTES = 32,
     HASHES_BYTES = 96, /* size of all encoded hashes of one payload */
     FIND_TIMEOUT_MS = 10000,
     PAUSE_MS = 100,
-    WAIT_STEP_MS = 9000
+    LONG_POLL_MS = 9000
 };
 
 struct drill {
     struct ctl *ctl;
     char channel_id[64], blocked_user[64];
-    uint8_t (*values)[PAYLOAD_BYTES]; /* owned; VALUES of them */
+    uint8_t (*values)[PAYLOAD_BYTES]; /* owned; VALUE_COUNT of them */
     struct ctl_channel channel;
-    uint64_t second_batch_ms; /* timestamp of the first message of the second batch */
-    struct buf delete_id;     /* id of the latest delete or edit */
-    json_t *json;             /* the report that is printed with -o json */
-    struct ctl_search *search, *hashes;
+    uint64_t second_batch_ms;  /* timestamp of the first message of the second batch */
+    struct buf last_delete_id; /* id of the latest delete or edit */
+    json_t *json;              /* the report that is printed with -o json */
+    struct ctl_search *value_search, *hash_search;
 };
 
 /* Sends a write to the path of the drill's channel followed by suffix. body is JSON text, or NULL. The caller frees
@@ -113,27 +113,27 @@ static struct ctl_search *new_hash_search(const struct drill *drill)
 
     /* For each payload, collect HASHES_BYTES bytes: its hash with each key, in each encoding in which a node may store
      * a number. The search counts the payload as found if a file has any one of these encoded numbers. */
-    for (size_t i = 0; i < PAYLOADS; i++) {
+    for (size_t i = 0; i < PAYLOAD_COUNT; i++) {
         for (size_t k = 0; k < ARRAY_LEN(keys); k++) {
             struct hash128 hash = hash128_of(bytes_of(drill->values[i], PAYLOAD_BYTES), keys[k]);
             append_encodings(&all, hash.low);
             append_encodings(&all, hash.high);
         }
     }
-    assert(all.len == PAYLOADS * HASHES_BYTES);
+    assert(all.len == PAYLOAD_COUNT * HASHES_BYTES);
 
-    struct ctl_search *search = ctl_search_new(all.data, PAYLOADS, HASHES_BYTES);
+    struct ctl_search *search = ctl_search_new(all.data, PAYLOAD_COUNT, HASHES_BYTES);
     buf_done(&all);
     return search;
 }
 
-/* Appends the JSON of the message whose payload is drill->values[value_index]. The first message and REFUSED get the
+/* Appends the JSON of the message whose payload is drill->values[value_index]. The first message and CONFLICTING_PAYLOAD get the
  * same client_msg_no. As their payloads differ, the server refuses the second, but only after it is in the Raft log. */
 static void append_message(const struct drill *drill, size_t value_index, struct buf *body)
 {
-    const char *user = value_index == BLOCKED ? drill->blocked_user : (const char *)drill->values[USER];
+    const char *user = value_index == BLOCKED_PAYLOAD ? drill->blocked_user : (const char *)drill->values[USER_NAME];
     buf_printf(body, "{\"from_uid\":\"%.*s\",", NAME_BYTES, user);
-    if (value_index == 0 || value_index == REFUSED)
+    if (value_index == 0 || value_index == CONFLICTING_PAYLOAD)
         buf_printf(body, "\"client_msg_no\":\"%.*s\",", NAME_BYTES, (const char *)drill->values[CLIENT_MSG_NO]);
     buf_append_string(body, "\"payload\":\"");
     base64_append(body, bytes_of(drill->values[value_index], PAYLOAD_BYTES));
@@ -141,9 +141,9 @@ static void append_message(const struct drill *drill, size_t value_index, struct
 }
 
 /* Sends one batch: `count` messages, whose payloads begin at drill->values[first], and one more message from the
- * blocked user, which the server must refuse. Fails unless the server accepts exactly `expected` messages. *ret_ms gets
+ * blocked user, which the server must refuse. Fails unless the server accepts exactly `expected_accepted` messages. *ret_ms gets
  * the timestamp that the server has given to the first message. */
-static int send_values(const struct drill *drill, size_t first, size_t count, size_t expected, uint64_t *ret_ms)
+static int send_batch(const struct drill *drill, size_t first, size_t count, size_t expected_accepted, uint64_t *ret_ms)
 {
     struct buf body = BUF_INIT;
     json_t *reply = NULL;
@@ -153,16 +153,16 @@ static int send_values(const struct drill *drill, size_t first, size_t count, si
         append_message(drill, i, &body);
         buf_put_u8(&body, ',');
     }
-    append_message(drill, BLOCKED, &body);
+    append_message(drill, BLOCKED_PAYLOAD, &body);
     buf_append_string(&body, "]}");
 
     int code = send_to_channel(drill, CLIENT_POST, "/messages:batch", buf_string(&body), &reply);
     uint64_t accepted = jtree_get_u64(reply, "ok_count", 0);
     *ret_ms = jtree_get_u64(json_array_get(json_object_get(reply, "results"), 0), "timestamp", 0);
 
-    if (code == CTL_OK && accepted != expected)
+    if (code == CTL_OK && accepted != expected_accepted)
         code = ctl_fail(CTL_REFUSED, "the server accepted %s instead of %zu", client_plural(accepted, "message").text,
-                        expected);
+                        expected_accepted);
 
     json_decref(reply);
     buf_done(&body);
@@ -179,60 +179,60 @@ static int search_dir(struct ctl_search *search, const char *dir, struct ctl_fou
 
 static json_t *found_json(const char *dir, const struct ctl_found *found)
 {
-    return JTREE_OBJECT({"data_dir", jtree_text(dir)}, {"values", jtree_u64(found->payloads)},
+    return JTREE_OBJECT({"data_dir", jtree_text(dir)}, {"values", jtree_u64(found->match_count)},
                         {"files", jtree_u64(found->files)}, {"bytes", jtree_u64(found->bytes)},
-                        {"first_in", found->payloads > 0 ? jtree_bytes(buf_bytes(&found->place)) : NULL});
+                        {"first_in", found->match_count > 0 ? jtree_bytes(buf_bytes(&found->first_match)) : NULL});
 }
 
 static void append_found(const char *dir, const struct ctl_found *found, struct buf *out)
 {
     char size[CLIENT_COUNT_SIZE];
-    buf_printf(out, "%s: %zu of %d values found in %s (%s)", dir, found->payloads, VALUES,
+    buf_printf(out, "%s: %zu of %d values found in %s (%s)", dir, found->match_count, VALUE_COUNT,
                client_plural(found->files, "file").text, client_size_text(found->bytes, size));
-    if (found->payloads > 0)
-        buf_printf(out, ", the first in %s", buf_string((struct buf *)&found->place));
+    if (found->match_count > 0)
+        buf_printf(out, ", the first in %s", buf_string((struct buf *)&found->first_match));
     buf_append_string(out, "\n");
 }
 
-/* Searches a directory for hashes of payloads, and adds the result to out and to json. Sets *ret_verdict to
+/* Searches a directory for hashes of payloads, and adds the result to out and to json. Sets *verdict to
  * CTL_REFUSED if a hash is found. */
-static int search_hashes(const struct drill *drill, const char *dir, struct buf *out, json_t *json, int *ret_verdict)
+static int search_hashes(const struct drill *drill, const char *dir, struct buf *out, json_t *json, int *verdict)
 {
-    struct ctl_found found = {.place = BUF_INIT};
-    int code = search_dir(drill->hashes, dir, &found);
+    struct ctl_found found = {.first_match = BUF_INIT};
+    int code = search_dir(drill->hash_search, dir, &found);
 
     if (code == CTL_OK) {
-        buf_printf(out, "%s: hashes of %zu of %d payloads found%s%s\n", dir, found.payloads, PAYLOADS,
-                   found.payloads > 0 ? ", the first in " : "", buf_string(&found.place));
-        json_object_set_new(json, "hashes", jtree_u64(found.payloads));
+        buf_printf(out, "%s: hashes of %zu of %d payloads found%s%s\n", dir, found.match_count, PAYLOAD_COUNT,
+                   found.match_count > 0 ? ", the first in " : "", buf_string(&found.first_match));
+        json_object_set_new(json, "hashes", jtree_u64(found.match_count));
     }
 
-    if (found.payloads > 0)
-        *ret_verdict = CTL_REFUSED;
-    buf_done(&found.place);
+    if (found.match_count > 0)
+        *verdict = CTL_REFUSED;
+    buf_done(&found.first_match);
     return code;
 }
 
-/* Returns whether a search has found what it should. Before the deletes, a node has all values except one: BLOCKED
+/* Returns whether a search has found what it should. Before the deletes, a node has all values except one: BLOCKED_PAYLOAD
  * is refused before it reaches the Raft log. Afterwards it has none. */
 static bool is_expected(const struct ctl_found *found, bool is_after_deletes)
 {
-    return is_after_deletes ? found->payloads == 0 : found->payloads >= VALUES - 1;
+    return is_after_deletes ? found->match_count == 0 : found->match_count >= VALUE_COUNT - 1;
 }
 
 /* Searches one directory for the values, repeatedly until it has them (before the deletes) or has none (after them).
  * Gives up at until_ms, which is not an error: the caller judges *ret. */
-static int search_until(const struct drill *drill, const char *dir, bool is_after_deletes, uint64_t until_ms,
-                        struct ctl_found *ret)
+static int search_until_expected(const struct drill *drill, const char *dir, bool is_after_deletes, uint64_t until_ms,
+                                 struct ctl_found *ret)
 {
     for (;;) {
-        int code = search_dir(drill->search, dir, ret);
+        int code = search_dir(drill->value_search, dir, ret);
         if (code != CTL_OK)
             return code;
         if (is_expected(ret, is_after_deletes) || clock_mono_ms() >= until_ms)
             return CTL_OK;
 
-        buf_done(&ret->place);
+        buf_done(&ret->first_match);
         ctl_sleep_ms(PAUSE_MS);
     }
 }
@@ -242,7 +242,7 @@ static int search_until(const struct drill *drill, const char *dir, bool is_afte
  * FIND_TIMEOUT_MS. After the deletes, a single search must find no value and no hash of a payload.
  *
  * Returns CTL_REFUSED if a directory fails the test. */
-static int search_all(struct drill *drill, bool is_after_deletes)
+static int check_data_dirs(struct drill *drill, bool is_after_deletes)
 {
     const struct flag_list *dirs = &drill->ctl->flags.data_dirs;
     uint64_t until_ms = clock_mono_ms() + (is_after_deletes ? 0 : FIND_TIMEOUT_MS);
@@ -253,8 +253,8 @@ static int search_all(struct drill *drill, bool is_after_deletes)
     json_object_set_new(drill->json, is_after_deletes ? "after" : "before", list);
 
     for (size_t i = 0; i < dirs->count && code == CTL_OK; i++) {
-        struct ctl_found found = {.place = BUF_INIT};
-        code = search_until(drill, dirs->items[i], is_after_deletes, until_ms, &found);
+        struct ctl_found found = {.first_match = BUF_INIT};
+        code = search_until_expected(drill, dirs->items[i], is_after_deletes, until_ms, &found);
 
         if (code == CTL_OK) {
             append_found(dirs->items[i], &found, &out);
@@ -264,7 +264,7 @@ static int search_all(struct drill *drill, bool is_after_deletes)
             code = search_hashes(drill, dirs->items[i], &out, json_array_get(list, i), &verdict);
         if (!is_expected(&found, is_after_deletes))
             verdict = CTL_REFUSED;
-        buf_done(&found.place);
+        buf_done(&found.first_match);
     }
 
     int write_code = drill->ctl->is_json ? CTL_OK : ctl_write(buf_bytes(&out));
@@ -277,7 +277,7 @@ static int search_all(struct drill *drill, bool is_after_deletes)
 /* ---- deleting ----------------------------------------------------------------------------------- */
 
 /* The API has several forms of delete request, and the drill tests each on 10 of its 80 messages. This function sends
- * the request forms[form], checks that it has deleted 10 messages, and saves its id in drill->delete_id.
+ * the request forms[form], checks that it has deleted 10 messages, and saves its id in drill->last_delete_id.
  *
  * The caller must use the forms in order, because the last three delete from what is left: "before" deletes the rest of
  * the first batch (seqs 51 to 60), "keep" 61 to 70, and the DELETE of the channel 71 to 80. */
@@ -312,8 +312,8 @@ static int delete_with_form(struct drill *drill, unsigned form)
         code = ctl_fail(CTL_REFUSED, "%s %s %s deleted %s instead of %d", has_body ? "POST" : "DELETE",
                         forms[form].suffix, body, client_plural(count, "message").text, MESSAGES_PER_FORM);
 
-    buf_clear(&drill->delete_id);
-    buf_append_string(&drill->delete_id, jtree_get_text(reply, "delete_id", ""));
+    buf_clear(&drill->last_delete_id);
+    buf_append_string(&drill->last_delete_id, jtree_get_text(reply, "delete_id", ""));
     json_decref(reply);
     return code;
 }
@@ -327,8 +327,8 @@ static int wait_until_purged(struct drill *drill)
     bool is_purged = false;
     int code = CTL_OK;
 
-    /* The server delays each reply until the delete is purged, or for WAIT_STEP_MS. */
-    buf_printf(&path, "/v1/deletes/%s?wait_for=purged&wait=%dms", buf_string(&drill->delete_id), WAIT_STEP_MS);
+    /* The server delays each reply until the delete is purged, or for LONG_POLL_MS. */
+    buf_printf(&path, "/v1/deletes/%s?wait_for=purged&wait=%dms", buf_string(&drill->last_delete_id), LONG_POLL_MS);
     while (code == CTL_OK && !is_purged && clock_mono_ms() < until_ms) {
         json_t *state = NULL;
         code = ctl_get(drill->ctl, buf_string(&path), &state);
@@ -343,8 +343,8 @@ static int wait_until_purged(struct drill *drill)
     }
 
     if (code == CTL_OK && !is_purged)
-        code =
-            ctl_fail(CTL_NOT_YET, "delete %s is not purged yet: %s", buf_string(&drill->delete_id), buf_string(&text));
+        code = ctl_fail(CTL_NOT_YET, "delete %s is not purged yet: %s", buf_string(&drill->last_delete_id),
+                        buf_string(&text));
 
     /* Reuse `text` for the report of success. */
     uint64_t took_ms = clock_mono_ms() - began_ms;
@@ -413,13 +413,13 @@ static int erase_user(const struct drill *drill)
 
     /* First resend the first message, as a client that retries would. This puts new copies of its payload and of the
      * names into the Raft logs, which the job must also remove. The server accepts the message as a duplicate. */
-    uint64_t sent_ms; /* not used */
-    int code = send_values(drill, /* first */ 0, /* count */ 1, /* expected */ 1, &sent_ms);
+    uint64_t unused_ms;
+    int code = send_batch(drill, /* first */ 0, /* count */ 1, /* expected_accepted */ 1, &unused_ms);
     if (code != CTL_OK)
         return code;
 
     /* "forget_channels" also removes the empty channel, with its name. */
-    json_t *body = JTREE_OBJECT({"from_uid", jtree_bytes(bytes_of(drill->values[USER], NAME_BYTES))},
+    json_t *body = JTREE_OBJECT({"from_uid", jtree_bytes(bytes_of(drill->values[USER_NAME], NAME_BYTES))},
                                 {"forget_channels", json_true()}, {"erase", json_true()});
     code = ctl_send(drill->ctl, CLIENT_POST, "/v1/messages:delete", body, /* ret_location */ NULL, &reply);
     if (code == CTL_OK)
@@ -435,20 +435,20 @@ static int erase_user(const struct drill *drill)
 
 /* ---- editing ------------------------------------------------------------------------------------ */
 
-/* Replaces the payload of the first message, whose current version must be `version`. With `erases`, the nodes purge
- * the earlier versions at once. An edit deletes the old payload; the id of that delete is saved in drill->delete_id. */
-static int edit_first_message(struct drill *drill, unsigned version, bool erases, struct bytes payload)
+/* Replaces the payload of the first message, whose current version must be `current_version`. With `erases`, the nodes purge
+ * the earlier versions at once. An edit deletes the old payload; the id of that delete is saved in drill->last_delete_id. */
+static int edit_first_message(struct drill *drill, unsigned current_version, bool erases, struct bytes payload)
 {
     struct buf body = BUF_INIT;
     json_t *reply = NULL;
 
-    buf_printf(&body, "{\"expected_version\":%u,\"payload_encoding\":\"base64\",\"payload\":\"", version);
+    buf_printf(&body, "{\"expected_version\":%u,\"payload_encoding\":\"base64\",\"payload\":\"", current_version);
     base64_append(&body, payload);
     buf_append_string(&body, erases ? "\",\"erase\":true}" : "\"}");
     int code = send_to_channel(drill, CLIENT_PUT, "/messages/1", buf_string(&body), &reply);
 
-    buf_clear(&drill->delete_id);
-    buf_append_string(&drill->delete_id, jtree_get_text(reply, "delete_id", ""));
+    buf_clear(&drill->last_delete_id);
+    buf_append_string(&drill->last_delete_id, jtree_get_text(reply, "delete_id", ""));
     json_decref(reply);
     buf_done(&body);
     return code;
@@ -462,11 +462,11 @@ static int expect_gone(const struct drill *drill, const uint8_t *payloads, size_
     int code = CTL_OK;
 
     for (size_t i = 0; i < dirs->count && code == CTL_OK; i++) {
-        struct ctl_found found = {.place = BUF_INIT};
+        struct ctl_found found = {.first_match = BUF_INIT};
         code = search_dir(search, dirs->items[i], &found);
-        if (code == CTL_OK && found.payloads > 0)
-            code = ctl_fail(CTL_REFUSED, "%s is in %s", what, buf_string(&found.place));
-        buf_done(&found.place);
+        if (code == CTL_OK && found.match_count > 0)
+            code = ctl_fail(CTL_REFUSED, "%s is in %s", what, buf_string(&found.first_match));
+        buf_done(&found.first_match);
     }
 
     ctl_search_free(search);
@@ -478,7 +478,7 @@ static int expect_versions_gone(const struct drill *drill)
 {
     uint8_t versions[2][PAYLOAD_BYTES];
     memcpy(versions[0], drill->values[0], PAYLOAD_BYTES);
-    memcpy(versions[1], drill->values[EDITED], PAYLOAD_BYTES);
+    memcpy(versions[1], drill->values[EDITED_PAYLOAD], PAYLOAD_BYTES);
     return expect_gone(drill, (const uint8_t *)versions, ARRAY_LEN(versions),
                        "an earlier version of an edited message");
 }
@@ -489,12 +489,12 @@ static int erase_versions(struct drill *drill)
 {
     /* First resend the original message, as a client that retries would. This puts a new copy of version 1 into the
      * Raft logs, which must disappear too. */
-    uint64_t sent_ms; /* not used */
-    int code = send_values(drill, /* first */ 0, /* count */ 1, /* expected */ 1, &sent_ms);
+    uint64_t unused_ms;
+    int code = send_batch(drill, /* first */ 0, /* count */ 1, /* expected_accepted */ 1, &unused_ms);
     if (code == CTL_OK)
-        code = edit_first_message(drill, /* version */ 2, /* erases */ true, bytes_of_string("edited"));
+        code = edit_first_message(drill, /* current_version */ 2, /* erases */ true, bytes_of_string("edited"));
     if (code == CTL_OK)
-        code = wait_for_certificate(drill, "delete", buf_string(&drill->delete_id));
+        code = wait_for_certificate(drill, "delete", buf_string(&drill->last_delete_id));
     if (code == CTL_OK)
         code = expect_versions_gone(drill);
 
@@ -511,26 +511,26 @@ static int run_steps(struct drill *drill)
 {
     /* One of the deletes will select messages by time. So send an old batch and a new batch, with a pause between. */
     enum { NEW_MESSAGES = MESSAGES - OLD_MESSAGES };
-    uint64_t first_batch_ms = 0; /* not used */
+    uint64_t unused_ms = 0;
     int code =
-        send_values(drill, /* first */ 0, /* count */ OLD_MESSAGES, /* expected */ OLD_MESSAGES, &first_batch_ms);
+        send_batch(drill, /* first */ 0, /* count */ OLD_MESSAGES, /* expected_accepted */ OLD_MESSAGES, &unused_ms);
     ctl_sleep_ms(PAUSE_MS);
 
-    /* The new batch has one extra message, values[REFUSED]. The server refuses it, because it reuses the client_msg_no
+    /* The new batch has one extra message, values[CONFLICTING_PAYLOAD]. The server refuses it, because it reuses the client_msg_no
      * of the first message. */
     if (code == CTL_OK)
-        code = send_values(drill, /* first */ OLD_MESSAGES, /* count */ NEW_MESSAGES + 1, /* expected */ NEW_MESSAGES,
-                           &drill->second_batch_ms);
+        code = send_batch(drill, /* first */ OLD_MESSAGES, /* count */ NEW_MESSAGES + 1,
+                          /* expected_accepted */ NEW_MESSAGES, &drill->second_batch_ms);
 
     /* Give the first message a second version. Version 1 stays on disk for now, so that the search below finds both. */
     if (code == CTL_OK)
-        code = edit_first_message(drill, /* version */ 1, /* erases */ false,
-                                  bytes_of(drill->values[EDITED], PAYLOAD_BYTES));
+        code = edit_first_message(drill, /* current_version */ 1, /* erases */ false,
+                                  bytes_of(drill->values[EDITED_PAYLOAD], PAYLOAD_BYTES));
     if (code != CTL_OK)
         return code;
 
     /* A search that finds nothing after the deletes proves something only if it finds the values before them. */
-    if (search_all(drill, /* is_after_deletes */ false) != CTL_OK)
+    if (check_data_dirs(drill, /* is_after_deletes */ false) != CTL_OK)
         return ctl_fail(CTL_UNPROVEN,
                         "the messages were not found before the delete: name data "
                         "directories of nodes with channel %d/%s",
@@ -549,7 +549,7 @@ static int run_steps(struct drill *drill)
         code = expect_gone(drill, (const uint8_t *)drill->values, MESSAGES, "an erased message");
     if (code == CTL_OK)
         code = erase_user(drill);
-    return code == CTL_OK ? search_all(drill, /* is_after_deletes */ true) : code;
+    return code == CTL_OK ? check_data_dirs(drill, /* is_after_deletes */ true) : code;
 }
 
 /* `erase-drill`: prepares the values and a blocked user, runs the steps of the drill, and cleans up. */
@@ -559,19 +559,19 @@ int ctl_run_erase_drill(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "name the data directory of a node: --data-dir");
 
     /* All values are random bytes. Three of them serve as names, and so are made printable. */
-    struct drill drill = {.ctl = ctl, .delete_id = BUF_INIT, .json = json_object()};
-    drill.values = alloc(VALUES * PAYLOAD_BYTES);
-    random_fill(drill.values, VALUES * PAYLOAD_BYTES);
-    make_name(drill.values[USER]);
+    struct drill drill = {.ctl = ctl, .last_delete_id = BUF_INIT, .json = json_object()};
+    drill.values = alloc(VALUE_COUNT * PAYLOAD_BYTES);
+    random_fill(drill.values, VALUE_COUNT * PAYLOAD_BYTES);
+    make_name(drill.values[USER_NAME]);
     make_name(drill.values[CLIENT_MSG_NO]);
-    make_name(drill.values[CHANNEL]);
+    make_name(drill.values[CHANNEL_NAME]);
     snprintf(drill.channel_id, sizeof(drill.channel_id), "erase-drill-%.*s", NAME_BYTES,
-             (const char *)drill.values[CHANNEL]);
+             (const char *)drill.values[CHANNEL_NAME]);
     drill.channel = (struct ctl_channel){.type = 1, .id = drill.channel_id}; /* any type would do */
 
     /* Prepare the two searches of the data directories: for the values, and for hashes of the payloads. */
-    drill.search = ctl_search_new((const uint8_t *)drill.values, VALUES, PAYLOAD_BYTES);
-    drill.hashes = new_hash_search(&drill);
+    drill.value_search = ctl_search_new((const uint8_t *)drill.values, VALUE_COUNT, PAYLOAD_BYTES);
+    drill.hash_search = new_hash_search(&drill);
 
     /* Block a second, made-up user, to test that a message of a blocked user leaves no trace. */
     uint64_t number;
@@ -589,9 +589,9 @@ int ctl_run_erase_drill(struct ctl *ctl)
     int write_code = ctl->is_json ? ctl_write_tree(ctl, drill.json, /* list */ NULL) : CTL_OK;
     code = code == CTL_OK ? write_code : code;
 
-    ctl_search_free(drill.search);
-    ctl_search_free(drill.hashes);
-    buf_done(&drill.delete_id);
+    ctl_search_free(drill.value_search);
+    ctl_search_free(drill.hash_search);
+    buf_done(&drill.last_delete_id);
     json_decref(drill.json);
     free(drill.values);
     return code;

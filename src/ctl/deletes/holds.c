@@ -52,11 +52,12 @@ static void add_row(struct client_table *table, const json_t *hold)
 static const char *const headings[] = {"NAME", "CHANNELS", "STATE", "SINCE", "OPERATOR", "REASON"};
 static const struct ctl_named_kind holds = {
     .path = "/v1/admin/holds",
-    .list = "holds",
+    .list_key = "holds",
     .headings = headings,
     .headings_count = ARRAY_LEN(headings),
     .add_row = add_row,
-    .if_unknown = "some slots may lack the hold, and still delete its messages: repeat the command until it succeeds",
+    .unknown_outcome_advice =
+        "some slots may lack the hold, and still delete its messages: repeat the command until it succeeds",
 };
 
 int ctl_run_hold_list(struct ctl *ctl)
@@ -166,7 +167,7 @@ static int delete_hold(struct ctl *ctl, bool is_dry_run, json_t **ret_reply)
 /* Shows what lifting the hold would delete: the messages that exceed an age or size limit, and that only the hold still
  * keeps. With --dry-run, only prints their count. Otherwise also asks for confirmation, even if the count is 0, because
  * the channels lose their protection. */
-static int preview_lift(struct ctl *ctl)
+static int preview_and_confirm_lift(struct ctl *ctl)
 {
     json_t *counts = NULL;
     int code = delete_hold(ctl, /* is_dry_run */ true, &counts);
@@ -200,7 +201,7 @@ int ctl_run_hold_lift(struct ctl *ctl)
 
     int code = CTL_OK;
     if (ctl->flags.is_dry_run || !ctl->flags.is_yes)
-        code = preview_lift(ctl);
+        code = preview_and_confirm_lift(ctl);
     if (code != CTL_OK || ctl->flags.is_dry_run)
         return code;
 

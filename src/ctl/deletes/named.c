@@ -7,13 +7,13 @@
 
 #include "client/url.h"
 
-/* Prints a reply, which is either one item, or has an array of items under the key kind->list. */
+/* Prints a reply, which is either one item, or has an array of items under the key kind->list_key. */
 static int show_reply(const struct ctl *ctl, const struct ctl_named_kind *kind, const json_t *root)
 {
-    const json_t *list = json_object_get(root, kind->list);
+    const json_t *list = json_object_get(root, kind->list_key);
     if (ctl->is_json)
         /* With the key of the array, `-o ndjson` prints one item on each line. */
-        return ctl_write_tree(ctl, root, list != NULL ? kind->list : NULL);
+        return ctl_write_tree(ctl, root, list != NULL ? kind->list_key : NULL);
 
     struct client_table *table = client_table_new(kind->headings, kind->headings_count);
     struct buf out = BUF_INIT;
@@ -24,8 +24,8 @@ static int show_reply(const struct ctl *ctl, const struct ctl_named_kind *kind, 
     client_table_print(table, &out);
     client_table_free(table);
 
-    if (list == NULL && kind->print_details != NULL)
-        kind->print_details(root, &out);
+    if (list == NULL && kind->append_details != NULL)
+        kind->append_details(root, &out);
     return ctl_write_and_free(&out);
 }
 
@@ -38,13 +38,13 @@ int ctl_named_call(struct ctl *ctl, const struct ctl_named_kind *kind, enum clie
 
     int code = method == CLIENT_GET ? ctl_get(ctl, buf_string(&path), ret_root)
                                     : ctl_send(ctl, method, buf_string(&path), body, /* ret_location */ NULL, ret_root);
-    if (code == CTL_UNKNOWN && kind->if_unknown != NULL)
-        ctl_fail(code, "%s", kind->if_unknown);
+    if (code == CTL_UNKNOWN && kind->unknown_outcome_advice != NULL)
+        ctl_fail(code, "%s", kind->unknown_outcome_advice);
     buf_done(&path);
     return code;
 }
 
-int ctl_named_show(struct ctl *ctl, const struct ctl_named_kind *kind, enum client_method method, json_t *body)
+int ctl_named_call_and_show(struct ctl *ctl, const struct ctl_named_kind *kind, enum client_method method, json_t *body)
 {
     json_t *root = NULL;
     int code = ctl_named_call(ctl, kind, method, body, &root);

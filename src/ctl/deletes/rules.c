@@ -19,11 +19,11 @@ static const char *const headings[] = {"NAME",          ">TYPE",      "PREFIX", 
                                        ">MAX MESSAGES", ">MAX BYTES", ">MAX IDLE"};
 static const struct ctl_named_kind rules = {
     .path = "/v1/retention",
-    .list = "rules",
+    .list_key = "rules",
     .headings = headings,
     .headings_count = ARRAY_LEN(headings),
     .add_row = add_row,
-    .if_unknown = "the change may be in force in some slots: repeat the command until it succeeds",
+    .unknown_outcome_advice = "the change may be in force in some slots: repeat the command until it succeeds",
 };
 
 int ctl_run_retention_list(struct ctl *ctl)
@@ -92,7 +92,7 @@ int ctl_run_retention_set(struct ctl *ctl)
     if (code != CTL_OK || ctl->flags.is_dry_run)
         return code;
 
-    return ctl_named_show(ctl, &rules, CLIENT_PUT, rule_body(&ctl->flags, /* is_dry_run */ false));
+    return ctl_named_call_and_show(ctl, &rules, CLIENT_PUT, rule_body(&ctl->flags, /* is_dry_run */ false));
 }
 
 /* Sends the request that replaces the limits of the channel with those of the flags. A limit whose flag is not given is

@@ -23,7 +23,7 @@ enum { PIECE_BYTES = 8, BLOCK_BYTES = 1 << 20, FILTER_HASH_BITS = 20 };
 
 struct piece {
     uint64_t bytes;
-    size_t payload; /* the index of the payload that it is part of */
+    size_t payload_index;
 };
 
 struct ctl_search {
@@ -67,7 +67,7 @@ struct ctl_search *ctl_search_new(const uint8_t *payloads, size_t count, size_t 
 
     for (size_t i = 0; i < search->piece_count; i++) {
         uint64_t bytes = load_piece(payloads + i * PIECE_BYTES);
-        search->pieces[i] = (struct piece){.bytes = bytes, .payload = i * PIECE_BYTES / len};
+        search->pieces[i] = (struct piece){.bytes = bytes, .payload_index = i * PIECE_BYTES / len};
 
         uint32_t bit = filter_bit_of(bytes);
         search->filter[bit / 8] |= (uint8_t)(1 << (bit % 8));
@@ -91,22 +91,22 @@ static void search_block(struct ctl_search *search, const char *path, uint64_t o
                          struct ctl_found *ret)
 {
     for (size_t i = 0; i + PIECE_BYTES <= len; i++) {
-        struct piece wanted = {.bytes = load_piece(search->block + i)};
-        uint32_t bit = filter_bit_of(wanted.bytes);
+        struct piece candidate = {.bytes = load_piece(search->block + i)};
+        uint32_t bit = filter_bit_of(candidate.bytes);
         bool may_match = (search->filter[bit / 8] >> (bit % 8)) & 1;
         if (!may_match)
             continue;
 
         const struct piece *piece =
-            bsearch(&wanted, search->pieces, search->piece_count, sizeof(*search->pieces), compare_pieces);
+            bsearch(&candidate, search->pieces, search->piece_count, sizeof(*search->pieces), compare_pieces);
         if (piece == NULL)
             continue;
 
-        if (ret->place.len == 0)
-            buf_printf(&ret->place, "%s at byte %" PRIu64, path, offset + i);
-        if (!search->is_found[piece->payload])
-            ret->payloads++;
-        search->is_found[piece->payload] = true;
+        if (ret->first_match.len == 0)
+            buf_printf(&ret->first_match, "%s at byte %" PRIu64, path, offset + i);
+        if (!search->is_found[piece->payload_index])
+            ret->match_count++;
+        search->is_found[piece->payload_index] = true;
     }
 }
 
@@ -140,7 +140,7 @@ enum err ctl_search_run(struct ctl_search *search, const char *dir, struct ctl_f
     char *const roots[] = {(char *)dir, NULL};
     FTS *tree = fts_open(roots, FTS_LOGICAL | FTS_NOCHDIR, NULL);
     enum err err = OK;
-    *ret = (struct ctl_found){.place = BUF_INIT};
+    *ret = (struct ctl_found){.first_match = BUF_INIT};
     memset(search->is_found, 0, search->payload_count);
 
     for (const FTSENT *entry = NULL; err == OK && (entry = fts_read(tree)) != NULL;) {

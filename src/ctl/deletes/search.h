@@ -9,9 +9,9 @@
 struct ctl_search;
 
 struct ctl_found {
-    uint64_t files, bytes; /* how much was searched */
-    size_t payloads;       /* number of payloads of which a piece of 8 bytes was found */
-    struct buf place;      /* the first match: "FILE at byte N"; the caller frees it */
+    uint64_t files, bytes;  /* how much was searched */
+    size_t match_count;     /* number of payloads of which a piece of 8 bytes was found */
+    struct buf first_match; /* "FILE at byte N", or empty; the caller frees it */
 };
 
 /* Creates a search for `count` payloads of `len` random bytes each, stored one after another. len must be a multiple
@@ -19,7 +19,7 @@ struct ctl_found {
 struct ctl_search *ctl_search_new(const uint8_t *payloads, size_t count, size_t len);
 void ctl_search_free(struct ctl_search *search);
 /* Searches all files below `dir` for the payloads, and puts the result into *ret. Follows symbolic links, and skips
- * files that are removed meanwhile. The caller frees ret->place.
+ * files that are removed meanwhile. The caller frees ret->first_match.
  *
  * Errors: ERR_IO, ERR_NOT_FOUND  something cannot be read */
 MUST_USE enum err ctl_search_run(struct ctl_search *search, const char *dir, struct ctl_found *ret, struct why *why);

@@ -72,22 +72,22 @@ static void append_counts(const struct ctl *ctl, const json_t *counts, struct bu
  * otherwise remove. */
 static void append_held(const json_t *counts, struct buf *out)
 {
-    uint64_t messages = jtree_get_u64(counts, "held_message_count", 0);
-    uint64_t channels = jtree_get_u64(counts, "held_empty_channel_count", 0);
-    if (messages == 0 && channels == 0)
+    uint64_t held_messages = jtree_get_u64(counts, "held_message_count", 0);
+    uint64_t held_empty_channels = jtree_get_u64(counts, "held_empty_channel_count", 0);
+    if (held_messages == 0 && held_empty_channels == 0)
         return;
 
     /* For `messages count`, the total that the caller has printed includes the held messages. */
     if (!jtree_get_bool(counts, "dry_run", false)) {
-        buf_printf(out, "\nA legal hold keeps %" PRIu64 " of them.", messages);
+        buf_printf(out, "\nA legal hold keeps %" PRIu64 " of them.", held_messages);
         return;
     }
 
     /* For the dry run of a delete, that total has only what would be deleted, so the held messages are extra. */
-    if (messages > 0)
-        buf_printf(out, "\nA legal hold keeps %s more", client_plural(messages, "message").text);
+    if (held_messages > 0)
+        buf_printf(out, "\nA legal hold keeps %s more", client_plural(held_messages, "message").text);
     else
-        buf_printf(out, "\nA legal hold keeps %s", client_plural(channels, "empty channel").text);
+        buf_printf(out, "\nA legal hold keeps %s", client_plural(held_empty_channels, "empty channel").text);
     buf_append_string(out, ", so there will be no certificate. Repeat this command after the hold is lifted.");
 }
 
@@ -209,14 +209,14 @@ static json_t *delete_body(const struct ctl_flags *flags, json_t *selector, cons
 /* Counts with a dry run what the job would delete, shows the count, and asks for confirmation. With --dry-run, nothing
  * is asked. With --yes and no --dry-run, the function does nothing.
  *
- * may_continue changes only the wording. It is true if this run of `erase` may resume the job of an earlier run. The
+ * may_be_resuming changes only the wording. It is true if this run of `erase` may resume the job of an earlier run. The
  * count is then an upper bound, because it includes messages that are too new for the earlier job. */
-static int preview_and_confirm(struct ctl *ctl, json_t *selector, bool may_continue)
+static int preview_and_confirm(struct ctl *ctl, json_t *selector, bool may_be_resuming)
 {
     const struct ctl_flags *flags = &ctl->flags;
-    const char *verb = may_continue ? "would delete at most " : "would delete ";
+    const char *verb = may_be_resuming ? "would delete at most " : "would delete ";
     const char *question =
-        may_continue ? "Delete them permanently, or continue the earlier erasure?" : "Delete them permanently?";
+        may_be_resuming ? "Delete them permanently, or continue the earlier erasure?" : "Delete them permanently?";
     json_t *counts = NULL;
     if (flags->is_yes && !flags->is_dry_run)
         return CTL_OK;
@@ -232,24 +232,24 @@ static int preview_and_confirm(struct ctl *ctl, json_t *selector, bool may_conti
 /* `messages delete`: asks for confirmation, and runs a job that deletes the messages that the flags select. */
 int ctl_run_messages_delete(struct ctl *ctl)
 {
-    json_t *selector = NULL, *job = NULL;
+    json_t *selector = NULL, *ended_job = NULL;
     int code = ctl_build_selector(ctl, &selector);
     if (code == CTL_OK)
-        code = preview_and_confirm(ctl, selector, /* may_continue */ false);
+        code = preview_and_confirm(ctl, selector, /* may_be_resuming */ false);
 
     if (code == CTL_OK && !ctl->flags.is_dry_run) {
         code = ctl_job_run(ctl, CLIENT_POST, delete_path, delete_body(&ctl->flags, selector, /* extra_option */ NULL),
-                           &job);
+                           &ended_job);
         if (code == CTL_UNKNOWN)
             ctl_fail(code, "some slots may have begun to delete: repeat the command until it succeeds");
     }
 
     /* With --dry-run or --no-wait, there is no ended job to show. */
-    if (code == CTL_OK && job != NULL)
-        code = show_deleted(ctl, job);
+    if (code == CTL_OK && ended_job != NULL)
+        code = show_deleted(ctl, ended_job);
 
     json_decref(selector);
-    json_decref(job);
+    json_decref(ended_job);
     return code;
 }
 
@@ -343,12 +343,12 @@ static void end_held_erasure(const struct ctl *ctl, const json_t *job)
 }
 
 /* Returns whether repeating the command would continue an erasure that has failed with `code`. start_reply is the
- * reply to the request that starts the job, and `job` is the ended job. Each is NULL if it has not arrived. */
-static bool can_be_continued(int code, const json_t *start_reply, const json_t *job)
+ * reply to the request that starts the job, and `ended_job` is the ended job. Each is NULL if it has not arrived. */
+static bool can_be_continued(int code, const json_t *start_reply, const json_t *ended_job)
 {
     /* Of a job that is done, only the certificate is missing. */
-    if (job != NULL)
-        return strcmp(jtree_get_text(job, "state", ""), "done") == 0;
+    if (ended_job != NULL)
+        return strcmp(jtree_get_text(ended_job, "state", ""), "done") == 0;
 
     /* The job has started, or may have. */
     return start_reply != NULL || code == CTL_UNKNOWN;
@@ -363,23 +363,23 @@ static int run_erase_job(struct ctl *ctl, json_t *selector, const char *salt)
     uint64_t deadline_ms = ctl->flags.has_wait ? clock_mono_ms() + ctl->flags.wait_ms : 0; /* 0: none */
     struct buf job_path = BUF_INIT;
     json_t *body = delete_body(&ctl->flags, selector, /* extra_option */ "erase");
-    json_t *start_reply = NULL, *job = NULL;
+    json_t *start_reply = NULL, *ended_job = NULL;
     json_object_set_new(body, "salt", jtree_text(salt));
 
     int code = ctl_send(ctl, CLIENT_POST, delete_path, body, &job_path, &start_reply);
     if (code == CTL_OK)
-        code = ctl_job_follow(ctl, buf_string(&job_path), &job);
+        code = ctl_job_follow(ctl, buf_string(&job_path), &ended_job);
 
-    /* `job` is set only if the job has ended. The state "held" means that a legal hold has kept some messages. After a
+    /* `ended_job` is set only if the job has ended. The state "held" means that a legal hold has kept some messages. After a
      * failed job, the user must remove the salt file, or the next run would get the same job again. */
     if (code == CTL_OK)
         code = save_certificate(ctl, buf_bytes(&job_path), deadline_ms);
-    else if (job != NULL && strcmp(jtree_get_text(job, "state", ""), "held") == 0)
-        end_held_erasure(ctl, job);
-    else if (job != NULL) /* the job failed or was cancelled */
+    else if (ended_job != NULL && strcmp(jtree_get_text(ended_job, "state", ""), "held") == 0)
+        end_held_erasure(ctl, ended_job);
+    else if (ended_job != NULL) /* the job failed or was cancelled */
         ctl_fail(code, "to begin a new job, remove %s" CTL_SALT_SUFFIX, file);
 
-    if (code != CTL_OK && can_be_continued(code, start_reply, job)) {
+    if (code != CTL_OK && can_be_continued(code, start_reply, ended_job)) {
         /* The job is not known as held, failed or cancelled. The command was only interrupted, for example by a lost
          * connection. If the job has started, exit with "not finished yet", because a code such as CTL_UNREACHABLE
          * promises that nothing was changed. Only a failure to write the certificate file (CTL_LOCAL_ERROR) keeps its
@@ -391,7 +391,7 @@ static int run_erase_job(struct ctl *ctl, json_t *selector, const char *salt)
     }
 
     json_decref(start_reply);
-    json_decref(job);
+    json_decref(ended_job);
     buf_done(&job_path);
     return code;
 }
@@ -466,17 +466,17 @@ int ctl_run_erase(struct ctl *ctl)
         code = ctl_read_salt(file, &salt);
 
     /* A salt file shows that an earlier run of the command may have started the job. */
-    bool may_continue = salt.len > 0;
-    if (code == CTL_OK && may_continue)
+    bool may_be_resuming = salt.len > 0;
+    if (code == CTL_OK && may_be_resuming)
         ctl_notice("%s" CTL_SALT_SUFFIX " exists: with the same arguments as before, this continues that erasure, "
                    "which keeps the messages that came after it began",
                    file);
 
     if (code == CTL_OK)
-        code = preview_and_confirm(ctl, selector, may_continue);
+        code = preview_and_confirm(ctl, selector, may_be_resuming);
 
     if (code == CTL_OK && !ctl->flags.is_dry_run) {
-        if (!may_continue)
+        if (!may_be_resuming)
             code = make_and_save_salt(file, &salt);
         if (code == CTL_OK)
             code = run_erase_job(ctl, selector, buf_string(&salt));

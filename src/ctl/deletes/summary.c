@@ -6,7 +6,7 @@
  * edit, or a `job` that has deleted the messages of a selection (some users, some channels); the other pointer is
  * NULL. Counts and times are stated for each slot, and certificate_sum combines them.
  *
- * The certificate of a job withholds the names of the users, and may withhold those of the channels. `named` has the
+ * The certificate of a job withholds the names of the users, and may withhold those of the channels. `verified_names` has the
  * names that the reader has given and that were verified against the job, or is NULL.
  *
  * A seq is the number of a message in its channel. A slot is a shard of the channels. A consumer is a registered
@@ -80,8 +80,8 @@ static void append_delete(const struct msg_delete_record *record, struct buf *ou
     buf_printf(out, "%u-%" PRIu64, record->slot, record->log_index);
 }
 
-/* Appends whose messages the job has deleted. The certificate has no user names, so they can only come from `named`. */
-static void append_users(const struct certificate_job *job, const struct selection *named, struct buf *out)
+/* Appends whose messages the job has deleted. The certificate has no user names, so they can only come from `verified_names`. */
+static void append_users(const struct certificate_job *job, const struct selection *verified_names, struct buf *out)
 {
     begin_line("Whose:", out);
 
@@ -89,11 +89,11 @@ static void append_users(const struct certificate_job *job, const struct selecti
      * mark, the job had no condition on users. */
     if ((job->selection.withheld & SELECTION_FROM_UID) == 0) {
         buf_append_string(out, "all users");
-    } else if (named == NULL) {
+    } else if (verified_names == NULL) {
         buf_append_string(out, "users whom the certificate does not name; check a name with --from-uid");
     } else {
         /* from_uid is a list of names. Each step takes one name off the front of `users`. */
-        for (struct bytes users = named->from_uid, name; selection_next_user(&users, &name);) {
+        for (struct bytes users = verified_names->from_uid, name; selection_next_user(&users, &name);) {
             client_append_printable(name, out);
             if (users.len > 0) /* one name per line, because a name can have a comma */
                 begin_line("", out);
@@ -103,7 +103,7 @@ static void append_users(const struct certificate_job *job, const struct selecti
 
 /* Appends the line that says which channels the job has covered, such as "Where: all channels of type 2 whose id begins
  * with room-". `selection` is the job's selection as the certificate shows it. */
-static void append_channels(const struct selection *selection, const struct selection *named, struct buf *out)
+static void append_channels(const struct selection *selection, const struct selection *verified_names, struct buf *out)
 {
     /* A job can select channels by id or by a prefix of the id. In place of an id, the certificate has only a bit in
      * `withheld`. For a prefix, it has either such a bit or the prefix itself. */
@@ -112,7 +112,7 @@ static void append_channels(const struct selection *selection, const struct sele
 
     /* Take the id or prefix from the reader's verified names, or else from the certificate. If neither has it, `name`
      * is empty. */
-    const struct selection *known_names = named == NULL ? selection : named;
+    const struct selection *known_names = verified_names == NULL ? selection : verified_names;
     struct bytes name = selects_by_id ? known_names->channel_id : known_names->channel_prefix;
 
     begin_line("Where:", out);
@@ -129,12 +129,12 @@ static void append_channels(const struct selection *selection, const struct sele
 }
 
 /* Appends the lines that describe a job: whose messages, how many and from when, in which channels, and its id. */
-static void append_job(const struct certificate *certificate, const struct selection *named, struct buf *out)
+static void append_job(const struct certificate *certificate, const struct selection *verified_names, struct buf *out)
 {
     const struct certificate_job *job = certificate->parts[0].statement.job;
     struct certificate_total total = certificate_sum(certificate);
     uint64_t before_ms = job->selection.before_ms;
-    append_users(job, named, out);
+    append_users(job, verified_names, out);
 
     begin_line("What:", out);
     buf_append_string(out, client_plural(total.messages, "message").text);
@@ -145,7 +145,7 @@ static void append_job(const struct certificate *certificate, const struct selec
         append_utc_time(before_ms, out);
     }
 
-    append_channels(&job->selection, named, out);
+    append_channels(&job->selection, verified_names, out);
     begin_line("Job:", out);
     client_append_printable(job->id, out);
 }
@@ -185,7 +185,7 @@ void summary_append_consumers(const struct certificate *certificate, struct buf 
                    certificate->consumers_pending);
 }
 
-void summary_append(const struct certificate *certificate, const struct selection *named, struct buf *out)
+void summary_append(const struct certificate *certificate, const struct selection *verified_names, struct buf *out)
 {
     const struct certificate_statement *first = &certificate->parts[0].statement;
     const struct delete_origin *origin = first->job == NULL ? &first->record->origin : &first->job->origin;
@@ -194,7 +194,7 @@ void summary_append(const struct certificate *certificate, const struct selectio
     if (first->job == NULL)
         append_delete(first->record, out);
     else
-        append_job(certificate, named, out);
+        append_job(certificate, verified_names, out);
 
     append_optional_line("Asked by:", origin->operator_name, out);
     append_optional_line("Reason:", origin->reason, out);

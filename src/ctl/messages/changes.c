@@ -23,7 +23,7 @@ struct feed_printer {
     size_t unavailable_slot_count; /* how many slots the server cannot read; if not 0, switch servers */
     /* Do not switch servers again before this time. The slots may be unavailable on all servers, and the other slots
      * must still make progress. */
-    uint64_t stay_until_ms;
+    uint64_t no_switch_before_ms;
     int code;
 };
 
@@ -90,9 +90,9 @@ static void handle_event(struct feed_printer *printer)
         printer->is_finished = !printer->ctl->flags.is_following && client_json_bool(data, "caught_up", false);
 
         /* If this server cannot read some slots, another server may be able to. Storing a count above 0 makes
-         * read_stream switch servers. After a switch, stay with the new server until stay_until_ms. Otherwise a slot
+         * read_stream switch servers. After a switch, stay with the new server until no_switch_before_ms. Otherwise a slot
          * that is down everywhere would cause constant switching. */
-        if (clock_mono_ms() >= printer->stay_until_ms)
+        if (clock_mono_ms() >= printer->no_switch_before_ms)
             printer->unavailable_slot_count = client_json_count(client_json_find(data, "unavailable_slots"));
     }
 
@@ -147,7 +147,7 @@ static void switch_server(struct feed_printer *printer, const char *server)
 {
     ctl_notice("%s cannot read %zu of the slots; connecting again", server, printer->unavailable_slot_count);
     client_skip_server(printer->ctl->client);
-    printer->stay_until_ms = clock_mono_ms() + SWITCH_INTERVAL_MS;
+    printer->no_switch_before_ms = clock_mono_ms() + SWITCH_INTERVAL_MS;
     printer->unavailable_slot_count = 0;
 }
 

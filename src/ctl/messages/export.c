@@ -36,7 +36,7 @@ struct export
     uint64_t held_channel_count; /* how many of the listed channels are under a legal hold */
     /* The channel that is being exported: */
     const struct ctl_channel *channel; /* borrowed */
-    const json_t *listed;              /* borrowed; the channel's item in the reply to /v1/channels, or NULL */
+    const json_t *listed_description;  /* borrowed; the channel's item in the reply to /v1/channels, or NULL */
     uint64_t to_seq;                   /* the last seq to export; 0: not known yet */
     int code;
 };
@@ -80,7 +80,7 @@ static void begin_line(struct export *export)
 }
 
 /* Gets the server's description of the channel that is being exported. The caller frees *ret_channel. */
-static int get_channel(struct export *export, json_t **ret_channel)
+static int fetch_channel_description(struct export *export, json_t **ret_channel)
 {
     buf_clear(&export->path);
     ctl_channel_path(export->channel, "", &export->path);
@@ -94,23 +94,23 @@ static int get_channel(struct export *export, json_t **ret_channel)
  *
  * "timestamp" is the time of the channel's last message. It is added only to a gap, since a message has its own.
  * "import_position" exists if the channel was itself filled by an import, and says how far that import has come. */
-static int append_channel_end(struct export *export, bool is_gap)
+static int append_channel_state(struct export *export, bool is_gap)
 {
     json_t *reply = NULL;
 
     /* Both facts are in the server's description of the channel. `export --all` already has a description from listing
-     * the channels, export->listed. Use it if it ends at the same seq as the export, and otherwise fetch a new one. A
+     * the channels, export->listed_description. Use it if it ends at the same seq as the export, and otherwise fetch a new one. A
      * description that is missing, or cannot be fetched, is NULL, and its numbers read as 0. */
-    bool can_use_listing = jtree_get_u64(export->listed, "last_seq", 0) == export->to_seq;
-    int code = can_use_listing ? CTL_OK : get_channel(export, &reply);
-    const json_t *channel = can_use_listing ? export->listed : reply;
+    bool can_use_listing = jtree_get_u64(export->listed_description, "last_seq", 0) == export->to_seq;
+    int code = can_use_listing ? CTL_OK : fetch_channel_description(export, &reply);
+    const json_t *description = can_use_listing ? export->listed_description : reply;
 
-    const json_t *import_position = json_object_get(channel, "import_position");
-    uint64_t time_ms = jtree_get_u64(channel, "last_timestamp", 0);
+    const json_t *import_position = json_object_get(description, "import_position");
+    uint64_t time_ms = jtree_get_u64(description, "last_timestamp", 0);
 
     /* The channel can go on beyond the export, because of --end-seq or new messages. Its last timestamp is then that
      * of a later message, and does not belong to this gap. */
-    bool ends_with_this_line = jtree_get_u64(channel, "last_seq", 0) == export->to_seq;
+    bool ends_with_this_line = jtree_get_u64(description, "last_seq", 0) == export->to_seq;
     if (is_gap && time_ms != 0 && ends_with_this_line)
         jwrite_member_u64(&export->line, "timestamp", time_ms);
     if (import_position != NULL) {
@@ -148,7 +148,7 @@ static void write_item(const struct ctl_item *item, void *arg)
 
     /* The last message or gap also carries facts about the channel as a whole. */
     if (item->end == export->to_seq)
-        export->code = append_channel_end(export, /* is_gap */ item->gap != NULL);
+        export->code = append_channel_state(export, /* is_gap */ item->gap != NULL);
     if (export->code != CTL_OK)
         return;
 
@@ -183,39 +183,40 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
     export->channel = channel;
     export->to_seq = flags->has_to_seq ? flags->to_seq : 0;
 
-    for (bool more = true; export->code == CTL_OK && more;) {
-        /* If the request fails, root stays NULL, which reads as an empty last page. */
-        struct jvalue *root = NULL;
+    for (bool has_next_page = true; export->code == CTL_OK && has_next_page;) {
+        /* If the request fails, `page` stays NULL, which reads as an empty last page. */
+        struct jvalue *page = NULL;
         make_page_path(export, channel, from_seq, export->to_seq);
-        export->code = ctl_get_messages(export->ctl, buf_string(&export->path), &root);
+        export->code = ctl_get_messages(export->ctl, buf_string(&export->path), &page);
 
         /* The first page fixes the end, so that the export stops even if messages keep arriving. */
-        uint64_t last_seq = client_json_u64(root, "last_seq", 0);
+        uint64_t last_seq = client_json_u64(page, "last_seq", 0);
         if (export->to_seq == 0 || export->to_seq > last_seq)
             export->to_seq = last_seq;
 
         /* Write the messages and gaps of the page. next_seq is the first seq after them. */
-        uint64_t next_seq = ctl_each_seq(root, from_seq, write_item, export);
-        more = client_json_bool(root, "more", false);
-        if (more && next_seq == from_seq)
+        uint64_t next_seq = ctl_each_seq(page, from_seq, write_item, export);
+        has_next_page = client_json_bool(page, "more", false);
+        if (has_next_page && next_seq == from_seq)
             export->code =
                 ctl_fail(CTL_REFUSED, "a page of %u/%s is empty, but not the last", channel->type, channel->id);
 
         /* The server lists nothing for seqs that were never used. If the channel ends with such seqs, write them as a
          * "skipped" gap, so that the export covers every seq. */
-        if (!more && next_seq <= export->to_seq)
+        if (!has_next_page && next_seq <= export->to_seq)
             write_item(&(struct ctl_item){.start = next_seq, .end = export->to_seq, .gap = "skipped"}, export);
 
-        more = more && next_seq <= export->to_seq; /* further pages may have only messages beyond the export's end */
+        has_next_page = has_next_page &&
+                        next_seq <= export->to_seq; /* further pages may have only messages beyond the export's end */
         from_seq = next_seq;
-        client_json_free(root);
+        client_json_free(page);
         client_progress_set(&export->progress, export->message_count);
     }
 
     buf_clear(&export->line);
     if (export->code != CTL_OK)
         return export->code;
-    int code = ctl_export_limits(export->ctl, channel, export->listed, &export->line);
+    int code = ctl_export_limits(export->ctl, channel, export->listed_description, &export->line);
     return code == CTL_OK ? output_lines(export) : code;
 }
 
@@ -225,7 +226,7 @@ static int export_listed_channel(const json_t *listed, void *arg)
     struct export *export = arg;
     const struct ctl_channel channel = {(uint8_t)jtree_get_u64(listed, "channel_type", 0),
                                         jtree_get_text(listed, "channel_id", "")};
-    export->listed = listed;
+    export->listed_description = listed;
     export->held_channel_count += jtree_get_bool(listed, "held", false);
     return export_channel(export, &channel);
 }
@@ -347,8 +348,8 @@ struct export_download {
     struct export export;
     struct buf partial_line, cursor; /* cursor: where to resume, from the last message written */
     struct buf selector;             /* the selector as JSON */
-    uint64_t total;                  /* the number of messages, according to the server's last line */
-    bool is_begun, is_done;
+    uint64_t reported_count;         /* the number of messages, according to the server's last line */
+    bool has_received_data, has_final_line;
     int code;
 };
 
@@ -383,8 +384,8 @@ static int handle_stream_line(struct export_download *stream, struct bytes line)
 
     const char *cursor = client_json_text(root, "cursor", NULL);
     if (client_json_bool(root, "done", false)) {
-        stream->is_done = true;
-        stream->total = client_json_u64(root, "message_count", 0);
+        stream->has_final_line = true;
+        stream->reported_count = client_json_u64(root, "message_count", 0);
     } else if (cursor == NULL) {
         code = ctl_fail(CTL_REFUSED, "a line of the export has no cursor");
     } else {
@@ -402,15 +403,15 @@ static int handle_stream_line(struct export_download *stream, struct bytes line)
 static bool on_data(struct bytes data, void *arg)
 {
     struct export_download *stream = arg;
-    stream->is_begun = true;
+    stream->has_received_data = true;
 
     while (data.len > 0 && stream->code == CTL_OK) {
-        const uint8_t *end = memchr(data.data, '\n', data.len);
-        size_t len = end != NULL ? (size_t)(end - data.data) : data.len;
-        size_t used = len + (end != NULL); /* with the newline, if any */
+        const uint8_t *newline = memchr(data.data, '\n', data.len);
+        size_t len = newline != NULL ? (size_t)(newline - data.data) : data.len;
+        size_t used = len + (newline != NULL); /* with the newline, if any */
         buf_append(&stream->partial_line, data.data, len);
         data = bytes_of(data.data + used, data.len - used);
-        if (end == NULL)
+        if (newline == NULL)
             break;
         stream->code = handle_stream_line(stream, buf_bytes(&stream->partial_line));
         buf_clear(&stream->partial_line);
@@ -424,7 +425,7 @@ static bool on_data(struct bytes data, void *arg)
  * as they arrive.
  *
  * Returns false, with stream->code set, after a fatal error. A broken stream or a busy server is not fatal:
- * stream->is_done then stays false, and *problem has the text to print if the caller does not retry. */
+ * stream->has_final_line then stays false, and *problem has the text to print if the caller does not retry. */
 static bool read_stream(struct export_download *stream, struct buf *problem)
 {
     struct export *export = &stream->export;
@@ -457,7 +458,7 @@ static bool read_stream(struct export_download *stream, struct buf *problem)
         buf_append_string(problem, why.text);
 
     bool is_busy = reply.status == 503 || reply.status == 429;
-    bool is_unfinished = stream->code == CTL_OK && !stream->is_done;
+    bool is_unfinished = stream->code == CTL_OK && !stream->has_final_line;
     if (is_unfinished && is_refused && !is_busy)
         stream->code = ctl_fail(ctl_code_of_status(reply.status), "%s", buf_string(problem));
 
@@ -474,7 +475,7 @@ static int run_stream(struct export_download *stream)
     for (;;) {
         uint64_t messages_before = export->message_count;
         bool has_fatal_error = !read_stream(stream, &problem);
-        if (has_fatal_error || stream->is_done)
+        if (has_fatal_error || stream->has_final_line)
             break;
 
         uint64_t now_ms = clock_mono_ms();
@@ -483,7 +484,7 @@ static int run_stream(struct export_download *stream)
 
         /* Retries are for an export that was interrupted. If no server has sent any data, fail at once. */
         bool has_stalled = now_ms - last_message_ms > export->ctl->flags.timeout_ms;
-        if (!stream->is_begun || has_stalled) {
+        if (!stream->has_received_data || has_stalled) {
             stream->code = ctl_fail(CTL_UNREACHABLE, "%s", buf_string(&problem));
             break;
         }
@@ -493,9 +494,9 @@ static int run_stream(struct export_download *stream)
 
     /* The last line of the stream has told how many messages the server sent. Exactly as many must have been
      * written. */
-    if (stream->code == CTL_OK && stream->total != export->message_count)
+    if (stream->code == CTL_OK && stream->reported_count != export->message_count)
         stream->code = ctl_fail(CTL_REFUSED, "the server has sent %s, not %" PRIu64,
-                                client_plural(stream->total, "message").text, export->message_count);
+                                client_plural(stream->reported_count, "message").text, export->message_count);
     return stream->code;
 }
 
@@ -514,7 +515,7 @@ int ctl_run_messages_export(struct ctl *ctl)
         code = run_stream(&stream);
     code = close_output(&stream.export, code);
 
-    if (code != CTL_OK && stream.is_begun)
+    if (code != CTL_OK && stream.has_received_data)
         (void)ctl_fail(code, "the export is incomplete: it has %s",
                        client_plural(stream.export.message_count, "message").text);
 

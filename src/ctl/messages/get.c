@@ -64,7 +64,7 @@ void ctl_append_payload(const struct jvalue *message, bool is_wide, struct buf *
 struct get_output {
     struct client_table *table;
     struct buf messages, deleted, damaged; /* items of JSON lists */
-    uint64_t count, first_seq, last_seq;
+    uint64_t message_count, channel_first_seq, channel_last_seq;
     bool is_wide, has_more;
 };
 
@@ -84,7 +84,7 @@ static void add_message(struct get_output *output, const struct jvalue *message)
 
     jwrite_comma(&output->messages);
     buf_append_bytes(&output->messages, message->raw);
-    output->count++;
+    output->message_count++;
 }
 
 /* Returns the first seq of a range, or the seq of a message. */
@@ -107,14 +107,14 @@ uint64_t ctl_each_seq(const struct jvalue *page, uint64_t next_seq,
 {
     /* The page has three lists, each in the order of seqs. They are merged: `fronts` has the next item of each list. */
     enum { MESSAGES_LIST = 0 };
-    static const char *const names[] = {[MESSAGES_LIST] = "messages", "deleted", "damaged"};
-    const struct jvalue *fronts[ARRAY_LEN(names)];
-    for (size_t i = 0; i < ARRAY_LEN(names); i++)
-        fronts[i] = client_json_first(client_json_find(page, names[i]));
+    static const char *const list_names[] = {[MESSAGES_LIST] = "messages", "deleted", "damaged"};
+    const struct jvalue *fronts[ARRAY_LEN(list_names)];
+    for (size_t i = 0; i < ARRAY_LEN(list_names); i++)
+        fronts[i] = client_json_first(client_json_find(page, list_names[i]));
 
     for (;;) {
         size_t earliest = 0;
-        for (size_t i = 1; i < ARRAY_LEN(names); i++)
+        for (size_t i = 1; i < ARRAY_LEN(list_names); i++)
             if (comes_first(fronts[i], fronts[earliest]))
                 earliest = i;
         const struct jvalue *json = fronts[earliest];
@@ -126,7 +126,7 @@ uint64_t ctl_each_seq(const struct jvalue *page, uint64_t next_seq,
         uint64_t start = start_seq_of(json), end = client_json_u64(json, "end_seq", start);
         if (next_seq != 0 && start > next_seq)
             on_item(&(struct ctl_item){next_seq, start - 1, /* gap */ "skipped", /* json */ NULL}, arg);
-        on_item(&(struct ctl_item){start, end, /* gap */ earliest == MESSAGES_LIST ? NULL : names[earliest], json},
+        on_item(&(struct ctl_item){start, end, /* gap */ earliest == MESSAGES_LIST ? NULL : list_names[earliest], json},
                 arg);
         next_seq = end + 1;
         fronts[earliest] = json->next;
@@ -200,9 +200,9 @@ static int get_page(struct ctl *ctl, const struct ctl_channel *channel, const st
 
 /* Fetches the messages of the window into `pages`. Without --limit, fetches only one page. With --limit, goes on until
  * it has window.limit messages or there are no more, because the server may return fewer in a page than were asked for.
- * *ret_more is set to whether the window has messages that were not fetched. */
+ * *ret_has_more is set to whether the window has messages that were not fetched. */
 static int get_pages(struct ctl *ctl, const struct ctl_channel *channel, struct window window, struct pages *pages,
-                     bool *ret_more)
+                     bool *ret_has_more)
 {
     int code = CTL_OK;
     bool needs_next_page = true;
@@ -213,8 +213,8 @@ static int get_pages(struct ctl *ctl, const struct ctl_channel *channel, struct 
 
         const struct jvalue *page = pages->items[pages->count - 1];
         uint64_t count = client_json_count(client_json_find(page, "messages"));
-        *ret_more = client_json_bool(page, "more", false);
-        needs_next_page = *ret_more && ctl->flags.has_limit && count < window.limit;
+        *ret_has_more = client_json_bool(page, "more", false);
+        needs_next_page = *ret_has_more && ctl->flags.has_limit && count < window.limit;
         if (needs_next_page)
             window.limit -= count;
     }
@@ -233,13 +233,13 @@ static void add_pages(const struct pages *pages, struct window window, bool has_
         next_seq = ctl_each_seq(pages->items[at], next_seq, add_item, output);
     }
 
-    output->first_seq = client_json_u64(pages->items[0], "first_seq", 0);
-    output->last_seq = client_json_u64(pages->items[0], "last_seq", 0);
+    output->channel_first_seq = client_json_u64(pages->items[0], "first_seq", 0);
+    output->channel_last_seq = client_json_u64(pages->items[0], "last_seq", 0);
 
     /* The window may end with skipped seqs: if it ends at 20 and its last item is 17, then 18 to 20 need a gap. This
      * holds only if the end of the window was fetched. For the newest messages it always was, as they are fetched from
      * the end. */
-    uint64_t end_seq = is_newest ? output->last_seq : MIN(window.end, output->last_seq);
+    uint64_t end_seq = is_newest ? output->channel_last_seq : MIN(window.end, output->channel_last_seq);
     bool reaches_end = is_newest || !has_more;
     bool is_next_seq_known = next_seq != 0; /* false if the newest messages were asked for, and no item came */
     if (reaches_end && is_next_seq_known && next_seq <= end_seq)
@@ -259,11 +259,11 @@ static int get_range(struct ctl *ctl, const struct ctl_channel *channel, uint64_
     bool is_newest = start == 0;
     if (ctl->flags.has_limit || !is_newest) {
         uint64_t shared_limit = ctl->flags.has_limit ? ctl->flags.limit : MESSAGES_MAX;
-        if (output->count >= shared_limit) { /* earlier ranges have used it up */
+        if (output->message_count >= shared_limit) { /* earlier ranges have used it up */
             output->has_more = true;
             return CTL_OK;
         }
-        window.limit = shared_limit - output->count;
+        window.limit = shared_limit - output->message_count;
     }
 
     struct pages pages = {NULL, 0};
@@ -279,7 +279,7 @@ static int get_range(struct ctl *ctl, const struct ctl_channel *channel, uint64_
 }
 
 /* Writes the payload of the message at path as it is. */
-static int get_raw(struct ctl *ctl, const char *path)
+static int fetch_and_write_payload(struct ctl *ctl, const char *path)
 {
     struct client_reply reply;
     client_reply_init(&reply);
@@ -302,7 +302,8 @@ static int get_one(struct ctl *ctl, const struct ctl_channel *channel, uint64_t 
     if (ctl->flags.consistency != NULL)
         client_url_append_query(&path, "consistency", ctl->flags.consistency);
 
-    int code = ctl->flags.is_raw ? get_raw(ctl, buf_string(&path)) : ctl_get_messages(ctl, buf_string(&path), &message);
+    int code = ctl->flags.is_raw ? fetch_and_write_payload(ctl, buf_string(&path))
+                                 : ctl_get_messages(ctl, buf_string(&path), &message);
     if (message != NULL)
         add_message(output, message);
 
@@ -324,11 +325,11 @@ static int write_output(struct ctl *ctl, struct get_output *output)
     else
         client_table_print(output->table, &out);
 
-    /* last_seq is 0 if the channel has never had a message, or if only a single seq was fetched. */
-    if (!ctl->is_json && output->last_seq != 0)
+    /* channel_last_seq is 0 if the channel has never had a message, or if only a single seq was fetched. */
+    if (!ctl->is_json && output->channel_last_seq != 0)
         buf_printf(&out, "%s shown; the channel has seq %" PRIu64 " to %" PRIu64 "%s\n",
-                   client_plural(output->count, "message").text, output->first_seq, output->last_seq,
-                   output->has_more ? "; for more, use --limit or export" : "");
+                   client_plural(output->message_count, "message").text, output->channel_first_seq,
+                   output->channel_last_seq, output->has_more ? "; for more, use --limit or export" : "");
 
     int code = ctl_write_and_free(&out);
     buf_done(&json);

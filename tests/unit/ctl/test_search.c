@@ -41,10 +41,10 @@ static size_t search(const char *folder, char ret_place[4096])
     struct ctl_search *search = ctl_search_new(payloads[0], PAYLOADS, PAYLOAD_BYTES);
     struct ctl_found found;
     ck_assert_int_eq(ctl_search_run(search, folder, &found, NULL), OK);
-    snprintf(ret_place, 4096, "%s", buf_string(&found.place));
-    buf_done(&found.place);
+    snprintf(ret_place, 4096, "%s", buf_string(&found.first_match));
+    buf_done(&found.first_match);
     ctl_search_free(search);
-    return found.payloads;
+    return found.match_count;
 }
 
 START_TEST(eight_bytes_are_found_anywhere)
