@@ -23,7 +23,8 @@ struct ctl_column {
 /* Writes a table to stdout, with one row per object of the JSON array `list`. A column whose heading begins with ">"
  * must hold numbers, and is aligned right. Returns an exit code. */
 int ctl_write_list(const json_t *list, const struct ctl_column *columns, size_t columns_count);
-/* The next two format any JSON value: strings and numbers unchanged, arrays with commas, and "-" for null. */
+/* The next two format any JSON value: a string without its quotes, an array as its items with commas between them, and
+ * other values as JSON. NULL, a JSON null, an empty string and an empty array are shown as "-". */
 void ctl_add_value(struct client_table *table, const json_t *value);
 void ctl_append_value(const json_t *value, struct buf *out);
 

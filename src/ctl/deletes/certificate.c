@@ -184,7 +184,8 @@ static int read_given_names(struct ctl *ctl, const struct certificate_job *job, 
     if (has_line_end(flags->from_uid) || has_line_end(flags->channel_id) || has_line_end(flags->channel_prefix))
         return ctl_fail(CTL_USAGE, "a name cannot have a line end");
 
-    /* ctl_build_selector converts the flags to JSON. It is used here because it reads the file of --from-uids. */
+    /* The users come from --from-uid (one name) or --from-uids (a file of names). ctl_build_selector reads that file,
+     * and returns a JSON object with the string "from_uid" or the array "from_uids". */
     json_t *selector = NULL;
     int code = ctl_build_selector(ctl, &selector);
     if (code != CTL_OK)
@@ -203,13 +204,14 @@ static int read_given_names(struct ctl *ctl, const struct certificate_job *job, 
     return CTL_OK;
 }
 
-/* Gets the salt from --salt, or else from the file beside the certificate at path. */
+/* Gets the salt from --salt, or else from the file PATH.salt, where `path` names the certificate file. Fails if there
+ * is neither. */
 static int find_salt(const struct ctl *ctl, const char *path, struct buf *salt)
 {
     if (ctl->flags.salt != NULL) {
-        /* The length must be checked, because the hashed text is the salt followed by the names. Suppose that a job
-         * has erased only the messages of ann. Someone could move her name to the end of the salt, and name no user.
-         * The hash would still match, and the job would seem to cover more than it did. */
+        /* The hashed text is the salt followed by the names, so a salt of any length could hide a name. Suppose that a
+         * job has erased only the messages of ann. Someone could append the text for ann to --salt, and give no
+         * --from-uid. The hash would still match, although the given names are not those of the job. */
         if (!certificate_is_salt(bytes_of_string(ctl->flags.salt)))
             return ctl_fail(CTL_USAGE, "--salt must have %d hex digits", CERTIFICATE_SALT_DIGITS);
         buf_append_string(salt, ctl->flags.salt);
@@ -255,7 +257,8 @@ static void set_verdict(struct finding *finding, enum verdict verdict, const cha
     why_set(&finding->why, ERR_CONFLICT, "%s", reason);
 }
 
-/* Parses the document, and checks that its signatures fit the keys that it contains. */
+/* Parses the document, and checks its signatures with the public keys that the document itself contains. On failure,
+ * the verdict is "forged", or "cannot be checked" if the document has an unknown format. */
 static void parse_and_check_signatures(struct bytes document, struct arena *arena, struct finding *finding)
 {
     enum err err = certificate_verify(document, arena, &finding->certificate, &finding->why);
@@ -274,6 +277,7 @@ static int check_names(struct ctl *ctl, const char *path, struct arena *arena, s
     const struct ctl_flags *flags = &ctl->flags;
     bool has_users = flags->from_uid != NULL || flags->users_file != NULL;
     bool has_channels = flags->channel_id != NULL || flags->channel_prefix != NULL;
+    /* The check is optional. The user asks for it by giving a salt or a name. */
     if (flags->salt == NULL && !has_users && !has_channels)
         return CTL_OK;
 
@@ -346,9 +350,11 @@ static void append_heading(const struct ctl *ctl, const struct finding *finding,
     buf_append_string(out, ".\n");
 }
 
-/* Appends which cluster has signed, and that a majority of its replicas did. The file of saved keys can have several
- * clusters, such as a test cluster of one node. A forger would sign as the one that needs the fewest keys, so the
- * reader must see which it was. */
+/* Appends which cluster has signed, and that a majority of its replicas did, as check_keys has verified. Without
+ * --keys, only says that the keys were not checked.
+ *
+ * The cluster is named because the file of saved keys can cover several clusters, such as a test cluster of one node.
+ * Whoever has the private key of that node can make a valid certificate, but only in the name of the test cluster. */
 static void append_signers(const struct ctl *ctl, const struct finding *finding, struct buf *out)
 {
     if (ctl->flags.keys == NULL) {
@@ -387,7 +393,7 @@ static int write_finding_text(const struct ctl *ctl, const struct finding *findi
     return ctl_write_and_free(&out);
 }
 
-/* Prints the finding as JSON. It includes `document`, the text of the certificate, if finding->has_valid_signatures. */
+/* Prints the finding as JSON. `document`, the text of the certificate, is included if its signatures are valid. */
 static int write_finding_json(const struct ctl *ctl, const struct finding *finding, struct bytes document)
 {
     struct buf json = BUF_INIT;
@@ -405,7 +411,7 @@ static int write_finding_json(const struct ctl *ctl, const struct finding *findi
     struct arena arena;
     arena_init(&arena);
     if (finding->has_valid_signatures) {
-        /* The file may have a byte order mark before its JSON object. */
+        /* The document has been parsed as a JSON object, so it has a brace. Begin there, to skip a byte order mark. */
         const uint8_t *brace = memchr(document.data, '{', document.len);
         struct bytes object = bytes_of(brace, document.len - (size_t)(brace - document.data));
         jwrite_key(&json, "certificate");

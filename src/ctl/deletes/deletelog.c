@@ -180,12 +180,15 @@ static int list_deletes(struct ctl *ctl, const struct ctl_channel *channel)
         if (filters[i][1] != NULL)
             client_url_append_query(&path, filters[i][0], filters[i][1]);
 
+    /* NDJSON and CSV are written as they arrive, in the server's order. The other formats show the newest records,
+     * sorted by time. */
     int code = ctl->is_ndjson || ctl->is_csv ? ctl_write_lines(ctl, buf_string(&path), /* list */ "deletes")
                                              : list_newest(ctl, buf_string(&path));
     buf_done(&path);
     return code;
 }
 
+/* `delete-log list [CHANNEL]`: lists the deletes and edits of one channel, or of all. */
 int ctl_run_delete_log_list(struct ctl *ctl)
 {
     struct ctl_channel channel;
@@ -276,13 +279,13 @@ static int show_one_delete(const struct ctl *ctl, const json_t *reply)
     return code;
 }
 
-/* Appends the query that asks the server to delay its reply until the delete has the awaited state. The delay ends 1 ms
- * after until_ms, so that it is never 0, or after LONG_POLL_MAX_MS if that is sooner. */
+/* Appends the query of a long poll: the server delays its reply until the delete has the awaited state, but at most
+ * until the deadline until_ms, and for no longer than LONG_POLL_MAX_MS. */
 static void append_wait(const struct ctl *ctl, uint64_t until_ms, struct buf *path)
 {
     uint64_t now_ms = clock_mono_ms();
     uint64_t left_ms = until_ms > now_ms ? until_ms - now_ms : 0;
-    uint64_t wait_ms = MIN(left_ms + 1, LONG_POLL_MAX_MS);
+    uint64_t wait_ms = MIN(left_ms + 1, LONG_POLL_MAX_MS); /* + 1: never ask for a wait of 0 */
     buf_printf(path, "?wait_for=%s&wait=%" PRIu64 "ms", awaited_state(ctl), wait_ms);
 }
 
@@ -316,10 +319,11 @@ static int poll_delete(struct ctl *ctl, json_t **ret_reply)
         if (code != CTL_OK || is_last_request || has_reached_state(ctl, *ret_reply))
             break;
 
+        /* The progress line shows `text`. It skips frequent updates, except when `state` has changed. */
         char text[160], state[80];
         (void)format_progress(ctl, *ret_reply, state, sizeof(state));
         snprintf(text, sizeof(text), "delete %.60s: %s", ctl->words[0], state);
-        client_line_set(&progress, state, text); /* shows text, at once if state has changed */
+        client_line_set(&progress, state, text);
 
         is_first_request = false;
         is_last_request = clock_mono_ms() >= until_ms;

@@ -106,7 +106,7 @@ static int send_dry_run(struct ctl *ctl, const struct ctl_channel *channel, stru
     struct why why = {0};
     buf_append_string(&body, "{");
     enum err err = append_selection(ctl, &body, &why);
-    if (ctl->flags.is_clamped) /* a range may end after the last message */
+    if (ctl->flags.is_clamped) /* --clamp: cut off a range that ends after the last seq, instead of failing */
         jwrite_member_bool(&body, "clamp", true);
     if (ctl->flags.is_erasing)
         jwrite_member_bool(&body, "erase", true);
@@ -117,12 +117,11 @@ static int send_dry_run(struct ctl *ctl, const struct ctl_channel *channel, stru
     return code;
 }
 
-/* Sends the real delete after the dry run. `ranges` is the JSON array of seq ranges that the dry run has returned. The
- * caller frees *ret_json, the reply.
+/* Sends the real delete after the dry run. `ranges` is the JSON array of seq ranges that the dry run has returned, and
+ * may be empty. The caller frees *ret_json, the reply.
  *
- * The server deletes only these ranges. If the request also has a condition, such as "keep", the server just records
- * it. The record matters if an operator later undoes an earlier delete: messages that meet the condition then stay
- * deleted. */
+ * The server deletes only these ranges. A condition beside them, such as "keep", deletes nothing now, but is saved with
+ * the delete. If an undo later restores older messages from a backup, those that meet the condition stay deleted. */
 static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, const struct jvalue *ranges,
                          struct jvalue **ret_json)
 {
@@ -134,9 +133,9 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, con
          * --all are then only 6 to 9, but the user also wants 1 to 5 to stay deleted. */
         append_keep_or_before(ctl, &body);
     } else if (client_json_count(ranges) == 0) {
-        /* The user has named seqs, but the dry run has found none. must_send_delete lets that pass only if the channel has
-         * no seqs at all. It may have been forgotten, and an undo would then bring the named messages back. Record
-         * "keep 0 messages" to prevent that. This deletes nothing now, because `ranges` is empty. */
+        /* The user has named seqs, but the channel has no seqs at all (otherwise the caller would not send empty
+         * ranges). Perhaps the channel had the named messages and was then forgotten. An undo of that would bring them
+         * back, so save the condition "keep no message". */
         jwrite_member_u64(&body, "keep", 0);
     }
 
@@ -148,7 +147,8 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, con
         jwrite_member_bool(&body, "erase", true);
     buf_append_string(&body, "}");
 
-    /* If the outcome is still unknown after post_delete has tried the servers, pause and start over. */
+    /* CTL_UNKNOWN means that the delete may or may not have happened. Deleting the same ranges twice is harmless, so
+     * try again. */
     int code = post_delete(ctl, channel, &body, ret_json);
     for (int tries = 1; code == CTL_UNKNOWN && tries < TRIES_MAX; tries++) {
         usleep(RETRY_MS * 1000);
@@ -159,13 +159,14 @@ static int delete_ranges(struct ctl *ctl, const struct ctl_channel *channel, con
     return code;
 }
 
-/* Appends a line about the reply to a delete or its dry run. verb is "deleted" or "would delete". */
+/* Appends a line such as "deleted 5 messages of 2/room-1, seq 3 to 7, delete 3-7" for the reply to a delete. For the
+ * reply to a dry run, verb is "would delete" instead of "deleted". */
 static void append_result_line(const struct ctl *ctl, const char *verb, const struct jvalue *reply, struct buf *out)
 {
     char count[CLIENT_COUNT_SIZE];
     buf_printf(out, "%s %s of %s", verb, client_plural(client_json_u64(reply, "deleted_count", 0), "message").text,
                ctl->words[0]);
-    if (client_json_u64(reply, "end_seq", 0) != 0)
+    if (client_json_u64(reply, "end_seq", 0) != 0) /* 0: no seq was selected */
         buf_printf(out, ", seq %" PRIu64 " to %" PRIu64, client_json_u64(reply, "start_seq", 0),
                    client_json_u64(reply, "end_seq", 0));
 
@@ -201,7 +202,7 @@ static int show_delete(struct ctl *ctl, const char *verb, const struct jvalue *r
     return code;
 }
 
-/* Shows what `dry_run_reply`, the reply to the dry run, would delete, and asks for confirmation. */
+/* Shows what the dry run would delete, and asks for confirmation. */
 static int confirm_delete(struct ctl *ctl, const struct jvalue *dry_run_reply)
 {
     struct buf text = BUF_INIT;
@@ -212,11 +213,11 @@ static int confirm_delete(struct ctl *ctl, const struct jvalue *dry_run_reply)
     return code;
 }
 
-/* Returns whether the command must send a delete after its dry run, whose reply is `dry_run_reply`. */
+/* Returns whether the command must send a delete after its dry run. */
 static bool must_send_delete(const struct ctl *ctl, const struct jvalue *dry_run_reply)
 {
     const struct jvalue *ranges = client_json_find(dry_run_reply, "ranges");
-    if (ranges == NULL)
+    if (ranges == NULL) /* a malformed reply */
         return false;
     if (client_json_count(ranges) > 0)
         return true;

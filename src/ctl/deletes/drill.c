@@ -37,9 +37,8 @@ enum {
     MESSAGES = DELETE_FORMS * MESSAGES_PER_FORM,
     /* Messages in the first batch. The first six forms of delete remove them; the sixth selects by time (`before`). */
     OLD_MESSAGES = 60,
-    /* Indexes into drill.values. The payloads of the stored messages come first, at 0 to MESSAGES - 1. PAYLOAD_COUNT and
-     * VALUE_COUNT are counts. */
-    CONFLICTING_PAYLOAD = MESSAGES, /* a payload that the server refuses */
+    /* Indexes into drill.values. The payloads of the stored messages come first, at 0 to MESSAGES - 1. */
+    CONFLICTING_PAYLOAD = MESSAGES, /* refused, because its message reuses a client_msg_no */
     BLOCKED_PAYLOAD,                /* the payload of the blocked user */
     EDITED_PAYLOAD,                 /* version 2 of the first message */
     PAYLOAD_COUNT,
@@ -98,7 +97,8 @@ static void append_encodings(struct buf *out, uint64_t number)
     buf_put_le64(out, number);
     buf_put_le64(out, __builtin_bswap64(number));
 
-    /* LEB128 has 7 bits of the number in each byte, the lowest first. The top bit says that more bytes follow. */
+    /* LEB128 has 7 bits of the number in each byte, the lowest first, and sets the top bit if more bytes follow.
+     * `number` is a hash, and so almost always needs 9 or 10 bytes. These are the first 8, which all have that bit. */
     for (int i = 0; i < 8; i++)
         buf_put_u8(out, (uint8_t)(number >> 7 * i | 0x80));
 }
@@ -127,8 +127,10 @@ static struct ctl_search *new_hash_search(const struct drill *drill)
     return search;
 }
 
-/* Appends the JSON of the message whose payload is drill->values[value_index]. The first message and CONFLICTING_PAYLOAD get the
- * same client_msg_no. As their payloads differ, the server refuses the second, but only after it is in the Raft log. */
+/* Appends the JSON of the message whose payload is drill->values[value_index].
+ *
+ * Two messages share a client_msg_no: the first one, and the one with CONFLICTING_PAYLOAD. The server refuses the
+ * latter, but only after writing it to the Raft log. This tests that refused payloads are erased too. */
 static void append_message(const struct drill *drill, size_t value_index, struct buf *body)
 {
     const char *user = value_index == BLOCKED_PAYLOAD ? drill->blocked_user : (const char *)drill->values[USER_NAME];
@@ -141,8 +143,8 @@ static void append_message(const struct drill *drill, size_t value_index, struct
 }
 
 /* Sends one batch: `count` messages, whose payloads begin at drill->values[first], and one more message from the
- * blocked user, which the server must refuse. Fails unless the server accepts exactly `expected_accepted` messages. *ret_ms gets
- * the timestamp that the server has given to the first message. */
+ * blocked user, which the server must refuse. Fails unless the server accepts exactly expected_accepted messages.
+ * *ret_ms gets the timestamp that the server has given to the first message. */
 static int send_batch(const struct drill *drill, size_t first, size_t count, size_t expected_accepted, uint64_t *ret_ms)
 {
     struct buf body = BUF_INIT;
@@ -213,8 +215,8 @@ static int search_hashes(const struct drill *drill, const char *dir, struct buf 
     return code;
 }
 
-/* Returns whether a search has found what it should. Before the deletes, a node has all values except one: BLOCKED_PAYLOAD
- * is refused before it reaches the Raft log. Afterwards it has none. */
+/* Returns whether a search has found what it should. Before the deletes, a node has all values except BLOCKED_PAYLOAD,
+ * which is refused before it reaches the Raft log. After the deletes, the node has no value. */
 static bool is_expected(const struct ctl_found *found, bool is_after_deletes)
 {
     return is_after_deletes ? found->match_count == 0 : found->match_count >= VALUE_COUNT - 1;
@@ -318,8 +320,8 @@ static int delete_with_form(struct drill *drill, unsigned form)
     return code;
 }
 
-/* Runs after the 8 deletes of delete_with_form. Waits until all replicas have purged the last one, and so also those
- * before it. Reports how long that took. */
+/* Waits until all replicas have purged the last of the drill's 8 deletes, and so also the earlier ones. Reports how
+ * long that took. Returns CTL_NOT_YET if --wait runs out first. */
 static int wait_until_purged(struct drill *drill)
 {
     uint64_t began_ms = clock_mono_ms(), until_ms = began_ms + drill->ctl->flags.wait_ms;
@@ -364,7 +366,8 @@ static int wait_until_purged(struct drill *drill)
 
 /* ---- the user ------------------------------------------------------------------------------------ */
 
-/* Polls until the server issues the certificate, at most for --wait. kind is "job" or "delete". */
+/* Polls until the server issues the certificate of a job or a delete, which shows that the purge is complete. The
+ * certificate itself is discarded. kind is "job" or "delete". Returns CTL_NOT_YET if --wait runs out first. */
 static int wait_for_certificate(const struct drill *drill, const char *kind, const char *id)
 {
     uint64_t until_ms = clock_mono_ms() + drill->ctl->flags.wait_ms;
@@ -384,8 +387,8 @@ static int wait_for_certificate(const struct drill *drill, const char *kind, con
     return code;
 }
 
-/* Blocks or unblocks drill->blocked_user. The API creates a block only as an option of a delete of the user's
- * messages. The drill does not search for this user's name, because the block itself stores it. */
+/* Blocks or unblocks drill->blocked_user. The API has no request that only blocks. So this asks to delete the user's
+ * messages, of which there are none, with the option "block". */
 static int set_block(const struct drill *drill, bool is_blocked)
 {
     struct buf path = BUF_INIT;
@@ -435,8 +438,8 @@ static int erase_user(const struct drill *drill)
 
 /* ---- editing ------------------------------------------------------------------------------------ */
 
-/* Replaces the payload of the first message, whose current version must be `current_version`. With `erases`, the nodes purge
- * the earlier versions at once. An edit deletes the old payload; the id of that delete is saved in drill->last_delete_id. */
+/* Replaces the payload of the first message. With `erases`, the nodes purge the earlier versions at once. The server
+ * records an edit as a delete of the old payload; the id of that delete is saved in drill->last_delete_id. */
 static int edit_first_message(struct drill *drill, unsigned current_version, bool erases, struct bytes payload)
 {
     struct buf body = BUF_INIT;
@@ -491,6 +494,7 @@ static int erase_versions(struct drill *drill)
      * Raft logs, which must disappear too. */
     uint64_t unused_ms;
     int code = send_batch(drill, /* first */ 0, /* count */ 1, /* expected_accepted */ 1, &unused_ms);
+    /* The edit sets drill->last_delete_id. Once that delete has a certificate, the old versions must be gone. */
     if (code == CTL_OK)
         code = edit_first_message(drill, /* current_version */ 2, /* erases */ true, bytes_of_string("edited"));
     if (code == CTL_OK)
@@ -516,8 +520,8 @@ static int run_steps(struct drill *drill)
         send_batch(drill, /* first */ 0, /* count */ OLD_MESSAGES, /* expected_accepted */ OLD_MESSAGES, &unused_ms);
     ctl_sleep_ms(PAUSE_MS);
 
-    /* The new batch has one extra message, values[CONFLICTING_PAYLOAD]. The server refuses it, because it reuses the client_msg_no
-     * of the first message. */
+    /* The + 1 adds values[CONFLICTING_PAYLOAD], which follows the regular payloads. The server must refuse its message,
+     * which reuses the client_msg_no of the first message. */
     if (code == CTL_OK)
         code = send_batch(drill, /* first */ OLD_MESSAGES, /* count */ NEW_MESSAGES + 1,
                           /* expected_accepted */ NEW_MESSAGES, &drill->second_batch_ms);
@@ -536,7 +540,7 @@ static int run_steps(struct drill *drill)
                         "directories of nodes with channel %d/%s",
                         drill->channel.type, drill->channel_id);
 
-    /* Erase these two versions. Then erase all messages, a few with each form of delete request. */
+    /* Erase both versions of the first message. Then erase all messages, a few with each form of delete request. */
     code = erase_versions(drill);
     for (unsigned form = 0; form < DELETE_FORMS && code == CTL_OK; form++)
         code = delete_with_form(drill, form);
@@ -573,7 +577,8 @@ int ctl_run_erase_drill(struct ctl *ctl)
     drill.value_search = ctl_search_new((const uint8_t *)drill.values, VALUE_COUNT, PAYLOAD_BYTES);
     drill.hash_search = new_hash_search(&drill);
 
-    /* Block a second, made-up user, to test that a message of a blocked user leaves no trace. */
+    /* Block a second, made-up user, to test that the payload of a blocked user leaves no trace. This user's name is not
+     * among the values to search for, because the block itself stores it. */
     uint64_t number;
     random_fill(&number, sizeof(number));
     snprintf(drill.blocked_user, sizeof(drill.blocked_user), "erase-drill-%016" PRIx64, number);

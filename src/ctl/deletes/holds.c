@@ -8,7 +8,8 @@
 #include "client/url.h"
 #include "ctl/deletes/named.h"
 
-/* Appends the channels of a hold: "2/room-1", or with a star for each part that may differ. */
+/* Appends the filter of a hold as TYPE/ID, such as "2/room-1". A star stands for any type, or for any rest of an id, as
+ * in "2/room-*". */
 static void append_filter(const json_t *hold, struct buf *out)
 {
     const char *id = jtree_get_text(hold, "channel_id", NULL);
@@ -192,8 +193,11 @@ static int preview_and_confirm_lift(struct ctl *ctl)
     return code;
 }
 
-/* `hold lift NAME`: shows what would be deleted, asks for confirmation, and removes the hold. A job that the hold
- * has stopped does not resume by itself, so the output reminds the user to repeat it. */
+/* `hold lift NAME`: shows what would be deleted, asks for confirmation, and removes the hold. --yes skips the first two
+ * steps, and --dry-run stops after the first.
+ *
+ * An erasure (a job that deletes messages) that was stopped by the hold does not resume by itself, so the output
+ * reminds the user to repeat it. */
 int ctl_run_hold_lift(struct ctl *ctl)
 {
     if (ctl->flags.reason == NULL && !ctl->flags.is_dry_run)

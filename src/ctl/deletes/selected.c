@@ -209,8 +209,8 @@ static json_t *delete_body(const struct ctl_flags *flags, json_t *selector, cons
 /* Counts with a dry run what the job would delete, shows the count, and asks for confirmation. With --dry-run, nothing
  * is asked. With --yes and no --dry-run, the function does nothing.
  *
- * may_be_resuming changes only the wording. It is true if this run of `erase` may resume the job of an earlier run. The
- * count is then an upper bound, because it includes messages that are too new for the earlier job. */
+ * may_be_resuming says that an earlier run of `erase` may have started the job already. A job deletes only the messages
+ * that existed when it began, but the dry run also counts newer ones. So the text then says "at most". */
 static int preview_and_confirm(struct ctl *ctl, json_t *selector, bool may_be_resuming)
 {
     const struct ctl_flags *flags = &ctl->flags;
@@ -278,8 +278,9 @@ static int make_and_save_salt(const char *file, struct buf *salt)
     return err == OK ? CTL_OK : ctl_fail(CTL_LOCAL_ERROR, "%s", why.text);
 }
 
-/* Requests the certificate until the server no longer replies 409 (not purged yet), and shows the detail of each 409
- * as progress. deadline_ms is the deadline, or 0 for none. */
+/* Polls for the certificate at `path`. The server replies 409 until the nodes have purged the messages; the explanation
+ * in each such reply is shown as progress. On success, reply->body is the certificate. Returns CTL_NOT_YET if
+ * deadline_ms passes first (0: no deadline). */
 static int wait_for_certificate(struct ctl *ctl, const char *path, uint64_t deadline_ms, struct client_reply *reply)
 {
     const struct client_request request = {.method = CLIENT_GET, .path = path, .may_repeat = true};
@@ -342,11 +343,12 @@ static void end_held_erasure(const struct ctl *ctl, const json_t *job)
     buf_done(&path);
 }
 
-/* Returns whether repeating the command would continue an erasure that has failed with `code`. start_reply is the
- * reply to the request that starts the job, and `ended_job` is the ended job. Each is NULL if it has not arrived. */
+/* Returns whether repeating the command would continue an erasure that has failed with `code`. start_reply is the reply
+ * to the request that starts the job. It and ended_job are NULL if they were not received. */
 static bool can_be_continued(int code, const json_t *start_reply, const json_t *ended_job)
 {
-    /* Of a job that is done, only the certificate is missing. */
+    /* If the job has succeeded, another run can still fetch its certificate. A job that has ended in any other way does
+     * not run again. */
     if (ended_job != NULL)
         return strcmp(jtree_get_text(ended_job, "state", ""), "done") == 0;
 
@@ -370,8 +372,9 @@ static int run_erase_job(struct ctl *ctl, json_t *selector, const char *salt)
     if (code == CTL_OK)
         code = ctl_job_follow(ctl, buf_string(&job_path), &ended_job);
 
-    /* `ended_job` is set only if the job has ended. The state "held" means that a legal hold has kept some messages. After a
-     * failed job, the user must remove the salt file, or the next run would get the same job again. */
+    /* ctl_job_follow returns an error, but still sets ended_job, if the job has ended without success. The state "held"
+     * means that a legal hold has kept some messages. For a new attempt, the salt file must be removed, because the
+     * same salt would only return the ended job again. */
     if (code == CTL_OK)
         code = save_certificate(ctl, buf_bytes(&job_path), deadline_ms);
     else if (ended_job != NULL && strcmp(jtree_get_text(ended_job, "state", ""), "held") == 0)
@@ -380,10 +383,9 @@ static int run_erase_job(struct ctl *ctl, json_t *selector, const char *salt)
         ctl_fail(code, "to begin a new job, remove %s" CTL_SALT_SUFFIX, file);
 
     if (code != CTL_OK && can_be_continued(code, start_reply, ended_job)) {
-        /* The job is not known as held, failed or cancelled. The command was only interrupted, for example by a lost
-         * connection. If the job has started, exit with "not finished yet", because a code such as CTL_UNREACHABLE
-         * promises that nothing was changed. Only a failure to write the certificate file (CTL_LOCAL_ERROR) keeps its
-         * code. */
+        /* The command was only interrupted, for example by a lost connection. An exit code such as CTL_UNREACHABLE
+         * tells scripts that nothing was changed, which is wrong once the job has started. So report "not finished yet"
+         * instead, unless writing the certificate file has failed (CTL_LOCAL_ERROR). */
         bool has_job_started = start_reply != NULL;
         if (has_job_started && code != CTL_LOCAL_ERROR)
             code = CTL_NOT_YET;

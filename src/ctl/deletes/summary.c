@@ -6,8 +6,8 @@
  * edit, or a `job` that has deleted the messages of a selection (some users, some channels); the other pointer is
  * NULL. Counts and times are stated for each slot, and certificate_sum combines them.
  *
- * The certificate of a job withholds the names of the users, and may withhold those of the channels. `verified_names` has the
- * names that the reader has given and that were verified against the job, or is NULL.
+ * The certificate of a job withholds the names of the users, and may withhold those of the channels. `verified_names`
+ * has the names that the reader has given and that were verified against the job, or is NULL.
  *
  * A seq is the number of a message in its channel. A slot is a shard of the channels. A consumer is a registered
  * reader of the cluster's changes, which may keep copies of messages. The issuer is the node that has put the
@@ -41,8 +41,8 @@ void summary_append_claim(const struct certificate *certificate, struct buf *out
     const struct msg_delete_record *record = certificate->parts[0].statement.record;
     uint64_t count = record == NULL ? certificate_sum(certificate).messages : record->deleted_count;
 
-    /* If all messages of a delete had been deleted before, its count is 0, and the text gives no number. It cannot use
-     * record->already_deleted instead, because that includes seqs that never had a message. */
+    /* A delete has the count 0 if earlier deletes had already removed all of its messages. How many these were is not
+     * known, so the text then gives no number. */
     if (record != NULL && delete_is_edit(&record->origin))
         buf_append_string(out, "the old text of a message was");
     else if (record != NULL && count == 0)
@@ -80,7 +80,7 @@ static void append_delete(const struct msg_delete_record *record, struct buf *ou
     buf_printf(out, "%u-%" PRIu64, record->slot, record->log_index);
 }
 
-/* Appends whose messages the job has deleted. The certificate has no user names, so they can only come from `verified_names`. */
+/* Appends whose messages the job has deleted. The names can only come from verified_names, which may be NULL. */
 static void append_users(const struct certificate_job *job, const struct selection *verified_names, struct buf *out)
 {
     begin_line("Whose:", out);

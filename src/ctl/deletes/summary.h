@@ -9,8 +9,8 @@
 
 /* Appends what the certificate claims: "3 messages were erased from all nodes". */
 void summary_append_claim(const struct certificate *certificate, struct buf *out);
-/* Appends whose and which messages were erased, when, and what can remain. `verified_names` holds the user and channel names
- * that were verified against the job, or is NULL. */
+/* Appends whose and which messages were erased, when, and what can remain. `verified_names` holds the user and
+ * channel names that were verified against the job, or is NULL. */
 void summary_append(const struct certificate *certificate, const struct selection *verified_names, struct buf *out);
 /* Appends the numbers of consumers, if there are any. Only the issuer signs them, and the text says so. */
 void summary_append_consumers(const struct certificate *certificate, struct buf *out);

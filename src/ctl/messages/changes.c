@@ -70,8 +70,8 @@ static int show_event(const struct feed_printer *printer, const char *kind, cons
     return ctl_write_and_free(&out);
 }
 
-/* Handles the complete line in printer->line. A `cursor` event says where to resume, and is shown only with -o
- * ndjson. */
+/* Parses and prints the event in printer->line, and leaves any error in printer->code. A `cursor` event updates the
+ * printer's position in the feed, and is printed only with -o ndjson. */
 static void handle_event(struct feed_printer *printer)
 {
     struct jvalue *event = NULL;
@@ -89,9 +89,9 @@ static void handle_event(struct feed_printer *printer)
         buf_append_string(&printer->cursor, client_json_text(data, "cursor", ""));
         printer->is_finished = !printer->ctl->flags.is_following && client_json_bool(data, "caught_up", false);
 
-        /* If this server cannot read some slots, another server may be able to. Storing a count above 0 makes
-         * read_stream switch servers. After a switch, stay with the new server until no_switch_before_ms. Otherwise a slot
-         * that is down everywhere would cause constant switching. */
+        /* If this server cannot read some slots, another server may be able to. A count above 0 ends this stream, and
+         * makes read_stream switch servers. The count is ignored for a while after each switch, because a slot that is
+         * down everywhere would otherwise cause constant switching. */
         if (clock_mono_ms() >= printer->no_switch_before_ms)
             printer->unavailable_slot_count = client_json_count(client_json_find(data, "unavailable_slots"));
     }
@@ -152,7 +152,7 @@ static void switch_server(struct feed_printer *printer, const char *server)
 }
 
 /* Sends one request for the feed, whose events on_data prints until the stream ends. Sets printer->code if the command
- * must fail. Switches to the next server if this one cannot read some slots. */
+ * must fail. Otherwise the caller calls again, until printer->is_finished is set. */
 static void read_stream(struct feed_printer *printer)
 {
     struct client_reply reply;
@@ -169,7 +169,7 @@ static void read_stream(struct feed_printer *printer)
                                            .on_data = on_data,
                                            .arg = printer};
 
-    buf_clear(&printer->line);
+    buf_clear(&printer->line); /* the previous stream may have broken in the middle of a line */
     enum err err = client_call(printer->ctl->client, &request, &reply, &why);
 
     /* An HTTP error or a broken stream ends the command, except that --follow retries after a busy server or a broken
@@ -185,6 +185,7 @@ static void read_stream(struct feed_printer *printer)
         printer->code = ctl_fail(ctl_code_of_error(err), "%s", why.text);
     }
 
+    /* on_data has set this count, and ended the stream, if the server has reported slots that it cannot read. */
     if (printer->unavailable_slot_count > 0)
         switch_server(printer, reply.server);
 

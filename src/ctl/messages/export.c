@@ -98,9 +98,9 @@ static int append_channel_state(struct export *export, bool is_gap)
 {
     json_t *reply = NULL;
 
-    /* Both facts are in the server's description of the channel. `export --all` already has a description from listing
-     * the channels, export->listed_description. Use it if it ends at the same seq as the export, and otherwise fetch a new one. A
-     * description that is missing, or cannot be fetched, is NULL, and its numbers read as 0. */
+    /* Both facts are in the server's description of the channel. `export --all` got a description when it listed the
+     * channels, which is reused if it ends at the same seq as the export. `export CHANNEL` has none: the pointer is
+     * NULL, in which jtree_get_u64 finds nothing. The same holds for `reply` after a failed fetch. */
     bool can_use_listing = jtree_get_u64(export->listed_description, "last_seq", 0) == export->to_seq;
     int code = can_use_listing ? CTL_OK : fetch_channel_description(export, &reply);
     const json_t *description = can_use_listing ? export->listed_description : reply;
@@ -189,12 +189,14 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
         make_page_path(export, channel, from_seq, export->to_seq);
         export->code = ctl_get_messages(export->ctl, buf_string(&export->path), &page);
 
-        /* The first page fixes the end, so that the export stops even if messages keep arriving. */
+        /* Each page reports the last seq of the whole channel. to_seq (0: not set yet) takes that value from the first
+         * page, unless --end-seq is lower. It never grows, so the export ends even if messages keep arriving. */
         uint64_t last_seq = client_json_u64(page, "last_seq", 0);
         if (export->to_seq == 0 || export->to_seq > last_seq)
             export->to_seq = last_seq;
 
-        /* Write the messages and gaps of the page. next_seq is the first seq after them. */
+        /* next_seq is the first seq after the page. write_item leaves any error in export->code, and writes nothing
+         * once that is set. */
         uint64_t next_seq = ctl_each_seq(page, from_seq, write_item, export);
         has_next_page = client_json_bool(page, "more", false);
         if (has_next_page && next_seq == from_seq)
@@ -206,8 +208,8 @@ static int export_channel(struct export *export, const struct ctl_channel *chann
         if (!has_next_page && next_seq <= export->to_seq)
             write_item(&(struct ctl_item){.start = next_seq, .end = export->to_seq, .gap = "skipped"}, export);
 
-        has_next_page = has_next_page &&
-                        next_seq <= export->to_seq; /* further pages may have only messages beyond the export's end */
+        /* Stop at to_seq, even if the channel has newer messages. */
+        has_next_page = has_next_page && next_seq <= export->to_seq;
         from_seq = next_seq;
         client_json_free(page);
         client_progress_set(&export->progress, export->message_count);
@@ -408,7 +410,7 @@ static bool on_data(struct bytes data, void *arg)
     while (data.len > 0 && stream->code == CTL_OK) {
         const uint8_t *newline = memchr(data.data, '\n', data.len);
         size_t len = newline != NULL ? (size_t)(newline - data.data) : data.len;
-        size_t used = len + (newline != NULL); /* with the newline, if any */
+        size_t used = len + (newline != NULL);
         buf_append(&stream->partial_line, data.data, len);
         data = bytes_of(data.data + used, data.len - used);
         if (newline == NULL)
@@ -422,10 +424,11 @@ static bool on_data(struct bytes data, void *arg)
 }
 
 /* Sends one request of `messages export`, which resumes at stream->cursor if there is one. on_data writes the messages
- * as they arrive.
- *
- * Returns false, with stream->code set, after a fatal error. A broken stream or a busy server is not fatal:
- * stream->has_final_line then stays false, and *problem has the text to print if the caller does not retry. */
+ * as they arrive. There are three outcomes:
+ * - The export is complete: returns true, and on_data has set stream->has_final_line.
+ * - The connection has failed, or the server is busy: returns true, so that the caller can retry. *problem has the text
+ *   to print if it gives up.
+ * - Any other error: prints it, sets stream->code, and returns false. */
 static bool read_stream(struct export_download *stream, struct buf *problem)
 {
     struct export *export = &stream->export;
@@ -447,7 +450,7 @@ static bool read_stream(struct export_download *stream, struct buf *problem)
                                            .on_data = on_data,
                                            .arg = stream};
 
-    buf_clear(&stream->partial_line);
+    buf_clear(&stream->partial_line); /* the previous stream may have broken in the middle of a line */
     buf_clear(problem);
     enum err err = client_call(export->ctl->client, &request, &reply, &why);
 

@@ -179,6 +179,8 @@ static int get_page(struct ctl *ctl, const struct ctl_channel *channel, const st
     ctl_channel_path(channel, "/messages", &path);
     if (window->limit != 0)
         client_url_append_query_u64(&path, "limit", window->limit);
+    /* Only the first request names the seqs; later ones continue at the cursor of the previous page. A request with
+     * neither returns the newest messages. */
     if (pages->count > 0) {
         const struct jvalue *last = pages->items[pages->count - 1];
         client_url_append_query(&path, "cursor", client_json_text(last, "next_cursor", ""));
@@ -233,6 +235,7 @@ static void add_pages(const struct pages *pages, struct window window, bool has_
         next_seq = ctl_each_seq(pages->items[at], next_seq, add_item, output);
     }
 
+    /* There is at least one page, and each page reports the bounds of the whole channel. */
     output->channel_first_seq = client_json_u64(pages->items[0], "first_seq", 0);
     output->channel_last_seq = client_json_u64(pages->items[0], "last_seq", 0);
 
@@ -292,7 +295,8 @@ static int fetch_and_write_payload(struct ctl *ctl, const char *path)
     return code;
 }
 
-/* Gets one message by its seq. A missing message is an error here, whereas a range would show a gap. */
+/* Fetches one message by its seq, and adds it to the output. With --raw, writes its payload straight to stdout instead.
+ * A missing message is an error here, whereas a range would show a gap. */
 static int get_one(struct ctl *ctl, const struct ctl_channel *channel, uint64_t seq, struct get_output *output)
 {
     struct buf path = BUF_INIT;
@@ -325,7 +329,8 @@ static int write_output(struct ctl *ctl, struct get_output *output)
     else
         client_table_print(output->table, &out);
 
-    /* channel_last_seq is 0 if the channel has never had a message, or if only a single seq was fetched. */
+    /* channel_last_seq is 0 if the channel has never had a message. It also stays 0 for `get CHANNEL SEQ`, which
+     * fetches no page. */
     if (!ctl->is_json && output->channel_last_seq != 0)
         buf_printf(&out, "%s shown; the channel has seq %" PRIu64 " to %" PRIu64 "%s\n",
                    client_plural(output->message_count, "message").text, output->channel_first_seq,

@@ -35,7 +35,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Starts `count` workers. If a thread cannot be started, stops the import. */
+/* Starts `count` workers. If a thread cannot be started, stops the import. That worker is still counted, so that
+ * end_workers frees it. */
 static void start_workers(struct import *import, size_t count)
 {
     while (import->workers_count < count) {
@@ -81,6 +82,7 @@ static void end_workers(struct import *import)
     for (struct import_worker *worker = import->workers; worker < import->workers + import->workers_count; worker++) {
         thread_join(&worker->thread);
 
+        /* A worker has two batches, which move between these three pointers. */
         struct import_batch *batches[] = {worker->filling, worker->handed_over, worker->spare};
         for (size_t i = 0; i < ARRAY_LEN(batches); i++) {
             if (batches[i] == NULL)
@@ -133,7 +135,8 @@ static int run_import(struct import *import)
     import_read_all(import);
     end_workers(import);
 
-    /* The settings of the whole cluster come last, and are not set if any line has failed. */
+    /* Each worker has set the limits of its own channels. The retention rules and blocked users remain. They are not
+     * set if a line has failed, because they could delete or refuse its message when the user imports it again. */
     import_apply_settings(import, import->ctl->client, &import->settings,
                           /* has_failed_lines */ import->counts[FAILED] > 0);
 
