@@ -111,8 +111,8 @@ static void begin_incoming_install(struct group *group, const struct raft_update
     /* The new rows may bring back messages whose bytes this node has already erased (purged). */
     purge_replaced(group, update->install_in.target.index, update->install_in.kind == RAFT_FULL);
     receiver_begin(group, &update->install_in, update->leader, update->term);
-    replica_returns(group);    /* cancels a pending removal of this replica */
-    group_log_continue(group); /* resumes the requests that wait to compact the log */
+    replica_returns(group);             /* cancels a pending removal of this replica */
+    group_log_run_compact_calls(group); /* resumes the requests that wait to compact the log */
 }
 
 /* Step 1 of an update: adds the changes of the log and of the hard state (term, vote and commit index) to the batch

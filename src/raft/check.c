@@ -38,9 +38,9 @@ static void check_indexes(const struct raft *raft)
         assert(raft->handed <= raft->commit);
     }
 
-    /* seq is the newest ticket. hard_seq is the ticket of the last write of the term and the vote. */
+    /* seq is the newest ticket. hard_state_seq is the ticket of the last write of the term and the vote. */
     assert(raft->durable_seq <= raft->seq);
-    assert(raft->hard_seq <= raft->seq);
+    assert(raft->hard_state_seq <= raft->seq);
     /* No entry is from a later term than the node's own, unless the node has lost state. */
     assert(raft_log_term(&raft->log, raft->log.last) <= raft->term || raft->log.last == 0 || raft->amnesia);
 }

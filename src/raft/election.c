@@ -46,7 +46,7 @@ static bool is_eligible(const struct raft *raft)
 static bool must_campaign_quarantined(const struct raft *raft)
 {
     enum { REFUSALS = 5 };
-    return raft->refusals >= REFUSALS;
+    return raft->refused_prevotes_count >= REFUSALS;
 }
 
 /* Whether this node is willing to campaign now, according to the last call of raft_may_lead. A node that leads only
@@ -78,7 +78,7 @@ static int ballot_of(const void *arg, node_id voter)
     const struct raft *raft = arg;
     for (uint32_t i = 0; i < raft->ballots_count; i++)
         if (raft->ballots[i].voter == voter)
-            return raft->ballots[i].yes;
+            return raft->ballots[i].answer;
     return 0;
 }
 
@@ -138,7 +138,7 @@ void election_start(struct raft *raft, bool pre, bool transfer)
 /* Counts a candidate's vote for itself, if that vote is durable by now. Called after each finished write. */
 void election_count_own_vote(struct raft *raft)
 {
-    bool is_vote_durable = !raft->hard_dirty && raft->hard_seq <= raft->durable_seq;
+    bool is_vote_durable = !raft->hard_dirty && raft->hard_state_seq <= raft->durable_seq;
     if (raft->role == RAFT_CANDIDATE && is_vote_durable)
         election_count(raft, raft->self, /* yes */ true);
 }

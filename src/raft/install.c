@@ -30,7 +30,7 @@ void install_list_needs(struct raft *raft)
 
     for (uint32_t i = 0; i < raft->peers_count; i++) {
         struct progress *p = &raft->peers[i];
-        if (!p->needs_install || p->offered || raft->tick < p->retry_tick)
+        if (!p->needs_install || p->install_offered || raft->tick < p->retry_tick)
             continue;
 
         /* A delta has the rows that have changed since the peer's applied index. So wait until the peer has reported
@@ -39,7 +39,7 @@ void install_list_needs(struct raft *raft)
             continue;
 
         /* If the peer is still applying its own log, waiting makes the delta smaller. */
-        if (p->is_applying && !p->ordered)
+        if (p->is_applying && !p->must_install_full)
             continue;
 
         /* If the driver makes no offer, list the peer again after a heartbeat interval. */
@@ -52,17 +52,17 @@ void install_list_needs(struct raft *raft)
 void install_send_offer(struct raft *raft, struct progress *p)
 {
     struct raft_packet *packet = out_packet(raft, RAFT_INSTALL, p->peer);
-    packet->number = p->session; /* the id of the progress record, not of the install */
+    packet->number = p->record_id; /* the id of the progress record, not of the install */
     packet->commit = raft->commit;
     packet->install = p->install;
-    if (p->ordered)
+    if (p->must_install_full)
         packet->flags |= RAFT_ORDERED;
 }
 
 void raft_install_offer(struct raft *raft, node_id to, const struct raft_install *install)
 {
     struct progress *p = member_peer(raft, to);
-    if (p == NULL || !p->needs_install || p->offered)
+    if (p == NULL || !p->needs_install || p->install_offered)
         return;
 
     assert(install->kind == RAFT_DELTA || install->kind == RAFT_FULL);
@@ -70,8 +70,8 @@ void raft_install_offer(struct raft *raft, node_id to, const struct raft_install
 
     progress_probe(p); /* only to drop the record of APPENDs in flight; the state is set below */
     p->install = *install;
-    p->offered = true;
-    p->accepted = p->needs_install = false;
+    p->install_offered = true;
+    p->install_accepted = p->needs_install = false;
     p->state = install->kind == RAFT_FULL ? RAFT_PROGRESS_FULL : RAFT_PROGRESS_DELTA;
     install_send_offer(raft, p);
 }
@@ -79,7 +79,7 @@ void raft_install_offer(struct raft *raft, node_id to, const struct raft_install
 /* Clears the record of the peer's install, after a success or a failure, and goes back to probing the peer. */
 static void end_install(struct progress *p)
 {
-    p->offered = p->accepted = p->needs_install = false;
+    p->install_offered = p->install_accepted = p->needs_install = false;
     p->install.kind = RAFT_INSTALL_NONE;
     progress_probe(p);
 }
@@ -89,10 +89,10 @@ static void end_install(struct progress *p)
 void install_succeed(struct raft *raft, struct progress *p, raft_index target_index)
 {
     /* Keep the session, to recognize late replies that still report this install as running. */
-    p->settled = p->install.session;
-    p->ordered = false;
+    p->finished_install_id = p->install.session;
+    p->must_install_full = false;
     p->failures = 0;
-    p->marker = 0; /* the peer has no unfinished install */
+    p->unfinished_install_id = 0; /* the peer has no unfinished install */
 
     p->match = target_index;
     p->next = target_index + 1;
@@ -116,7 +116,7 @@ void install_fail(struct raft *raft, struct progress *p)
     end_install(p);
 
     /* An ordered install must be repeated. Otherwise the next probe shows whether the peer still needs one. */
-    if (p->ordered)
+    if (p->must_install_full)
         replicate_need_install(raft, p, /* must_be_full */ true);
     else
         p->probe_sent = true; /* delays that probe until the peer answers a heartbeat */
@@ -125,7 +125,7 @@ void install_fail(struct raft *raft, struct progress *p)
 void raft_install_failed(struct raft *raft, node_id to, uint64_t session)
 {
     struct progress *p = member_peer(raft, to);
-    if (p == NULL || !p->offered || p->install.session != session)
+    if (p == NULL || !p->install_offered || p->install.session != session)
         return;
     install_fail(raft, p);
 }
@@ -149,7 +149,7 @@ enum err raft_order_install(struct raft *raft, node_id peer)
     if (raft->role != RAFT_LEADER)
         return ERR_NOT_LEADER;
     struct progress *p = member_peer(raft, peer);
-    if (p == NULL || p->offered) /* an install runs from its offer on */
+    if (p == NULL || p->install_offered) /* an install runs from its offer on */
         return ERR_IGNORED;
 
     /* The peer acknowledges nothing during the install. So the other voters must form a majority that has all committed

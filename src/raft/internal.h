@@ -15,7 +15,7 @@ enum { RAFT_READS_MAX = 65536, RAFT_BALLOTS_MAX = 2 * RAFT_MEMBERS_MAX };
 
 struct ballot {
     node_id voter;
-    int yes; /* 1: granted; -1: refused */
+    int answer; /* 1: granted; -1: refused */
 };
 
 struct read_wait { /* a linearizable read that waits on the leader for a majority */
@@ -30,7 +30,7 @@ struct read_forward { /* on a follower: a read that was forwarded to the leader 
 
 /* The state of linearizable reads (read.c). A round is one exchange of heartbeats that confirms the leadership. */
 struct raft_reads {
-    uint64_t number;               /* last number used for a round or a forwarded read */
+    uint64_t last_number;          /* last number used for a round or a forwarded read */
     uint64_t round_number;         /* number of the running round */
     raft_index round_index;        /* commit index at the start of the running round */
     struct read_wait *running;     /* owned; the reads that the running round will answer */
@@ -51,7 +51,7 @@ struct outbox {
     uint32_t entries_capacity, packets_capacity, reads_capacity, installs_capacity;
     struct raft_config own_config; /* configuration of a CONFIG entry created here */
     raft_index truncate_from;
-    bool install_in, installed; /* `install` begins, or has succeeded, with this update */
+    bool install_begins, install_ends; /* `install` begins, or has succeeded, with this update */
     struct raft_install install;
 };
 
@@ -64,8 +64,8 @@ struct raft {
     raft_term term;
     node_id vote;
     raft_index commit;
-    bool hard_dirty;   /* term or vote must be written */
-    uint64_t hard_seq; /* ticket of the last write of term and vote */
+    bool hard_dirty;         /* term or vote must be written */
+    uint64_t hard_state_seq; /* ticket of the last write of term and vote */
     /* the last ticket that was issued, and the last that is durable */
     uint64_t seq, durable_seq;
 
@@ -113,8 +113,8 @@ struct raft {
     bool take_over_sent;
     /* While this node is quarantined and knows no leader: how many pre-votes it has refused because the candidate's
      * log was older than its own, and the last such candidate. See must_campaign_quarantined in election.c. */
-    uint32_t refusals;
-    node_id refused;
+    uint32_t refused_prevotes_count;
+    node_id last_refused_candidate;
     bool leaving; /* this leader steps down at the end of the transfer, even if the transfer fails */
 
     struct raft_reads reads;

@@ -49,7 +49,7 @@ static void *grow_if_full(void *array, uint32_t count, uint32_t *capacity, size_
  * be written, else that of their last write. */
 static uint64_t ticket_of_hard_state(const struct raft *raft)
 {
-    return raft->hard_dirty ? raft->seq + 1 : raft->hard_seq;
+    return raft->hard_dirty ? raft->seq + 1 : raft->hard_state_seq;
 }
 
 uint64_t out_ticket_of(const struct raft *raft, raft_index index)
@@ -149,8 +149,8 @@ void out_install_need(struct raft *raft, const struct progress *p)
 {
     struct outbox *out = filling(raft);
     out->installs = grow_if_full(out->installs, out->installs_count, &out->installs_capacity, sizeof(*out->installs));
-    out->installs[out->installs_count++] =
-        (struct raft_need){.peer = p->peer, .applied = p->applied, .session = p->marker, .ordered = p->ordered};
+    out->installs[out->installs_count++] = (struct raft_need){
+        .peer = p->peer, .applied = p->applied, .session = p->unfinished_install_id, .ordered = p->must_install_full};
 }
 
 void out_free_arrays(struct outbox *out)
@@ -184,7 +184,7 @@ static void clear_outbox(struct outbox *out)
 
     out->entries_count = out->packets_count = out->reads_count = out->installs_count = 0;
     out->truncate_from = 0;
-    out->install_in = out->installed = false;
+    out->install_begins = out->install_ends = false;
 }
 
 /* ---- entries to apply ------------------------------------------------------------------------- */
@@ -235,7 +235,7 @@ bool raft_has_update(const struct raft *raft)
     bool has_writes = out->entries_count > 0 || out->truncate_from != 0 || raft->hard_dirty;
 
     /* A leader has peers that need an install, or an install on this node begins (install_in) or ends (installed). */
-    bool has_installs = out->installs_count > 0 || raft->installs_due || out->install_in || out->installed;
+    bool has_installs = out->installs_count > 0 || raft->installs_due || out->install_begins || out->install_ends;
     bool has_changes = raft->role_changed || raft->leader_changed || raft->config_changed;
     if (has_packets || has_writes || has_installs || has_changes || out->reads_count > 0)
         return true;
@@ -247,7 +247,7 @@ bool raft_has_update(const struct raft *raft)
 static void assign_ticket(struct raft *raft, const struct outbox *out, struct raft_update *update)
 {
     bool has_entries = out->entries_count > 0 || out->truncate_from != 0;
-    if (!raft->hard_dirty && !has_entries && !out->install_in && !out->installed)
+    if (!raft->hard_dirty && !has_entries && !out->install_begins && !out->install_ends)
         return;
 
     update->seq = ++raft->seq;
@@ -256,7 +256,7 @@ static void assign_ticket(struct raft *raft, const struct outbox *out, struct ra
     if (raft->hard_dirty) {
         update->flags |= RAFT_UPDATE_HARD_STATE;
         raft->hard_dirty = false;
-        raft->hard_seq = raft->seq; /* the hard state is durable when this write has finished */
+        raft->hard_state_seq = raft->seq; /* the hard state is durable when this write has finished */
     }
 
     if (has_entries)
@@ -264,7 +264,7 @@ static void assign_ticket(struct raft *raft, const struct outbox *out, struct ra
 
     /* New entries and the end of an install both change the log. Tell the log which ticket stores the change, so that
      * its entries count as durable when the driver reports this write as finished. */
-    if (has_entries || out->installed)
+    if (has_entries || out->install_ends)
         raft_log_issue_ticket(&raft->log, raft->seq, raft->log.last);
 }
 
@@ -280,11 +280,11 @@ static void report_changes(struct raft *raft, const struct outbox *out, struct r
         update->flags |= RAFT_UPDATE_CONFIG;
     raft->role_changed = raft->leader_changed = raft->config_changed = false;
 
-    if (out->installed)
+    if (out->install_ends)
         update->flags |= RAFT_UPDATE_INSTALLED;
-    if (out->install_in)
+    if (out->install_begins)
         update->flags |= RAFT_UPDATE_INSTALL_IN;
-    if (out->install_in || out->installed)
+    if (out->install_begins || out->install_ends)
         update->install_in = out->install; /* describes the install, for both flags */
 }
 

@@ -12,7 +12,7 @@
  * - `match` is the last entry that the peer has acknowledged, and `next` is the next entry to send.
  * - An APPEND is the packet that carries log entries. It is in flight until the peer acknowledges it.
  * - This module plans only the range of an APPEND. The driver (src/node, which does all I/O) fills in the entries,
- *   and may take fewer. `unfilled` means that sending waits for the driver to report the real size.
+ *   and may take fewer. `awaits_append_size` means that sending waits for the driver to report the real size.
  * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
  * - An install brings a replica up to date with database rows instead of log entries: with all rows (full), or with
  *   those that have changed (delta). */
@@ -26,14 +26,14 @@
 
 enum { INFLIGHT_MIN = 8 };
 
-/* Creates the record of a peer. session identifies the record, so that replies to an earlier one are ignored. `last`
+/* Creates the record of a peer. record_id identifies the record, so that replies to an earlier one are ignored. `last`
  * is the last index of the leader's log, and tick is the current time. The first probe assumes that the peer has the
  * whole log. */
-void progress_init(struct progress *p, node_id peer, uint64_t session, raft_index last, uint64_t tick)
+void progress_init(struct progress *p, node_id peer, uint64_t record_id, raft_index last, uint64_t tick)
 {
     memset(p, 0, sizeof(*p));
     p->peer = peer;
-    p->session = session;
+    p->record_id = record_id;
     p->state = RAFT_PROBE;
     p->next = last + 1;
     p->heard_tick = p->confirmed_tick = tick;
@@ -43,8 +43,8 @@ void progress_init(struct progress *p, node_id peer, uint64_t session, raft_inde
 
     /* Start the first catch-up round, which measures how long the peer takes to get the entries up to `last`.
      * UINT32_MAX means that no round has ended yet. */
-    p->round_end = last;
-    p->round_tick = tick;
+    p->round_goal_index = last;
+    p->round_start_tick = tick;
     p->round_ticks = UINT32_MAX;
 }
 
@@ -65,7 +65,7 @@ static void clear_window(struct progress *p)
 {
     p->inflight_first = p->inflight_count = 0;
     p->inflight_bytes = 0;
-    p->unfilled = false;
+    p->awaits_append_size = false;
 }
 
 void progress_probe(struct progress *p)
@@ -96,7 +96,7 @@ static void drop_acknowledged(struct progress *p, raft_index index)
 
     /* With nothing in flight, there is no APPEND whose size the leader must wait for. */
     if (p->inflight_count == 0)
-        p->unfilled = false;
+        p->awaits_append_size = false;
 }
 
 bool progress_ack(struct progress *p, raft_index index)
@@ -111,7 +111,7 @@ bool progress_ack(struct progress *p, raft_index index)
     return true;
 }
 
-bool progress_refuse(struct progress *p, raft_index refused_index, raft_index hint, raft_index base)
+bool progress_handle_refusal(struct progress *p, raft_index refused_index, raft_index hint, raft_index base)
 {
     /* In REPLICATE, a refusal means that an APPEND was lost or the logs differ. */
     if (p->state == RAFT_REPLICATE) {
@@ -143,7 +143,7 @@ bool progress_refuse(struct progress *p, raft_index refused_index, raft_index hi
     /* If `next` has not moved, the same probe would be refused again at once. Count it as sent, which delays it until
      * the next heartbeat reply. */
     p->probe_sent = p->next == old_next;
-    p->unfilled = false;
+    p->awaits_append_size = false;
     return true;
 }
 
@@ -185,7 +185,7 @@ static void drop_window_from(struct progress *p, uint32_t i)
 
 void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32_t bytes)
 {
-    p->unfilled = false;
+    p->awaits_append_size = false;
     if (p->state != RAFT_REPLICATE)
         return; /* only this state records APPENDs in flight */
 
@@ -220,15 +220,15 @@ void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32
 
 /* Measures how long the peer takes to catch up. A round ends when the peer has all entries that the leader had at
  * its start. The next round then begins, with `last`, the leader's last index, as its goal. */
-void progress_end_round(struct progress *p, raft_index last, uint64_t tick)
+void progress_time_catch_up(struct progress *p, raft_index last, uint64_t tick)
 {
-    if (p->match < p->round_end)
+    if (p->match < p->round_goal_index)
         return;
 
-    uint64_t ticks = tick - p->round_tick;
+    uint64_t ticks = tick - p->round_start_tick;
     p->round_ticks = (uint32_t)MIN(ticks, UINT32_MAX - 1); /* UINT32_MAX means that nothing was measured */
-    p->round_end = last;
-    p->round_tick = tick;
+    p->round_goal_index = last;
+    p->round_start_tick = tick;
 }
 
 /* For tests: asserts the invariants of the record. */
@@ -250,6 +250,6 @@ void progress_check(const struct progress *p, const struct raft_options *options
     }
     assert(bytes == p->inflight_bytes);
 
-    if (p->offered)
+    if (p->install_offered)
         assert(p->state == RAFT_PROGRESS_DELTA || p->state == RAFT_PROGRESS_FULL);
 }

@@ -69,19 +69,19 @@ static void detect_amnesia(struct raft *raft, const struct raft_boot *boot)
 {
     struct raft_pos last = raft_log_last(&raft->log), promised = boot->promised_last;
     bool vote_differs = boot->promised_vote != 0 && raft->vote != boot->promised_vote;
-    bool term_behind = boot->promised_term > raft->term || (boot->promised_term == raft->term && vote_differs);
-    bool log_behind = promised.term > last.term || (promised.term == last.term && promised.index > last.index);
-    if (!(term_behind || log_behind || boot->suspect_log))
+    bool lost_term_or_vote = boot->promised_term > raft->term || (boot->promised_term == raft->term && vote_differs);
+    bool lost_entries = promised.term > last.term || (promised.term == last.term && promised.index > last.index);
+    if (!(lost_term_or_vote || lost_entries || boot->suspect_log))
         return;
 
     raft->amnesia = true;
     raft->suspect = boot->suspect_log;
 
     /* If entries were lost, amnesia lasts at least until the log reaches the promised entry again. */
-    raft->promised = log_behind ? promised : (struct raft_pos){0};
+    raft->promised = lost_entries ? promised : (struct raft_pos){0};
 
     /* Restore a lost term or vote from the promise file. */
-    if (term_behind) {
+    if (lost_term_or_vote) {
         raft->term = boot->promised_term;
         state_set_vote(raft, boot->promised_vote);
     }
@@ -315,14 +315,14 @@ static enum err answer_old_term(struct raft *raft, const struct raft_packet *pac
  * and pre-vote requests, which must not even change the term. */
 static bool accept_term(struct raft *raft, const struct raft_packet *packet)
 {
-    bool is_vote = packet->kind == RAFT_PREVOTE || packet->kind == RAFT_VOTE;
-    if (is_vote && raft->amnesia)
+    bool is_vote_request = packet->kind == RAFT_PREVOTE || packet->kind == RAFT_VOTE;
+    if (is_vote_request && raft->amnesia)
         return false;
 
     /* Ignore a candidate while this node still hears from a leader. Otherwise one node with a bad connection could
      * depose a working leader (thesis 4.2.3). The exception is an election that the leader itself has asked for
      * (RAFT_TRANSFER). */
-    if (is_vote && state_leader_is_fresh(raft) && !(packet->flags & RAFT_TRANSFER))
+    if (is_vote_request && state_leader_is_fresh(raft) && !(packet->flags & RAFT_TRANSFER))
         return false;
 
     /* An equal term changes nothing. A pre-vote only asks whether its sender could win the next term. The request and a

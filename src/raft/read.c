@@ -54,9 +54,9 @@ static uint64_t answered_round_of(const void *arg, node_id voter)
 {
     const struct raft *raft = arg;
     if (voter == raft->self)
-        return raft->reads.number;
+        return raft->reads.last_number;
     const struct progress *p = member_peer(raft, voter);
-    return p == NULL ? 0 : p->read_number;
+    return p == NULL ? 0 : p->answered_read_round;
 }
 
 /* Whether a majority has answered the heartbeats of the running round. */
@@ -81,7 +81,7 @@ static void start_round(struct raft *raft)
     reads->gathering_count = 0;
     reads->gathering_capacity = capacity;
 
-    reads->round_number = ++reads->number;
+    reads->round_number = ++reads->last_number;
     reads->round_index = raft->commit;
 
     /* Normally the round needs replies, so send the heartbeats now, without waiting for their timer.
@@ -147,7 +147,7 @@ static enum err forward_read(struct raft *raft, uint64_t tag)
 
     reads->forwards =
         alloc_grow(reads->forwards, reads->forwards_count, &reads->forwards_capacity, sizeof(*reads->forwards));
-    uint64_t number = ++reads->number;
+    uint64_t number = ++reads->last_number;
     reads->forwards[reads->forwards_count++] = (struct read_forward){number, tag, raft->tick};
 
     struct raft_packet *packet = out_packet(raft, RAFT_READ, raft->leader);
@@ -169,7 +169,7 @@ enum err raft_read(struct raft *raft, uint64_t tag)
 
 /* Callback for quorum_index. Returns 1 if the voter is the sender or the receiver of the READ request `arg`, else 0.
  * So quorum_index returns 1 only if these two nodes are a majority. */
-static uint64_t is_in_pair(const void *arg, node_id voter)
+static uint64_t is_sender_or_receiver(const void *arg, node_id voter)
 {
     const struct raft_packet *request = arg;
     return voter == request->from || voter == request->to;
@@ -184,7 +184,7 @@ static bool is_confirmed_by(const struct raft *raft, const struct raft_packet *r
         return false; /* the sender's current process has not reported yet whether it has lost entries */
     if (p->amnesia || p->forgot)
         return false;
-    return quorum_index(member_config(raft), is_in_pair, request) > 0;
+    return quorum_index(member_config(raft), is_sender_or_receiver, request) > 0;
 }
 
 /* Handles a follower's READ request. Answers at once if the request itself confirms the leadership, and otherwise

@@ -27,7 +27,7 @@
 #include "raft/internal.h"
 
 /* If the driver has not called raft_filled after this many heartbeat replies, the leader probes the peer again. */
-enum { UNFILLED_BEATS_MAX = 5 };
+enum { SIZE_WAIT_HEARTBEATS_MAX = 5 };
 
 /* Whether the entries of an APPEND have consecutive indexes, valid kinds and configurations, and terms that neither
  * decrease nor exceed the sender's. */
@@ -167,7 +167,7 @@ static void enter_amnesia_if_told(struct raft *raft, const struct raft_packet *p
  * ignored until it has. */
 static bool is_install_unwritten(const struct raft *raft)
 {
-    return raft->out[raft->filling].installed;
+    return raft->out[raft->filling].install_ends;
 }
 
 /* Whether the log has an entry with the index and the term of pos. The base of the log counts as an entry. */
@@ -253,7 +253,7 @@ enum err recv_heartbeat(struct raft *raft, const struct raft_packet *packet)
 /* ---- replies, on the leader ------------------------------------------------------------------------ */
 /* On the leader, detects from the start counter in a reply that the peer has restarted, and resets what the leader knew
  * of the old process. The peer's very first reply initializes the same fields. */
-static void note_peer_start(struct raft *raft, struct progress *p, const struct raft_packet *packet)
+static void reset_if_peer_restarted(struct raft *raft, struct progress *p, const struct raft_packet *packet)
 {
     if (p->boot == packet->from_boot)
         return;
@@ -264,11 +264,11 @@ static void note_peer_start(struct raft *raft, struct progress *p, const struct 
     p->peer_tick = 0; /* the peer's clock restarts with its process */
 
     /* The new process may not know of an install that the old one accepted, so the leader must repeat its offer. */
-    p->accepted = false;
+    p->install_accepted = false;
 
-    /* `settled` is the id of the last finished install. A reply that reports it as running is normally late, and is
+    /* `finished_install_id` is the id of the last finished install. A reply that reports it as running is normally late, and is
      * ignored. But if the new process reports an install as running, it really is. */
-    p->settled = 0;
+    p->finished_install_id = 0;
 
     /* The APPENDs in flight were lost in the restart, so probe the peer again. */
     if (restarted && (p->state == RAFT_REPLICATE || p->state == RAFT_PROBE)) {
@@ -281,23 +281,23 @@ static void note_peer_start(struct raft *raft, struct progress *p, const struct 
     }
 }
 
-/* On the leader, handles a reply which shows that no install is running on the peer. Clears p->marker, the id of the
+/* On the leader, handles a reply which shows that no install is running on the peer. Clears p->unfinished_install_id, the id of the
  * peer's unfinished install. If the reply is to a heartbeat, also corrects plans that assume such an install. */
-static void note_no_install(struct raft *raft, struct progress *p, const struct raft_packet *packet)
+static void handle_peer_not_installing(struct raft *raft, struct progress *p, const struct raft_packet *packet)
 {
-    p->marker = 0;
+    p->unfinished_install_id = 0;
     if (packet->kind != RAFT_HEARTBEAT_REPLY)
         return;
 
     /* If the peer had accepted an install, that install has ended, and the reply with the result may be lost. Count the
      * offer as unanswered: the leader then repeats it, and the peer replies again. */
-    p->accepted = false;
+    p->install_accepted = false;
 
     /* The leader may have planned an install (needs_install) only because the peer was in the middle of one, and so
      * accepted no entries. That reason is gone. Go back to sending entries, unless the next one is compacted, or the
-     * peer must get a full install anyway (`ordered`). */
+     * peer must get a full install anyway (`must_install_full`). */
     bool has_next_entry = p->next - 1 >= raft->log.base.index;
-    if (p->needs_install && !p->ordered && has_next_entry) {
+    if (p->needs_install && !p->must_install_full && has_next_entry) {
         p->needs_install = false;
         progress_probe(p);
     }
@@ -306,18 +306,18 @@ static void note_no_install(struct raft *raft, struct progress *p, const struct 
 /* Handles a reply with RAFT_INSTALLING. It carries the id (session) of the peer's unfinished install, or 0 to ask for
  * a full one. Such a peer accepts no entries, so this asks the driver for an install, unless one is planned or
  * offered. */
-static void note_install(struct raft *raft, struct progress *p, const struct raft_packet *packet)
+static void handle_peer_installing(struct raft *raft, struct progress *p, const struct raft_packet *packet)
 {
-    p->marker = packet->install.session;
+    p->unfinished_install_id = packet->install.session;
 
-    /* A late reply can still report the install that has just succeeded, whose id is p->settled. */
-    bool is_settled = p->marker != 0 && p->marker == p->settled;
-    if (!p->offered && !p->needs_install && !is_settled)
-        replicate_need_install(raft, p, /* must_be_full */ p->marker == 0);
+    /* A late reply can still report the install that has just succeeded, whose id is p->finished_install_id. */
+    bool is_late_reply = p->unfinished_install_id != 0 && p->unfinished_install_id == p->finished_install_id;
+    if (!p->install_offered && !p->needs_install && !is_late_reply)
+        replicate_need_install(raft, p, /* must_be_full */ p->unfinished_install_id == 0);
 }
 
 /* Records what the flags of a reply say about the peer's health and its install. */
-static void note_reply_flags(struct raft *raft, struct progress *p, const struct raft_packet *packet)
+static void handle_reply_flags(struct raft *raft, struct progress *p, const struct raft_packet *packet)
 {
     p->amnesia = packet->flags & RAFT_AMNESIA;
     p->damaged = packet->flags & RAFT_DAMAGED;
@@ -326,9 +326,9 @@ static void note_reply_flags(struct raft *raft, struct progress *p, const struct
         p->forgot = false; /* the peer now knows that it has lost entries */
 
     if (packet->flags & RAFT_INSTALLING)
-        note_install(raft, p, packet);
+        handle_peer_installing(raft, p, packet);
     else
-        note_no_install(raft, p, packet);
+        handle_peer_not_installing(raft, p, packet);
 }
 
 struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *packet)
@@ -340,7 +340,7 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
     struct progress *p = member_peer(raft, packet->from);
     if (p == NULL || packet->from_boot < p->boot)
         return NULL;
-    note_peer_start(raft, p, packet);
+    reset_if_peer_restarted(raft, p, packet);
 
     p->active = true; /* the peer has replied within this election timeout */
     p->heard_tick = raft->tick;
@@ -356,7 +356,7 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
     /* The reply's flags say, among other things, whether the peer is in amnesia. Find out whether that has just
      * ended. */
     bool had_lost_entries = p->amnesia || p->forgot;
-    note_reply_flags(raft, p, packet);
+    handle_reply_flags(raft, p, packet);
     bool has_recovered = had_lost_entries && !p->amnesia && !p->forgot;
     if (!has_recovered)
         return p;
@@ -389,7 +389,7 @@ static void handle_refusal(struct raft *raft, struct progress *p, const struct r
     raft_index may_match_index = packet->hint.index < raft->log.base.index ? packet->hint.index : own.index;
 
     /* Move `next` back and send again, unless the refusal is outdated. */
-    if (progress_refuse(p, packet->pos.index, may_match_index, raft->log.base.index))
+    if (progress_handle_refusal(p, packet->pos.index, may_match_index, raft->log.base.index))
         raft->replicate_wanted = true;
 }
 
@@ -409,11 +409,11 @@ static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
 
     /* A peer normally waits for an install because the entries that it lacks are compacted. A late acknowledgement can
      * show that it has them after all. Cancel the install then, unless the peer must get a full one in any case
-     * (`ordered`). */
+     * (`must_install_full`). */
     bool awaits_install = p->state == RAFT_PROGRESS_DELTA || p->state == RAFT_PROGRESS_FULL;
-    bool caught_up = awaits_install && match_grew && !p->ordered && p->match >= raft->log.base.index;
+    bool caught_up = awaits_install && match_grew && !p->must_install_full && p->match >= raft->log.base.index;
     if (caught_up) {
-        p->offered = p->accepted = p->needs_install = false;
+        p->install_offered = p->install_accepted = p->needs_install = false;
         p->failures = 0;
     }
     if (probe_succeeded || caught_up)
@@ -421,7 +421,7 @@ static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
     raft->replicate_wanted = true;
 
     /* Measure how long the peer takes to catch up. */
-    progress_end_round(p, raft->log.last, raft->tick);
+    progress_time_catch_up(p, raft->log.last, raft->tick);
 
     if (match_grew) {
         replicate_advance_commit(raft);
@@ -434,7 +434,7 @@ static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
 enum err recv_append_reply(struct raft *raft, const struct raft_packet *packet)
 {
     struct progress *p = recv_from_peer(raft, packet);
-    if (p == NULL || packet->number != p->session)
+    if (p == NULL || packet->number != p->record_id)
         return ERR_IGNORED;
 
     /* A peer that waits for an install refuses every APPEND, so its refusal says nothing about its log. */
@@ -457,7 +457,7 @@ static void ask_for_acknowledgement(struct raft *raft, const struct progress *p)
 {
     raft_index last_sent = p->next - 1;
     struct raft_packet *packet = out_packet(raft, RAFT_APPEND, p->peer);
-    packet->number = p->session; /* the id of the progress record, which the reply must repeat */
+    packet->number = p->record_id; /* the id of the progress record, which the reply must repeat */
     packet->pos = (struct raft_pos){raft_log_term(&raft->log, last_sent), last_sent};
     packet->commit = raft->commit;
     packet->first = p->next;
@@ -467,11 +467,11 @@ static void ask_for_acknowledgement(struct raft *raft, const struct progress *p)
 /* Restarts replication to a peer that has answered a heartbeat, in case APPENDs or their replies were lost. */
 static void resume_replication(struct raft *raft, struct progress *p)
 {
-    if (p->state == RAFT_REPLICATE && p->unfilled) {
-        /* The driver reads the entries of an APPEND from disk, and then reports their size. Until then (`unfilled`),
+    if (p->state == RAFT_REPLICATE && p->awaits_append_size) {
+        /* The driver reads the entries of an APPEND from disk, and then reports their size. Until then (`awaits_append_size`),
          * the leader sends this peer no more entries. Wait for some heartbeats, because the disk may be slow. If there
          * is still no report, start again with a probe after the last acknowledged entry. */
-        if (++p->unfilled_beats < UNFILLED_BEATS_MAX)
+        if (++p->size_wait_heartbeats < SIZE_WAIT_HEARTBEATS_MAX)
             return;
         p->next = p->match + 1;
         progress_probe(p);
@@ -479,7 +479,7 @@ static void resume_replication(struct raft *raft, struct progress *p)
         return;
     }
 
-    p->unfilled_beats = 0;
+    p->size_wait_heartbeats = 0;
     if (p->state == RAFT_PROBE) {
         p->probe_sent = false; /* allows another probe */
         raft->replicate_wanted = true;
@@ -514,9 +514,9 @@ enum err recv_heartbeat_reply(struct raft *raft, const struct raft_packet *packe
 
     /* Before the leader answers reads, it sends a round of heartbeats with a new number, and waits for a majority to
      * reply (read.c). The reply repeats the number. Count it for that round, unless the peer has lost entries (R19). */
-    bool is_new_round = packet->number > p->read_number && packet->number <= raft->reads.number;
+    bool is_new_round = packet->number > p->answered_read_round && packet->number <= raft->reads.last_number;
     if (is_new_round && !(p->amnesia || p->forgot)) {
-        p->read_number = packet->number;
+        p->answered_read_round = packet->number;
         read_advance(raft);
     }
     return OK;

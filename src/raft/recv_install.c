@@ -100,7 +100,7 @@ static void accept_offer(struct raft *raft, const struct raft_packet *packet)
 
     /* The next update, whose ticket is raft->seq + 1, makes the driver store the marker and fetch the rows. */
     raft->install_is_reported = true;
-    out->install_in = true;
+    out->install_begins = true;
     out->install = packet->install;
 
     struct raft_packet *reply = add_install_reply(raft, packet, packet->install.session);
@@ -131,7 +131,7 @@ enum err recv_install(struct raft *raft, const struct raft_packet *packet)
 
     /* An update has room for only one install. So ignore the offer if the next update already reports the start
      * (install_in) or the end (installed) of one. The leader will repeat the offer. */
-    if (!is_valid_offer(packet) || out->installed || out->install_in)
+    if (!is_valid_offer(packet) || out->install_ends || out->install_begins)
         return ERR_IGNORED;
 
     state_hear_leader(raft, packet);
@@ -186,7 +186,7 @@ static void finish_install(struct raft *raft)
     }
     raft_log_install(&raft->log, target);
     member_install(raft, &raft->install);
-    out->installed = true;
+    out->install_ends = true;
     out->install = raft->install;
 
     raft->applied = raft->handed = target.index; /* `handed`: the last entry given to the driver to apply */
@@ -238,18 +238,18 @@ void raft_install_received(struct raft *raft, uint64_t session, bool ok)
 enum err recv_install_reply(struct raft *raft, const struct raft_packet *packet)
 {
     struct progress *p = recv_from_peer(raft, packet);
-    if (p == NULL || !p->offered || packet->install.session != p->install.session)
+    if (p == NULL || !p->install_offered || packet->install.session != p->install.session)
         return ERR_IGNORED;
 
     if (packet->flags & RAFT_REFUSED) {
         /* The peer has refused the install, or could not finish it. If that was a delta, the next attempt must be a
-         * full install (`ordered`).
+         * full install (`must_install_full`).
          *
          * One cause is harmless, though. A restart can set the peer's applied index back below the index at which the
          * delta begins (install.base). Another delta, from the lower index, can then succeed. */
         bool had_reached_base = p->install.base <= p->applied;
         if (p->install.kind == RAFT_DELTA && had_reached_base)
-            p->ordered = true;
+            p->must_install_full = true;
         install_fail(raft, p);
 
         /* A peer also refuses a target that is below its applied index. A new leader can make such an offer, because a
@@ -261,7 +261,7 @@ enum err recv_install_reply(struct raft *raft, const struct raft_packet *packet)
 
     /* The peer has accepted the offer, and is fetching the rows. */
     if (packet->flags & RAFT_INSTALLING) {
-        p->accepted = true;
+        p->install_accepted = true;
         return OK;
     }
 

@@ -59,8 +59,8 @@ static enum err recv_prevote(struct raft *raft, const struct raft_packet *packet
     /* A quarantined node normally does not campaign. But if its log is newer than that of every healthy candidate,
      * none of them may be able to win. So it counts such refusals, and campaigns after several (election.c). */
     if (raft->quarantined && !is_log_up_to_date(raft, packet->pos)) {
-        raft->refusals++;
-        raft->refused = packet->from;
+        raft->refused_prevotes_count++;
+        raft->last_refused_candidate = packet->from;
     }
 
     if (yes)

@@ -11,7 +11,7 @@
  *   packets to send and entries to apply. The out_* functions add to the next update.
  * - A progress record (`p`) is what the leader knows of another member (a peer). Its `match` is the last entry that
  *   the peer has acknowledged, and `next` is the next entry to send.
- * - p->session is the id of the progress record. The reply to an APPEND repeats it.
+ * - p->record_id is the id of the progress record. The reply to an APPEND repeats it.
  * - The leader probes a peer (RAFT_PROBE), one APPEND at a time, until it knows where their logs match. Then it
  *   streams APPENDs without waiting for replies (RAFT_REPLICATE).
  * - The base of the log is the entry before its first one. The entries up to the base were removed (compacted).
@@ -122,7 +122,7 @@ static void flag_if_peer_forgot(struct raft_packet *packet, const struct progres
 static void send_append(struct raft *raft, struct progress *p, raft_index first, raft_index last, uint32_t bytes_max)
 {
     struct raft_packet *packet = out_packet(raft, RAFT_APPEND, p->peer);
-    packet->number = p->session;
+    packet->number = p->record_id;
     packet->pos =
         (struct raft_pos){raft_log_term(&raft->log, first - 1), first - 1}; /* the peer must have this entry */
     packet->commit = raft->commit;
@@ -176,21 +176,21 @@ static void send_probe(struct raft *raft, struct progress *p)
 }
 
 /* Sends new entries to a peer in the state RAFT_REPLICATE, until all are sent or the limit of data in flight (the
- * window) is reached. If an APPEND's size is unknown, sending pauses (p->unfilled) until the driver reports it. */
+ * window) is reached. If an APPEND's size is unknown, sending pauses (p->awaits_append_size) until the driver reports it. */
 static void stream_entries(struct raft *raft, struct progress *p)
 {
-    while (p->next <= raft->log.last && !p->unfilled && !progress_window_full(p, &raft->options)) {
+    while (p->next <= raft->log.last && !p->awaits_append_size && !progress_window_full(p, &raft->options)) {
         uint64_t bytes;
         bool is_size_known;
         uint32_t budget = budget_of(raft, p);
         raft_index first = p->next, last = plan_append(raft, first, budget, &bytes, &is_size_known);
         send_append(raft, p, first, last, budget);
         progress_sent(p, first, last, bytes);
-        p->unfilled = !is_size_known;
+        p->awaits_append_size = !is_size_known;
     }
 
     /* Each APPEND also carries the commit index. Stop if the peer was sent the latest one, or if sending must wait. */
-    if (p->sent_commit >= raft->commit || p->unfilled || progress_window_full(p, &raft->options))
+    if (p->sent_commit >= raft->commit || p->awaits_append_size || progress_window_full(p, &raft->options))
         return;
 
     /* The peer lacks only the new commit index, so send it in an APPEND without entries. With the option lazy_commit,
@@ -245,14 +245,14 @@ void raft_send_commit(struct raft *raft)
 
 void replicate_need_install(struct raft *raft, struct progress *p, bool must_be_full)
 {
-    p->ordered |= must_be_full;
+    p->must_install_full |= must_be_full;
 
     /* An install begins with an offer to the peer. If one has begun already, wait for its result. */
-    if (p->offered)
+    if (p->install_offered)
         return;
 
     progress_probe(p); /* only to drop the record of APPENDs in flight; the state is set below */
-    p->state = p->ordered ? RAFT_PROGRESS_FULL : RAFT_PROGRESS_DELTA;
+    p->state = p->must_install_full ? RAFT_PROGRESS_FULL : RAFT_PROGRESS_DELTA;
     p->needs_install = true;
     raft->installs_due = true;
 }
@@ -297,9 +297,9 @@ static void tick_installs(struct raft *raft)
     raft->installs_elapsed = 0;
     for (uint32_t i = 0; i < raft->peers_count; i++) {
         struct progress *p = &raft->peers[i];
-        if (p->needs_install && !p->offered)
+        if (p->needs_install && !p->install_offered)
             raft->installs_due = true;
-        if (p->offered && !p->accepted)
+        if (p->install_offered && !p->install_accepted)
             install_send_offer(raft, p); /* the offer may have been lost */
     }
 }
@@ -345,7 +345,7 @@ void raft_filled(struct raft *raft, node_id to, raft_index last, uint32_t count,
     if (p == NULL)
         return;
 
-    bool was_paused = p->unfilled;
+    bool was_paused = p->awaits_append_size;
     progress_filled(p, last, count, bytes);
 
     /* Continue if sending was waiting for this report, or if entries remain, as far as the limit of data in flight

@@ -32,7 +32,7 @@ void state_set_leader(struct raft *raft, node_id leader)
 {
     /* A quarantined node campaigns after it has refused several pre-votes. With a leader, that count restarts. */
     if (leader != 0)
-        raft->refusals = 0;
+        raft->refused_prevotes_count = 0;
 
     if (raft->leader == leader)
         return;
@@ -134,8 +134,8 @@ void state_become_candidate(struct raft *raft, bool pre)
 void state_become_leader(struct raft *raft)
 {
     assert(raft->role == RAFT_CANDIDATE);
-    /* The term and this node's own vote are durable: their last write, hard_seq, has finished. */
-    assert(!raft->hard_dirty && raft->hard_seq <= raft->durable_seq);
+    /* The term and this node's own vote are durable: their last write, hard_state_seq, has finished. */
+    assert(!raft->hard_dirty && raft->hard_state_seq <= raft->durable_seq);
 
     set_role(raft, RAFT_LEADER);
     raft->ballots_count = 0;
@@ -152,10 +152,10 @@ void state_become_leader(struct raft *raft)
     replicate_append(raft, &empty, 1);
 
     /* A quarantined node normally does not campaign. It does so only after it has repeatedly refused healthy
-     * candidates, because their logs were older than its own. raft->refused is the last of them. Send that node the
+     * candidates, because their logs were older than its own. raft->last_refused_candidate is the last of them. Send that node the
      * missing entries, and then hand it the leadership. */
     if (raft->quarantined)
-        transfer_leave_to(raft, raft->refused);
+        transfer_leave_to(raft, raft->last_refused_candidate);
 }
 
 void state_hear_leader(struct raft *raft, const struct raft_packet *packet)

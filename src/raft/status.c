@@ -106,7 +106,7 @@ static void fill_peer(const struct raft *raft, const struct progress *p, struct 
                                          .amnesia = p->amnesia || p->forgot,
                                          .damaged = p->damaged,
                                          .may_lead = transfer_may_lead(p),
-                                         .install_session = p->offered ? p->install.session : 0};
+                                         .install_session = p->install_offered ? p->install.session : 0};
 }
 
 /* Sets the fields of the status that only a leader has. It can serve linearizable reads (read_ready) once it has

@@ -96,7 +96,7 @@ struct raft_packet {
     raft_index commit, applied;
     /* Repeated in the reply, to match it with its request. HEARTBEAT: the number of the round of heartbeats that
      * confirms reads (read.c). PREVOTE, VOTE: the number of the campaign. READ: the number of the read. APPEND: the
-     * id of the leader's record of the peer (`session` in progress.h). */
+     * id of the leader's record of the peer (record_id in progress.h). */
     uint64_t number;
     /* In HEARTBEAT and HEARTBEAT_REPLY: `tick` is the sender's clock, in ticks since its start. `echo` repeats the
      * last `tick` that the sender has received from the other node, or is 0. The echo shows the receiver, on its own

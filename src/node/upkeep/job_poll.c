@@ -34,9 +34,9 @@ static const struct msg_period NO_JOBS = {.first_ms = UINT64_MAX, .last_ms = 0};
 
 /* Each of these log indexes stands for the ended jobs of one slot that last changed up to it. */
 struct polled_jobs {
-    raft_index wanted;   /* the next poll will cover them */
-    raft_index covering; /* the running poll will cover them */
-    raft_index covered;  /* the last complete poll covers them */
+    raft_index for_next_poll;   /* the next poll will cover them */
+    raft_index in_running_poll; /* the running poll will cover them */
+    raft_index in_last_poll;    /* the last complete poll covers them */
 };
 
 struct job_poll {
@@ -48,12 +48,12 @@ struct job_poll {
 
     /* The running poll. */
     bool is_running;
-    slot_id next;                     /* the first slot that has not answered */
+    slot_id asked_slot;               /* the first slot that has not answered */
     struct owed answer_wait;          /* since when that slot has been asked */
     struct msg_period awaited_so_far; /* includes the answers so far */
     uint64_t spent_ms;                /* how long they have taken */
 
-    /* The read of the slot `next`: first a call, then background work, which owns awaited_so_far and is_answered. */
+    /* The read of the slot `asked_slot`: first a call, then background work, which owns awaited_so_far and is_answered. */
     bool is_reading, is_answered;
     uint64_t asked_ms;
     struct msg_query query;
@@ -61,19 +61,19 @@ struct job_poll {
     struct node_background_job background;
 };
 
-static void ask_next_slot(struct job_poll *poll);
+static void ask_slot(struct job_poll *poll);
 
-/* Resets the state for a new poll, which begins with slot 0. The caller then calls ask_next_slot. */
+/* Resets the state for a new poll, which begins with slot 0. The caller then calls ask_slot. */
 static void begin_poll(struct job_poll *poll)
 {
     /* Each slot has requested a poll for its old jobs up to the log index `wanted`. Copy that index now, because this
      * poll must not cover jobs that become old while it runs. */
     for (slot_id slot = 0; slot < poll->node->groups_count; slot++)
-        poll->slots[slot].covering = poll->slots[slot].wanted;
+        poll->slots[slot].in_running_poll = poll->slots[slot].for_next_poll;
 
     poll->is_wanted = false;
     poll->is_running = true;
-    poll->next = 0;
+    poll->asked_slot = 0;
     poll->awaited_so_far = NO_JOBS;
     poll->spent_ms = 0;
 }
@@ -87,9 +87,9 @@ static void end_poll(struct job_poll *poll)
 
         /* This poll covers the slot's jobs up to the log index `covering`, and the previous one up to `covered`. If
          * more jobs are covered now, let the slot try to remove them without waiting for its next periodic check. */
-        if (jobs->covering > jobs->covered)
+        if (jobs->in_running_poll > jobs->in_last_poll)
             delete_log_check_soon(&node->groups[slot]);
-        jobs->covered = jobs->covering;
+        jobs->in_last_poll = jobs->in_running_poll;
     }
 
     poll->awaited = poll->awaited_so_far;
@@ -99,7 +99,7 @@ static void end_poll(struct job_poll *poll)
     poll->pause_until_ms = node->now_ms + MIN(poll->spent_ms * PAUSE_FACTOR, (uint64_t)PAUSE_MAX_MS);
 }
 
-/* Reads which jobs the slot poll->next awaits, and widens the period poll->awaited_so_far to include the times at which
+/* Reads which jobs the slot poll->asked_slot awaits, and widens the period poll->awaited_so_far to include the times at which
  * they began. Thread: background */
 static void read_awaited_jobs(struct node_background_job *background)
 {
@@ -125,7 +125,7 @@ static void release_read(struct node_background_job *background)
     poll->is_reading = false;
 }
 
-/* Called on the node's event loop after read_awaited_jobs has processed the reply of the slot poll->next. Asks the next
+/* Called on the node's event loop after read_awaited_jobs has processed the reply of the slot poll->asked_slot. Asks the next
  * slot, or ends the poll after the last one. If the read has failed, job_poll_each_second asks the same slot again. */
 static void read_done(struct node_background_job *background)
 {
@@ -136,11 +136,11 @@ static void read_done(struct node_background_job *background)
 
     poll->answer_wait.blocked_by = NULL; /* the metrics stop showing a delay for this slot */
     poll->spent_ms += poll->node->now_ms - poll->asked_ms;
-    poll->next++;
-    if (poll->next == poll->node->groups_count)
+    poll->asked_slot++;
+    if (poll->asked_slot == poll->node->groups_count)
         end_poll(poll);
     else
-        ask_next_slot(poll);
+        ask_slot(poll);
 }
 
 /* Called when the call has ended. Unless it has failed, this node's replica is up to date, or another has answered. */
@@ -155,19 +155,19 @@ static void on_call_done(struct node_call *call, void *arg)
         release_read(&poll->background);
 }
 
-/* Starts the read that asks the slot poll->next which jobs it awaits. on_call_done gets the outcome. If the read cannot
+/* Starts the read that asks the slot poll->asked_slot which jobs it awaits. on_call_done gets the outcome. If the read cannot
  * be started, job_poll_each_second tries again. */
-static void ask_next_slot(struct job_poll *poll)
+static void ask_slot(struct job_poll *poll)
 {
     struct node *node = poll->node;
 
     /* The query returns the jobs whose two-part sort key is less than `below`. The highest key excludes no job. */
-    poll->query =
-        (struct msg_query){.kind = MSG_QUERY_DELETE_JOBS,
-                           .jobs = {.slot = poll->next, .list = MSG_JOBS_AWAITED, .below = {UINT64_MAX, UINT64_MAX}}};
+    poll->query = (struct msg_query){
+        .kind = MSG_QUERY_DELETE_JOBS,
+        .jobs = {.slot = poll->asked_slot, .list = MSG_JOBS_AWAITED, .below = {UINT64_MAX, UINT64_MAX}}};
     poll->call =
         (struct node_call){.kind = NODE_CALL_READ,
-                           .slot = poll->next,
+                           .slot = poll->asked_slot,
                            .deadline_ms = node->now_ms + CALL_MS,
                            .on_done = on_call_done,
                            .arg = poll,
@@ -196,13 +196,13 @@ void job_poll_each_second(struct node *node)
         begin_poll(poll);
     }
     if (poll->is_running && !poll->is_reading)
-        ask_next_slot(poll);
+        ask_slot(poll);
 }
 
 void job_poll_request(const struct group *group, raft_index last_old)
 {
     struct job_poll *poll = group->node->upkeep->job_poll;
-    poll->slots[group->slot].wanted = last_old;
+    poll->slots[group->slot].for_next_poll = last_old;
     poll->is_wanted = true;
 }
 
@@ -212,7 +212,7 @@ enum err job_poll_find_kept(const struct group *group, raft_index floor, raft_in
     const struct msg_kept_query query = {.slot = group->slot,
                                          .floor = floor,
                                          .max_index = max_index,
-                                         .covered = poll->slots[group->slot].covered,
+                                         .covered = poll->slots[group->slot].in_last_poll,
                                          .awaited = poll->awaited};
     return msg_find_kept_job(group->node->msg, &query, ret);
 }
@@ -221,7 +221,7 @@ enum err job_poll_find_kept(const struct group *group, raft_index floor, raft_in
 void job_poll_offer(const struct node *node, struct node_metrics *ret)
 {
     const struct job_poll *poll = node->upkeep->job_poll;
-    overdue_offer_owed(ret, NODE_WORK_DELETE_LOG, (int32_t)poll->next, &poll->answer_wait, node->now_ms);
+    overdue_offer_owed(ret, NODE_WORK_DELETE_LOG, (int32_t)poll->asked_slot, &poll->answer_wait, node->now_ms);
 }
 
 struct job_poll *job_poll_new(uint32_t slots)

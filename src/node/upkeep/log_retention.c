@@ -192,7 +192,7 @@ static raft_index required_by_size(const struct group *group)
 
 /* Returns the index through which the options want the log to be removed. time_ms is the current wall-clock time of
  * the cluster. */
-static raft_index find_target(const struct group *group, uint64_t time_ms)
+static raft_index target_by_options(const struct group *group, uint64_t time_ms)
 {
     const struct node_options *options = &group->node->options;
 
@@ -209,7 +209,7 @@ static raft_index find_target(const struct group *group, uint64_t time_ms)
 
 /* Returns `to`, or a lower index if entries up to `to` are still needed: they are not applied yet, or an install
  * that this node sends needs them. Sets *ret_why to the reason, or to NULL. */
-static raft_index limit_target(const struct group *group, raft_index to, const char **ret_why)
+static raft_index limit_to_removable(const struct group *group, raft_index to, const char **ret_why)
 {
     *ret_why = NULL;
     raft_index needed_after = sender_pinned_index(group); /* UINT64_MAX if no install needs entries */
@@ -261,7 +261,7 @@ static void remove_configs(struct group *group, raft_index to)
 /* Adds the removal of the entries through `to` to the next write of the disk thread, but at most
  * NODE_COMPACT_MAX_ENTRIES of them. Returns false and removes nothing if there are fewer than min_entries such
  * entries. group_log_compacted is called when the write is done. */
-static bool compact_through(struct group *group, raft_index to, raft_index min_entries)
+static bool start_compaction(struct group *group, raft_index to, raft_index min_entries)
 {
     assert(!group_log_is_compacting(group) && !is_being_reset(group));
     assert(to <= group->applied);
@@ -307,7 +307,7 @@ static raft_index vacate_oldest_file(struct group *group)
         return 0;
 
     const char *why;
-    bool can_remove = !is_being_reset(group) && limit_target(group, last_in_file, &why) >= last_in_file;
+    bool can_remove = !is_being_reset(group) && limit_to_removable(group, last_in_file, &why) >= last_in_file;
     if (can_remove)
         return last_in_file;
 
@@ -371,15 +371,15 @@ void group_log_each_second(struct group *group, uint64_t time_ms)
     /* The entries through `target` should go. Those through `to` can go now, and blocked_by says what needs the
      * rest. */
     const char *blocked_by;
-    raft_index by_options = find_target(group, time_ms);
+    raft_index by_options = target_by_options(group, time_ms);
     raft_index target = MAX(must_go_through, by_options);
-    raft_index to = limit_target(group, target, &blocked_by);
+    raft_index to = limit_to_removable(group, target, &blocked_by);
     uint64_t min_entries = min_entries_to_remove(group, /* is_urgent */ must_go_through != 0);
-    bool has_begun = compact_through(group, to, min_entries);
+    bool has_begun = start_compaction(group, to, min_entries);
 
     /* If enough entries should have gone, but something keeps them, report that as overdue work. */
-    bool is_owed = !has_begun && target >= group->base.index + min_entries;
-    owed_set(&upkeep->raft_log, group->node->now_ms, is_owed ? blocked_by : NULL);
+    bool is_overdue = !has_begun && target >= group->base.index + min_entries;
+    owed_set(&upkeep->raft_log, group->node->now_ms, is_overdue ? blocked_by : NULL);
 }
 
 /* A damaged entry is gone once a compaction has passed it. */
@@ -432,7 +432,7 @@ static uint64_t removed_bytes(struct group_log_sample first, struct group_log_sa
 
 /* Updates the estimated size of the log (group_log_bytes) after a compaction has removed the entries through `to`. Call
  * it before group->base changes. */
-static void reduce_size(struct group *group, raft_index to)
+static void subtract_compacted_bytes(struct group *group, raft_index to)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
     struct group_log_sample end = {.index = group->last.index, .bytes = upkeep->log_bytes};
@@ -463,7 +463,7 @@ void group_log_compacted(struct group *group, raft_index to)
     upkeep->compacting_index = 0;
     upkeep->raft_log.blocked_by = NULL; /* no compaction is overdue any more */
 
-    reduce_size(group, to);
+    subtract_compacted_bytes(group, to);
     group->base = (struct raft_pos){raft_term_at(group->raft, to), to};
     raft_compacted(group->raft, to);
 
@@ -475,7 +475,7 @@ void group_log_compacted(struct group *group, raft_index to)
     group_mark_stats_stale(group);
 
     /* A COMPACT call may have waited for this compaction. */
-    group_log_continue(group);
+    group_log_run_compact_calls(group);
 }
 
 /* ---- for a purge ----------------------------------------------------------------------------- */
@@ -494,8 +494,8 @@ const char *group_log_shorten(struct group *group, raft_index to, bool waits_for
 
     /* Begin to remove as much as is allowed. If some entries must stay, `why` says what needs them. Otherwise the only
      * obstacle is that the removal is not written yet, which is reported as "raft_log". */
-    raft_index allowed = limit_target(group, to, &why);
-    if (compact_through(group, allowed, /* min_entries */ 1))
+    raft_index allowed = limit_to_removable(group, to, &why);
+    if (start_compaction(group, allowed, /* min_entries */ 1))
         disk_want_sync(group->node);
     return why == NULL ? "raft_log" : why;
 }
@@ -503,7 +503,7 @@ const char *group_log_shorten(struct group *group, raft_index to, bool waits_for
 /* ---- an operator's request ------------------------------------------------------------------- */
 
 /* Carries out this replica's part of an operator's NODE_CALL_COMPACT. Computes the index to compact through, and
- * queues the call. group_log_continue does the compaction, and ends the call. */
+ * queues the call. group_log_run_compact_calls does the compaction, and ends the call. */
 static void compact_replica(struct group *group, struct node_call *call)
 {
     /* The operator can spare the newest `keep` applied entries, and all after through_index (0: not given). */
@@ -511,7 +511,7 @@ static void compact_replica(struct group *group, struct node_call *call)
     if (call->compact.through_index != 0 && call->compact.through_index < to)
         to = call->compact.through_index;
 
-    call->priv.index = to; /* where group_log_continue stops */
+    call->priv.index = to; /* where group_log_run_compact_calls stops */
     call->priv.stage = WAITER_PENDING;
 
     /* Prepare the result, with the log's first index before the compaction. end_compact_call fills in the rest. */
@@ -524,7 +524,7 @@ static void compact_replica(struct group *group, struct node_call *call)
 
     /* Replace the files of the log, so that no removed entry stays on the disk, even if none is left to remove now. */
     disk_renew_log(group->node);
-    group_log_continue(group);
+    group_log_run_compact_calls(group);
 }
 
 void group_log_compact(struct group *group, struct node_call *call)
@@ -566,7 +566,7 @@ static void end_compact_call(struct group *group, struct node_call *call, const 
     waiter_finish(group->node, call, OK, NULL);
 }
 
-void group_log_continue(struct group *group)
+void group_log_run_compact_calls(struct group *group)
 {
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
@@ -585,8 +585,8 @@ void group_log_continue(struct group *group)
         }
 
         const char *why;
-        raft_index to = limit_target(group, call->priv.index, &why);
-        if (!compact_through(group, to, /* min_entries */ 1)) {
+        raft_index to = limit_to_removable(group, call->priv.index, &why);
+        if (!start_compaction(group, to, /* min_entries */ 1)) {
             end_compact_call(group, call, why);
             continue;
         }

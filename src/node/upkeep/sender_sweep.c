@@ -30,14 +30,14 @@
 #include "node/upkeep/state.h"
 
 /* After this many commands, the sweep waits until they are applied. A send then waits behind no more than these. */
-enum { UNAWAITED_MAX = 4 };
+enum { PROPOSALS_PER_WAIT = 4 };
 
 struct swept_slot {
     /* Cluster time is divided into periods of erasure.deadline. They are shifted by a random time, so that the slots
      * are not due together, and a node that restarts at the same time each day does not always miss the same one. */
     uint64_t period_shift;
-    uint64_t period;    /* in which the last complete sweep began, or in which this node started */
-    raft_index applied; /* when that sweep began; 0: there was none, or it has met damage */
+    uint64_t period;           /* in which the last complete sweep began, or in which this node started */
+    raft_index swept_at_index; /* when that sweep began; 0: there was none, or it has met damage */
 };
 
 struct sender_sweep {
@@ -45,12 +45,12 @@ struct sender_sweep {
     bool has_periods;         /* `period_shift` and `period` are set */
     slot_id slot;             /* of the current sweep, or of the last one */
 
-    struct msg_sweep *search;     /* owned; NULL: no sweep is running */
-    raft_term term;               /* in which it began */
-    struct swept_slot result;     /* replaces the slot's entry when the sweep is complete */
-    raft_index awaited_index;     /* the next step waits until this entry is applied */
-    uint32_t proposed_since_wait; /* the commands that were proposed since that entry */
-    uint64_t retry_ms;            /* after a refused proposal, the next step waits for this time */
+    struct msg_sweep *search;         /* owned; NULL: no sweep is running */
+    raft_term term;                   /* in which it began */
+    struct swept_slot slot_when_done; /* replaces the slot's entry when the sweep is complete */
+    raft_index awaited_index;         /* the next step waits until this entry is applied */
+    uint32_t proposed_since_wait;     /* the commands that were proposed since that entry */
+    uint64_t retry_ms;                /* after a refused proposal, the next step waits for this time */
 
     /* While is_busy, the background thread owns `search` and the fields below. */
     bool is_busy;
@@ -101,8 +101,9 @@ static void begin_sweep(struct sender_sweep *sweep, struct group *group)
 
     /* Note in which period of erasure.deadline and at which applied index the sweep begins. These decide when the slot
      * is due again. They are copied to sweep->slots only at the end, so that an interrupted sweep does not count. */
-    sweep->result = (struct swept_slot){
-        .period_shift = slot->period_shift, .period = current_period(group->node, slot), .applied = group->applied};
+    sweep->slot_when_done = (struct swept_slot){.period_shift = slot->period_shift,
+                                                .period = current_period(group->node, slot),
+                                                .swept_at_index = group->applied};
     sweep->awaited_index = 0;
     sweep->proposed_since_wait = 0;
 
@@ -113,7 +114,7 @@ static void begin_sweep(struct sender_sweep *sweep, struct group *group)
 }
 
 /* Begins to sweep the next slot that is due, if there is one. */
-static void begin_next(struct node *node, struct sender_sweep *sweep)
+static void begin_next_due_sweep(struct node *node, struct sender_sweep *sweep)
 {
     for (uint32_t i = 1; i <= node->groups_count; i++) {
         struct group *group = &node->groups[(sweep->slot + i) % node->groups_count];
@@ -121,7 +122,7 @@ static void begin_next(struct node *node, struct sender_sweep *sweep)
 
         /* A slot is due in each new period, unless it has applied nothing since its last sweep: only a log entry can
          * change what a sweep finds. */
-        if (may_sweep(group) && group->applied != slot->applied && current_period(node, slot) != slot->period) {
+        if (may_sweep(group) && group->applied != slot->swept_at_index && current_period(node, slot) != slot->period) {
             begin_sweep(sweep, group);
             return;
         }
@@ -151,7 +152,7 @@ void sender_sweep_each_second(struct node *node)
         init_periods(node, sweep);
 
     if (sweep->search == NULL)
-        begin_next(node, sweep);
+        begin_next_due_sweep(node, sweep);
 }
 
 /* ---- steps ----------------------------------------------------------------------------------- */
@@ -192,11 +193,11 @@ static void propose(struct sender_sweep *sweep, struct group *group)
         return;
     }
 
-    /* Let the sweep move on. After UNAWAITED_MAX commands, it waits until they are applied, so that clients'
+    /* Let the sweep move on. After PROPOSALS_PER_WAIT commands, it waits until they are applied, so that clients'
      * commands queue behind only a few. */
     msg_sweep_confirm(sweep->search);
     sweep->proposed_since_wait++;
-    if (sweep->proposed_since_wait == UNAWAITED_MAX) {
+    if (sweep->proposed_since_wait == PROPOSALS_PER_WAIT) {
         sweep->awaited_index = pos.index;
         sweep->proposed_since_wait = 0;
     }
@@ -218,17 +219,17 @@ static void step_done(struct node_background_job *job)
     }
 
     /* Any other error means damaged rows. The sweep may then have missed names, and must be repeated when the slot is
-     * next due. A slot is normally skipped if it has applied nothing since result.applied. The value 0 prevents
+     * next due. A slot is normally skipped if it has applied nothing since result.swept_at_index. The value 0 prevents
      * that. */
     if (sweep->err != OK || sweep->found.has_damage) {
-        sweep->result.applied = 0;
+        sweep->slot_when_done.swept_at_index = 0;
         damage_found(job->node, group->slot);
     }
 
     if (sweep->err != OK || sweep->found.is_done) {
-        sweep->slots[sweep->slot] = sweep->result;
+        sweep->slots[sweep->slot] = sweep->slot_when_done;
         end_sweep(sweep);
-        begin_next(job->node, sweep);
+        begin_next_due_sweep(job->node, sweep);
     } else if (sweep->found.command.users_count > 0 && can_continue(sweep, group)) {
         propose(sweep, group);
     }

@@ -53,7 +53,7 @@ void group_log_compacted(struct group *group, raft_index to);
 /* Continues the operators' NODE_CALL_COMPACT calls that wait in this slot: starts the next removal of entries for the
  * first one, and ends those that can get no further. Call it when a removal has been written, or an install has
  * begun. */
-void group_log_continue(struct group *group);
+void group_log_run_compact_calls(struct group *group);
 /* Adds the commit index to the next disk batch, if it has advanced. */
 void group_log_save_commit(struct group *group);
 /* Discards what is known about the ages and sizes of the entries. Call it when the log was replaced. */

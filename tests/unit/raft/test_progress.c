@@ -46,27 +46,27 @@ END_TEST
 
 START_TEST(outdated_refusals_are_ignored)
 {
-    struct progress p = begin(10);            /* state PROBE, next 11 */
-    ck_assert(!progress_refuse(&p, 9, 3, 0)); /* not a reply to the last probe */
+    struct progress p = begin(10);                    /* state PROBE, next 11 */
+    ck_assert(!progress_handle_refusal(&p, 9, 3, 0)); /* not a reply to the last probe */
     ck_assert_uint_eq(p.next, 11);
-    ck_assert(progress_refuse(&p, 10, 4, 0));
+    ck_assert(progress_handle_refusal(&p, 10, 4, 0));
     ck_assert_uint_eq(p.next, 5);
     ck_assert(progress_ack(&p, 4));
-    ck_assert(progress_refuse(&p, 4, 1, 0)); /* next stays above match */
+    ck_assert(progress_handle_refusal(&p, 4, 1, 0)); /* next stays above match */
     ck_assert_uint_eq(p.next, 5);
     progress_replicate(&p);
     progress_sent(&p, 5, 9, 10);
     ck_assert(progress_ack(&p, 9));
-    ck_assert(!progress_refuse(&p, 7, 2, 0)); /* below match: outdated */
+    ck_assert(!progress_handle_refusal(&p, 7, 2, 0)); /* below match: outdated */
     ck_assert_int_eq(p.state, RAFT_REPLICATE);
     progress_sent(&p, 10, 12, 10);
-    ck_assert(progress_refuse(&p, 12, 11, 0));
+    ck_assert(progress_handle_refusal(&p, 12, 11, 0));
     ck_assert_int_eq(p.state, RAFT_PROBE);
     ck_assert_uint_eq(p.next, 10);
     ck_assert_uint_eq(p.inflight_count, 0);
     progress_replicate(&p);
     progress_sent(&p, 10, 14, 10);
-    ck_assert(progress_refuse(&p, 14, 13, 11)); /* 10 and 11 are compacted: continue after 13 */
+    ck_assert(progress_handle_refusal(&p, 14, 13, 11)); /* 10 and 11 are compacted: continue after 13 */
     ck_assert_uint_eq(p.next, 14);
     progress_check(&p, &options);
     progress_done(&p);
@@ -76,7 +76,7 @@ END_TEST
 START_TEST(refusal_at_index_zero)
 {
     struct progress p = begin(0);
-    ck_assert(progress_refuse(&p, 0, 0, 0));
+    ck_assert(progress_handle_refusal(&p, 0, 0, 0));
     ck_assert_uint_eq(p.next, 1);
     progress_check(&p, &options);
     progress_done(&p);
@@ -97,9 +97,9 @@ START_TEST(a_range_with_fewer_entries_than_planned)
     progress_filled(&p, 15, 5, 12);
     ck_assert_uint_eq(p.next, 16);
     progress_sent(&p, 16, 18, 5);
-    p.unfilled = true;
+    p.awaits_append_size = true;
     progress_filled(&p, 15, 0, 0); /* nothing from 16 on could be read */
-    ck_assert(!p.unfilled);
+    ck_assert(!p.awaits_append_size);
     ck_assert_uint_eq(p.next, 16);
     ck_assert_uint_eq(p.inflight_count, 1);
     progress_filled(&p, 40, 3, 9); /* does not belong to an APPEND in flight */
@@ -114,13 +114,13 @@ START_TEST(rounds)
     struct progress p = begin(100);
     ck_assert_uint_eq(p.round_ticks, UINT32_MAX);
     progress_ack(&p, 50);
-    progress_end_round(&p, 150, 10);
+    progress_time_catch_up(&p, 150, 10);
     ck_assert_uint_eq(p.round_ticks, UINT32_MAX);
     progress_ack(&p, 100);
-    progress_end_round(&p, 150, 20);
+    progress_time_catch_up(&p, 150, 20);
     ck_assert_uint_eq(p.round_ticks, 20);
     progress_ack(&p, 150);
-    progress_end_round(&p, 151, 23);
+    progress_time_catch_up(&p, 151, 23);
     ck_assert_uint_eq(p.round_ticks, 3);
     progress_done(&p);
 }
