@@ -16,7 +16,7 @@
  *   streams APPENDs without waiting for replies (RAFT_REPLICATE).
  * - An install's target is the last log entry that its rows reflect, and its session is its id.
  *
- * A full install sends all rows, and a delta only those that have changed. An install is ordered if it must be a
+ * A full install sends all rows, and a delta only those that have changed. With p->must_install_full, it must be a
  * full one, even if log entries or a delta would bring the peer up to date. */
 #include "raft/internal.h"
 
@@ -52,11 +52,11 @@ void install_list_needs(struct raft *raft)
 void install_send_offer(struct raft *raft, struct progress *p)
 {
     struct raft_packet *packet = out_packet(raft, RAFT_INSTALL, p->peer);
-    packet->number = p->record_id; /* the id of the progress record, not of the install */
+    packet->number = p->record_id;
     packet->commit = raft->commit;
     packet->install = p->install;
     if (p->must_install_full)
-        packet->flags |= RAFT_ORDERED;
+        packet->flags |= RAFT_ORDERED; /* the peer must accept even if its log has the target */
 }
 
 void raft_install_offer(struct raft *raft, node_id to, const struct raft_install *install)
@@ -92,16 +92,17 @@ void install_succeed(struct raft *raft, struct progress *p, raft_index target_in
     p->finished_install_id = p->install.session;
     p->must_install_full = false;
     p->failures = 0;
-    p->unfinished_install_id = 0; /* the peer has no unfinished install */
+    p->unfinished_install_id = 0;
 
     p->match = target_index;
     p->next = target_index + 1;
 
-    /* `boot` counts the peer's starts. Remember it, to tell later whether the peer has restarted since this
-     * acknowledgement. */
+    /* Remember the peer's start counter (`boot`) with `match`. If the peer later lacks these entries and has a higher
+     * counter, the leader knows that it has lost them in a restart. */
     p->match_boot = p->boot;
     end_install(p);
 
+    /* Have the next update send the entries after the target. The new `match` may also complete a majority. */
     raft->replicate_wanted = true;
     replicate_advance_commit(raft);
 }
@@ -115,7 +116,8 @@ void install_fail(struct raft *raft, struct progress *p)
 
     end_install(p);
 
-    /* An ordered install must be repeated. Otherwise the next probe shows whether the peer still needs one. */
+    /* If the peer must get a full install in any case, ask for it again. Otherwise end_install has gone back to
+     * probing, and the next probe shows whether the peer still needs an install. */
     if (p->must_install_full)
         replicate_need_install(raft, p, /* must_be_full */ true);
     else

@@ -153,8 +153,9 @@ struct raft_pos raft_log_find_hint(const struct raft_log *log, raft_index index,
     if (index <= log->base.index)
         return log->base;
 
-    /* Start at the run that contains index, and go back while the run's term is too high. For example, if the entries
-     * 1 to 5 have the terms 1 1 3 3 4, then index 5 and term 2 give entry 2. */
+    /* Start at the run that contains index. While the run's term is too high, move index to the last entry of the run
+     * before. For example, if the entries 1 to 5 have the terms 1 1 3 3 4, then index 5 and term 2 give entry 2. The
+     * loop's test decrements `run` before each pass, hence the + 1. */
     for (uint32_t run = run_of(log, index) + 1; run-- > 0;) {
         if (log->trail[run].term <= term)
             return (struct raft_pos){log->trail[run].term, index};

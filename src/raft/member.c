@@ -260,16 +260,15 @@ static void add_peer_record(struct raft *raft, struct progress *records, uint32_
         *to = *p;
         p->inflights = NULL; /* the copy owns the array now */
     } else {
-        /* The record's id (session) is the log index of the current configuration. So a peer that was removed and is
-         * added again gets a different id, and late replies with the old id are ignored. */
-        progress_init(to, id, /* session */ member_config_pos(raft).index, raft->log.last, raft->tick);
+        /* The record's id is the log index of the current configuration. So a peer that was removed and is added again
+         * gets a different id, and late replies with the old id are ignored. */
+        progress_init(to, id, /* record_id */ member_config_pos(raft).index, raft->log.last, raft->tick);
     }
     to->learner = !member_is_voter(member_config(raft), id);
 }
 
-/* Gives each other member of the current configuration a progress record, and frees the records of removed peers. A
- * peer that is added again gets a record with a new id (`session`), so replies from its earlier membership are
- * ignored (R20). */
+/* Gives each other member of the current configuration a progress record, and frees the records of removed peers. Peers
+ * that stay keep their state. */
 void member_rebuild_peers(struct raft *raft)
 {
     const struct raft_config *config = member_config(raft);
@@ -285,11 +284,13 @@ void member_rebuild_peers(struct raft *raft)
     for (uint8_t i = 0; i < config->learners_count; i++)
         add_peer_record(raft, records, &count, config->learners[i]);
 
-    /* Replace the old array with the new one, shrunk to fit. It keeps at least one element, because raft->peers must
-     * not be NULL on a leader. An old record that was moved owns no memory, so progress_done is safe for it. */
+    /* Free the old records. This does not harm those that add_peer_record has copied, because it has cleared their
+     * pointer in the old array. */
     for (uint32_t i = 0; i < raft->peers_count; i++)
         progress_done(&raft->peers[i]);
     free(raft->peers);
+
+    /* Shrink the new array to fit. Keep at least one element, because raft->peers must not be NULL on a leader. */
     raft->peers = alloc_resize(records, MAX(count, 1), sizeof(*records));
     raft->peers_count = count;
     raft->replicate_wanted = true; /* a new peer needs entries */

@@ -96,10 +96,10 @@ struct raft_packet *out_reply(struct raft *raft, uint8_t kind, const struct raft
     struct raft_packet *ret = out_packet(raft, kind, request->from);
     ret->to_boot = request->from_boot;
     ret->number = request->number;
-    ret->flags |= out_unfit_flags(raft); /* for example, amnesia or damage */
+    ret->flags |= out_unfit_flags(raft);
 
-    /* A node accepts no entries until its install is finished, so the leader must know of that install. It may not, if
-     * an earlier leader began it. So each reply carries the install's id (session). */
+    /* A node accepts no entries until its install is finished. If an earlier leader began the install, the current
+     * leader does not know about it. So each reply carries the install's id (session). */
     if (raft->installing) {
         ret->flags |= RAFT_INSTALLING;
         ret->install.session = raft->install.session;
@@ -234,7 +234,6 @@ bool raft_has_update(const struct raft *raft)
     bool has_packets = out->packets_count > 0 || raft->replicate_wanted;
     bool has_writes = out->entries_count > 0 || out->truncate_from != 0 || raft->hard_dirty;
 
-    /* A leader has peers that need an install, or an install on this node begins (install_in) or ends (installed). */
     bool has_installs = out->installs_count > 0 || raft->installs_due || out->install_begins || out->install_ends;
     bool has_changes = raft->role_changed || raft->leader_changed || raft->config_changed;
     if (has_packets || has_writes || has_installs || has_changes || out->reads_count > 0)
@@ -242,8 +241,8 @@ bool raft_has_update(const struct raft *raft)
     return last_ready_to_apply(raft) != raft->handed;
 }
 
-/* Gives the update a ticket if it has something to write: hard state, entries, or the start (install_in) or end
- * (installed) of an install. Sets the flags that tell the driver what to write. */
+/* Gives the update a ticket if it has something to write: hard state, entries, or the start or end of an install. Sets
+ * the flags that tell the driver what to write. */
 static void assign_ticket(struct raft *raft, const struct outbox *out, struct raft_update *update)
 {
     bool has_entries = out->entries_count > 0 || out->truncate_from != 0;
@@ -268,8 +267,8 @@ static void assign_ticket(struct raft *raft, const struct outbox *out, struct ra
         raft_log_issue_ticket(&raft->log, raft->seq, raft->log.last);
 }
 
-/* Sets the update's flags for what has changed since the last update: role, leader, configuration, and the start
- * (install_in) or end (installed) of an install. */
+/* Sets the update's flags for what has changed since the last update: role, leader, configuration, and the start or end
+ * of an install. */
 static void report_changes(struct raft *raft, const struct outbox *out, struct raft_update *update)
 {
     if (raft->role_changed)
@@ -300,7 +299,8 @@ static struct raft_pos promised_pos(const struct raft *raft)
 
 void raft_take_update(struct raft *raft, struct raft_update *ret_update)
 {
-    /* Create APPENDs and requests for installs only now, so that all events since the last update share them. */
+    /* Events only set these two flags, and the work is done here, once per update. For example, ten proposals since the
+     * last update can then go to a peer in one APPEND. */
     if (raft->replicate_wanted)
         replicate_all(raft);
     if (raft->installs_due)

@@ -36,6 +36,8 @@ void progress_init(struct progress *p, node_id peer, uint64_t record_id, raft_in
     p->record_id = record_id;
     p->state = RAFT_PROBE;
     p->next = last + 1;
+
+    /* The peer's silence is measured from now. */
     p->heard_tick = p->confirmed_tick = tick;
 
     /* A leader steps down if too few peers are active. A new peer has had no time to reply, so it starts as active. */
@@ -118,9 +120,10 @@ bool progress_handle_refusal(struct progress *p, raft_index refused_index, raft_
         if (refused_index <= p->match)
             return false; /* the peer has acknowledged that entry since */
 
-        /* Normally repeat everything after match. If those entries are compacted, that would take an install. But the
-         * peer may have more entries than it has acknowledged. For example, with match 10, base 20 and hint 25, a probe
-         * after entry 25 can avoid the install. */
+        /* Normally send everything after match again. If the leader has compacted those entries, the peer would need an
+         * install instead. But the hint may show that the peer has more entries than it has acknowledged. For example,
+         * with match 10, base 20 and hint 25, a probe after entry 25 can avoid the install. The hint is of use only if
+         * it is before the entry that the peer has just refused. */
         p->next = p->match + 1;
         bool is_next_compacted = p->match < base;
         if (is_next_compacted && hint > p->match && hint < refused_index)
@@ -143,7 +146,7 @@ bool progress_handle_refusal(struct progress *p, raft_index refused_index, raft_
     /* If `next` has not moved, the same probe would be refused again at once. Count it as sent, which delays it until
      * the next heartbeat reply. */
     p->probe_sent = p->next == old_next;
-    p->awaits_append_size = false;
+    p->awaits_append_size = false; /* the size of a refused APPEND does not matter */
     return true;
 }
 

@@ -31,20 +31,19 @@ struct progress {
     bool forgot;             /* the peer lacks entries that it acknowledged, and does not know that yet */
     bool is_applying;        /* the peer has committed entries that it has not applied yet */
     bool needs_install;      /* list the peer in update.installs until an install is offered */
-    bool must_install_full; /* the peer must get a full install, even if entries or a delta would bring it up to date */
-    bool install_offered;   /* `install` was offered */
-    bool install_accepted;  /* the peer has accepted `install` */
+    bool must_install_full;  /* even if entries or a delta would bring the peer up to date */
+    bool install_offered;    /* `install` was offered, and has not ended */
+    bool install_accepted;
     /* The last entry that the peer has acknowledged, the next one to send, and the last one that it has applied. */
     raft_index match, next, applied;
-    raft_index sent_commit; /* the commit index in the last APPEND */
-    raft_index forgot_to;   /* with `forgot`: the last entry that the peer had acknowledged */
-    uint64_t
-        answered_read_round; /* number of the last round of heartbeats for reads (read.c) that the peer has answered */
+    raft_index sent_commit;          /* the commit index in the last APPEND */
+    raft_index forgot_to;            /* with `forgot`: the last entry that the peer had acknowledged */
+    uint64_t answered_read_round;    /* the last round of heartbeats (read.c) that the peer has answered */
     uint64_t heard_tick, retry_tick; /* when the peer last replied; the earliest time to request an install again */
     uint64_t confirmed_tick;         /* when the leader sent the newest heartbeat that the peer has answered */
     uint64_t peer_tick;              /* the peer's tick in its last heartbeat reply; 0: none since its start */
-    uint64_t unfinished_install_id;  /* session (id) of the unfinished install that the peer reports; 0: none */
-    uint64_t finished_install_id;    /* session of the last successful install */
+    uint64_t unfinished_install_id;  /* the install.session that the peer reports; 0: none */
+    uint64_t finished_install_id;    /* install.session of the last successful install; 0: none */
     uint32_t failures;               /* number of failed installs since the last success */
     bool has_reported_disk;          /* the peer has replied, so disk_free_mb is known */
     uint32_t disk_free_mb;
@@ -80,9 +79,9 @@ bool progress_handle_refusal(struct progress *p, raft_index refused_index, raft_
 bool progress_window_full(const struct progress *p, const struct raft_options *options);
 /* Records an APPEND with the entries from first to last. */
 void progress_sent(struct progress *p, raft_index first, raft_index last, uint64_t bytes);
-/* Corrects the window after the driver has filled an APPEND. progress_sent has recorded the planned entries. The driver
- * has really sent `count` entries, which end at `last` and have `bytes` of payload. count is 0 if it could not read the
- * entries after `last`. */
+/* Corrects the record of an APPEND in flight, for which progress_sent has stored the planned entries. The driver has
+ * really sent `count` entries, which end at `last` and have `bytes` of payload. If it could not read any, count is 0
+ * and `last` is the entry before the first planned one. */
 void progress_filled(struct progress *p, raft_index last, uint32_t count, uint32_t bytes);
 
 /* Ends a catch-up round if the peer has all entries that existed at its start. */

@@ -56,7 +56,7 @@ static void load_configs(struct raft *raft, const struct raft_boot *boot)
     assert(boot->configs_count > 0);
     for (uint32_t i = 0; i < boot->configs_count; i++)
         member_push_config(raft, boot->configs[i].pos, &boot->configs[i].config);
-    member_compact(raft, raft->log.base.index);
+    member_compact(raft, raft->log.base.index); /* of those up to the base, only the newest is needed */
     raft->config_changed = false; /* member_push_config has set it, but the driver knows these configurations already */
 }
 
@@ -118,7 +118,7 @@ struct raft *raft_new(const struct raft_options *options, const struct raft_boot
     raft->commit = MIN(boot->commit, boot->last);
     if (raft->commit < raft->log.floor)
         raft->commit = raft->log.floor;
-    raft->verified = raft->commit;
+    raft->verified = raft->commit; /* every leader has the committed entries */
 
     load_configs(raft, boot);
 
@@ -316,6 +316,8 @@ static enum err answer_old_term(struct raft *raft, const struct raft_packet *pac
 static bool accept_term(struct raft *raft, const struct raft_packet *packet)
 {
     bool is_vote_request = packet->kind == RAFT_PREVOTE || packet->kind == RAFT_VOTE;
+
+    /* A node in amnesia must not vote: it could vote twice in a term, or elect a node that lacks committed entries. */
     if (is_vote_request && raft->amnesia)
         return false;
 

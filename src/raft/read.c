@@ -86,9 +86,9 @@ static void start_round(struct raft *raft)
 
     /* Normally the round needs replies, so send the heartbeats now, without waiting for their timer.
      *
-     * The leader counts itself towards the majority. So if it is the only voter, the round is confirmed already, and
-     * needs no heartbeats. But a read may come from a learner (a member without a vote), which must apply the log up to
-     * the commit index to serve it. Heartbeats would have carried that index, so send it separately. */
+     * If the leader is the only voter, it is a majority by itself, and needs no heartbeats. It must still send out its
+     * commit index: a read may come from a learner (a member without a vote), which cannot serve the read until it
+     * knows that the entries up to round_index are committed. */
     bool is_confirmed_already = is_round_confirmed(raft);
     if (is_confirmed_already)
         raft_send_commit(raft);

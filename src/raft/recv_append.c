@@ -233,15 +233,17 @@ enum err recv_heartbeat(struct raft *raft, const struct raft_packet *packet)
     state_hear_leader(raft, packet);
     enter_amnesia_if_told(raft, packet);
 
-    /* Adopt the commit index, and note how recent it is. A node skips this while it cannot apply entries. */
+    /* Adopt the commit index. state_hear_commit also uses it to track when this replica was last up to date, which
+     * tells how stale a local read can be. A node skips both while it cannot apply entries. */
     if (!raft->installing && !raft->suspect) {
         follow_commit(raft, packet->commit);
         state_hear_commit(raft, packet);
     }
 
-    /* Each node has its own clock, so the two exchange their times:
-     * - `echo` returns the leader's time. It tells the leader which heartbeat this node has answered.
-     * - `tick` is this node's time. The next heartbeat returns it, which tells this node that heartbeat's age.
+    /* Each node has its own clock, so each sends its time in `tick`, and gets it back in `echo`. From this reply's
+     * echo, the leader learns which heartbeat was answered. From the next heartbeat's echo, this node learns that the
+     * heartbeat was sent after this reply, and so how old it can be at most.
+     *
      * In a reply, `commit` is not the commit index: it tells the leader how far this node is about to apply. */
     struct raft_packet *reply = out_reply(raft, RAFT_HEARTBEAT_REPLY, packet);
     reply->commit = last_to_apply(raft);
@@ -266,14 +268,15 @@ static void reset_if_peer_restarted(struct raft *raft, struct progress *p, const
     /* The new process may not know of an install that the old one accepted, so the leader must repeat its offer. */
     p->install_accepted = false;
 
-    /* `finished_install_id` is the id of the last finished install. A reply that reports it as running is normally late, and is
-     * ignored. But if the new process reports an install as running, it really is. */
+    /* finished_install_id serves to ignore late replies that still report that install as running. The new process has
+     * sent no such replies. If it reports the install as running, the leader must believe it. */
     p->finished_install_id = 0;
 
     /* The APPENDs in flight were lost in the restart, so probe the peer again. */
     if (restarted && (p->state == RAFT_REPLICATE || p->state == RAFT_PROBE)) {
-        /* Normally resume after match. If the entries there are compacted, that would take an install. Then leave
-         * `next` as it is: the peer may have stored more entries than it has acknowledged. */
+        /* Normally resume after match. But if the leader has compacted the entry after match, going back there would
+         * force an install. In that case probe at the current `next`: the peer may have stored more entries than it has
+         * acknowledged. */
         if (p->match >= raft->log.base.index)
             p->next = p->match + 1;
         progress_probe(p);
@@ -281,8 +284,8 @@ static void reset_if_peer_restarted(struct raft *raft, struct progress *p, const
     }
 }
 
-/* On the leader, handles a reply which shows that no install is running on the peer. Clears p->unfinished_install_id, the id of the
- * peer's unfinished install. If the reply is to a heartbeat, also corrects plans that assume such an install. */
+/* On the leader, handles a reply which shows that no install is running on the peer. If the reply is to a heartbeat,
+ * also corrects what the leader has planned on the assumption that one is running. */
 static void handle_peer_not_installing(struct raft *raft, struct progress *p, const struct raft_packet *packet)
 {
     p->unfinished_install_id = 0;
@@ -293,11 +296,10 @@ static void handle_peer_not_installing(struct raft *raft, struct progress *p, co
      * offer as unanswered: the leader then repeats it, and the peer replies again. */
     p->install_accepted = false;
 
-    /* The leader may have planned an install (needs_install) only because the peer was in the middle of one, and so
-     * accepted no entries. That reason is gone. Go back to sending entries, unless the next one is compacted, or the
-     * peer must get a full install anyway (`must_install_full`). */
-    bool has_next_entry = p->next - 1 >= raft->log.base.index;
-    if (p->needs_install && !p->must_install_full && has_next_entry) {
+    /* The leader may have planned an install only because the peer was in the middle of an earlier one, and so accepted
+     * no entries. Now it accepts them again, so cancel the plan if the log can bring the peer up to date. */
+    bool is_next_uncompacted = p->next - 1 >= raft->log.base.index;
+    if (p->needs_install && !p->must_install_full && is_next_uncompacted) {
         p->needs_install = false;
         progress_probe(p);
     }
@@ -310,7 +312,7 @@ static void handle_peer_installing(struct raft *raft, struct progress *p, const 
 {
     p->unfinished_install_id = packet->install.session;
 
-    /* A late reply can still report the install that has just succeeded, whose id is p->finished_install_id. */
+    /* A late reply can still report the install that has just succeeded. That must not start another one. */
     bool is_late_reply = p->unfinished_install_id != 0 && p->unfinished_install_id == p->finished_install_id;
     if (!p->install_offered && !p->needs_install && !is_late_reply)
         replicate_need_install(raft, p, /* must_be_full */ p->unfinished_install_id == 0);
@@ -349,12 +351,12 @@ struct progress *recv_from_peer(struct raft *raft, const struct raft_packet *pac
     if (packet->applied > p->applied)
         p->applied = packet->applied;
 
-    /* Note whether the peer still has entries to apply. Heartbeat replies and refusals of APPENDs report the last such
-     * entry in their field `commit`. */
+    /* In heartbeat replies and refusals of APPENDs, `commit` is not the commit index. It is the last entry that the
+     * peer is about to apply, or 0 if there is none. */
     p->is_applying = packet->commit > packet->applied;
 
-    /* The reply's flags say, among other things, whether the peer is in amnesia. Find out whether that has just
-     * ended. */
+    /* handle_reply_flags updates p->amnesia and p->forgot. Compare them before and after, to see whether the peer has
+     * just regained the entries that it had lost. */
     bool had_lost_entries = p->amnesia || p->forgot;
     handle_reply_flags(raft, p, packet);
     bool has_recovered = had_lost_entries && !p->amnesia && !p->forgot;
@@ -383,8 +385,10 @@ static void handle_refusal(struct raft *raft, struct progress *p, const struct r
         p->match = 0;
     }
 
-    /* Go back from the peer's hint to the last entry of the leader's log that can match it. That is impossible if the
-     * hint is among the compacted entries. Then `next` moves back among those, which leads to an install. */
+    /* Find the last index at which the two logs may match. Start at the peer's hint, and skip back over the leader's
+     * entries with a higher term than the hint's, which the peer cannot have. If the hint is before the leader's base,
+     * there are no terms to compare, so use it unchanged. `next` then points to a compacted entry, and the next attempt
+     * to send asks for an install. */
     struct raft_pos own = raft_log_find_hint(&raft->log, packet->hint.index, packet->hint.term);
     raft_index may_match_index = packet->hint.index < raft->log.base.index ? packet->hint.index : own.index;
 
@@ -408,8 +412,7 @@ static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
     bool probe_succeeded = p->state == RAFT_PROBE && (match_grew || index == p->match);
 
     /* A peer normally waits for an install because the entries that it lacks are compacted. A late acknowledgement can
-     * show that it has them after all. Cancel the install then, unless the peer must get a full one in any case
-     * (`must_install_full`). */
+     * show that it has them after all, so that the install can be canceled. */
     bool awaits_install = p->state == RAFT_PROGRESS_DELTA || p->state == RAFT_PROGRESS_FULL;
     bool caught_up = awaits_install && match_grew && !p->must_install_full && p->match >= raft->log.base.index;
     if (caught_up) {
@@ -420,7 +423,6 @@ static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
         progress_replicate(p);
     raft->replicate_wanted = true;
 
-    /* Measure how long the peer takes to catch up. */
     progress_time_catch_up(p, raft->log.last, raft->tick);
 
     if (match_grew) {
@@ -429,8 +431,8 @@ static void handle_ack(struct raft *raft, struct progress *p, raft_index index)
     }
 }
 
-/* On the leader, handles the acknowledgement or refusal of an APPEND. Its `number` must be the id (session) of the
- * progress record; otherwise it is from before the peer was removed and added again (R20). */
+/* On the leader, handles the acknowledgement or refusal of an APPEND. A reply whose `number` is not p->record_id is
+ * ignored: it is from before the peer was removed from the group and added again (R20). */
 enum err recv_append_reply(struct raft *raft, const struct raft_packet *packet)
 {
     struct progress *p = recv_from_peer(raft, packet);
@@ -457,7 +459,7 @@ static void ask_for_acknowledgement(struct raft *raft, const struct progress *p)
 {
     raft_index last_sent = p->next - 1;
     struct raft_packet *packet = out_packet(raft, RAFT_APPEND, p->peer);
-    packet->number = p->record_id; /* the id of the progress record, which the reply must repeat */
+    packet->number = p->record_id; /* the reply repeats it */
     packet->pos = (struct raft_pos){raft_log_term(&raft->log, last_sent), last_sent};
     packet->commit = raft->commit;
     packet->first = p->next;
@@ -468,9 +470,9 @@ static void ask_for_acknowledgement(struct raft *raft, const struct progress *p)
 static void resume_replication(struct raft *raft, struct progress *p)
 {
     if (p->state == RAFT_REPLICATE && p->awaits_append_size) {
-        /* The driver reads the entries of an APPEND from disk, and then reports their size. Until then (`awaits_append_size`),
-         * the leader sends this peer no more entries. Wait for some heartbeats, because the disk may be slow. If there
-         * is still no report, start again with a probe after the last acknowledged entry. */
+        /* Sending is paused until the driver has read the last APPEND's entries from disk, and reported their size.
+         * Wait for some heartbeats, because the disk may be slow. If there is still no report, start again with a probe
+         * after the last acknowledged entry. */
         if (++p->size_wait_heartbeats < SIZE_WAIT_HEARTBEATS_MAX)
             return;
         p->next = p->match + 1;

@@ -130,7 +130,7 @@ enum err recv_install(struct raft *raft, const struct raft_packet *packet)
     struct outbox *out = &raft->out[raft->filling];
 
     /* An update has room for only one install. So ignore the offer if the next update already reports the start
-     * (install_in) or the end (installed) of one. The leader will repeat the offer. */
+     * or the end of one. The leader will repeat the offer. */
     if (!is_valid_offer(packet) || out->install_ends || out->install_begins)
         return ERR_IGNORED;
 
@@ -243,7 +243,7 @@ enum err recv_install_reply(struct raft *raft, const struct raft_packet *packet)
 
     if (packet->flags & RAFT_REFUSED) {
         /* The peer has refused the install, or could not finish it. If that was a delta, the next attempt must be a
-         * full install (`must_install_full`).
+         * full install.
          *
          * One cause is harmless, though. A restart can set the peer's applied index back below the index at which the
          * delta begins (install.base). Another delta, from the lower index, can then succeed. */

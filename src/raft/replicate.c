@@ -176,7 +176,7 @@ static void send_probe(struct raft *raft, struct progress *p)
 }
 
 /* Sends new entries to a peer in the state RAFT_REPLICATE, until all are sent or the limit of data in flight (the
- * window) is reached. If an APPEND's size is unknown, sending pauses (p->awaits_append_size) until the driver reports it. */
+ * window) is reached. If an APPEND's size is unknown, sending pauses until the driver reports it. */
 static void stream_entries(struct raft *raft, struct progress *p)
 {
     while (p->next <= raft->log.last && !p->awaits_append_size && !progress_window_full(p, &raft->options)) {

@@ -152,8 +152,8 @@ void state_become_leader(struct raft *raft)
     replicate_append(raft, &empty, 1);
 
     /* A quarantined node normally does not campaign. It does so only after it has repeatedly refused healthy
-     * candidates, because their logs were older than its own. raft->last_refused_candidate is the last of them. Send that node the
-     * missing entries, and then hand it the leadership. */
+     * candidates, because their logs were older than its own. Send the last of them the missing entries, and then hand
+     * it the leadership. */
     if (raft->quarantined)
         transfer_leave_to(raft, raft->last_refused_candidate);
 }

@@ -32,11 +32,11 @@ enum {
 
 static const struct msg_period NO_JOBS = {.first_ms = UINT64_MAX, .last_ms = 0};
 
-/* Each of these log indexes stands for the ended jobs of one slot that last changed up to it. */
+/* Which jobs of one slot each poll covers: the ended jobs whose last change is at or before the given log index. */
 struct polled_jobs {
-    raft_index for_next_poll;   /* the next poll will cover them */
-    raft_index in_running_poll; /* the running poll will cover them */
-    raft_index in_last_poll;    /* the last complete poll covers them */
+    raft_index for_next_poll;
+    raft_index in_running_poll;
+    raft_index in_last_poll; /* the last complete one */
 };
 
 struct job_poll {
@@ -53,7 +53,7 @@ struct job_poll {
     struct msg_period awaited_so_far; /* includes the answers so far */
     uint64_t spent_ms;                /* how long they have taken */
 
-    /* The read of the slot `asked_slot`: first a call, then background work, which owns awaited_so_far and is_answered. */
+    /* The read of asked_slot: first a call, then background work, which owns awaited_so_far and is_answered. */
     bool is_reading, is_answered;
     uint64_t asked_ms;
     struct msg_query query;
@@ -66,8 +66,7 @@ static void ask_slot(struct job_poll *poll);
 /* Resets the state for a new poll, which begins with slot 0. The caller then calls ask_slot. */
 static void begin_poll(struct job_poll *poll)
 {
-    /* Each slot has requested a poll for its old jobs up to the log index `wanted`. Copy that index now, because this
-     * poll must not cover jobs that become old while it runs. */
+    /* Fix now which jobs this poll covers, because it must not cover jobs that become old while it runs. */
     for (slot_id slot = 0; slot < poll->node->groups_count; slot++)
         poll->slots[slot].in_running_poll = poll->slots[slot].for_next_poll;
 
@@ -85,8 +84,8 @@ static void end_poll(struct job_poll *poll)
     for (slot_id slot = 0; slot < node->groups_count; slot++) {
         struct polled_jobs *jobs = &poll->slots[slot];
 
-        /* This poll covers the slot's jobs up to the log index `covering`, and the previous one up to `covered`. If
-         * more jobs are covered now, let the slot try to remove them without waiting for its next periodic check. */
+        /* If this poll covers more of the slot's jobs than the last one, let the slot try to remove them without
+         * waiting for its next periodic check. */
         if (jobs->in_running_poll > jobs->in_last_poll)
             delete_log_check_soon(&node->groups[slot]);
         jobs->in_last_poll = jobs->in_running_poll;
@@ -99,7 +98,7 @@ static void end_poll(struct job_poll *poll)
     poll->pause_until_ms = node->now_ms + MIN(poll->spent_ms * PAUSE_FACTOR, (uint64_t)PAUSE_MAX_MS);
 }
 
-/* Reads which jobs the slot poll->asked_slot awaits, and widens the period poll->awaited_so_far to include the times at which
+/* Reads which jobs poll->asked_slot awaits, and widens the period poll->awaited_so_far to include the times at which
  * they began. Thread: background */
 static void read_awaited_jobs(struct node_background_job *background)
 {
@@ -125,7 +124,7 @@ static void release_read(struct node_background_job *background)
     poll->is_reading = false;
 }
 
-/* Called on the node's event loop after read_awaited_jobs has processed the reply of the slot poll->asked_slot. Asks the next
+/* Called on the node's event loop after read_awaited_jobs has processed the reply of poll->asked_slot. Asks the next
  * slot, or ends the poll after the last one. If the read has failed, job_poll_each_second asks the same slot again. */
 static void read_done(struct node_background_job *background)
 {
@@ -143,7 +142,9 @@ static void read_done(struct node_background_job *background)
         ask_slot(poll);
 }
 
-/* Called when the call has ended. Unless it has failed, this node's replica is up to date, or another has answered. */
+/* Called when the call of ask_slot has ended. If it has succeeded, the answer can now be read, from this node's replica
+ * or from another node's reply, and a background thread does that. If it has failed, job_poll_each_second asks the slot
+ * again. */
 static void on_call_done(struct node_call *call, void *arg)
 {
     struct job_poll *poll = arg;
@@ -155,7 +156,7 @@ static void on_call_done(struct node_call *call, void *arg)
         release_read(&poll->background);
 }
 
-/* Starts the read that asks the slot poll->asked_slot which jobs it awaits. on_call_done gets the outcome. If the read cannot
+/* Starts the read that asks poll->asked_slot which jobs it awaits. on_call_done gets the outcome. If the read cannot
  * be started, job_poll_each_second tries again. */
 static void ask_slot(struct job_poll *poll)
 {
@@ -186,6 +187,9 @@ static void ask_slot(struct job_poll *poll)
 void job_poll_each_second(struct node *node)
 {
     struct job_poll *poll = node->upkeep->job_poll;
+
+    /* Only leaders remove jobs, so a node that leads no slot needs no result. A running poll continues when the node
+     * leads again. */
     if (!upkeep_leads_any(node)) {
         poll->answer_wait.blocked_by = NULL; /* the metrics stop showing a delay for this slot */
         return;

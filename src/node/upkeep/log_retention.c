@@ -98,8 +98,8 @@ static void estimate_samples(struct group *group)
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
 
-    /* The entries that were appended since the start are counted in log_bytes already. Set their bytes aside,
-     * because they belong after the estimated ones. */
+    /* add_sample copies the running total log_bytes, so the total must be built up in the order of the log. So far it
+     * counts only the entries appended since the start, which come last. Set their bytes aside until the end. */
     uint64_t appended_bytes = upkeep->log_bytes;
     upkeep->log_bytes = 0;
     add_sample(upkeep, group->base.index, /* time_ms */ 0); /* the time of the base is unknown */
@@ -346,7 +346,7 @@ void group_log_each_second(struct group *group, uint64_t time_ms)
 {
     struct slot_upkeep *upkeep = upkeep_of(group);
 
-    /* The stored commit index is also brought up to date once a second. */
+    /* This is not part of the compaction, but is due once a second too. */
     group_log_save_commit(group);
 
     /* Two kinds of entries must go even if the options would keep them: those that keep the oldest log file from being
@@ -471,7 +471,8 @@ void group_log_compacted(struct group *group, raft_index to)
     uint64_t before = group->tail.bytes;
     tail_evict(&group->tail, to);
     group->node->tail_bytes -= before - group->tail.bytes;
-    group_mark_dirty(group);
+
+    group_mark_dirty(group); /* required after each event for the Raft core, here raft_compacted */
     group_mark_stats_stale(group);
 
     /* A COMPACT call may have waited for this compaction. */
@@ -496,7 +497,7 @@ const char *group_log_shorten(struct group *group, raft_index to, bool waits_for
      * obstacle is that the removal is not written yet, which is reported as "raft_log". */
     raft_index allowed = limit_to_removable(group, to, &why);
     if (start_compaction(group, allowed, /* min_entries */ 1))
-        disk_want_sync(group->node);
+        disk_want_sync(group->node); /* write the removal without the usual delay */
     return why == NULL ? "raft_log" : why;
 }
 
@@ -522,7 +523,8 @@ static void compact_replica(struct group *group, struct node_call *call)
 
     list_append(&upkeep_of(group)->compact_calls, &call->priv.link);
 
-    /* Replace the files of the log, so that no removed entry stays on the disk, even if none is left to remove now. */
+    /* Removed entries stay on the disk until the log's files are replaced. Request that even if this call finds nothing
+     * to remove, because earlier compactions may have left such entries. */
     disk_renew_log(group->node);
     group_log_run_compact_calls(group);
 }
@@ -571,8 +573,9 @@ void group_log_run_compact_calls(struct group *group)
     struct node *node = group->node;
     struct slot_upkeep *upkeep = upkeep_of(group);
 
-    /* A compaction removes a limited number of entries, so a call stays first in the list until its index
-     * (call->priv.index) is reached. The loop ends as soon as a compaction has begun, which sets compacting_index. */
+    /* The first call wants the log removed through call->priv.index. Each pass either ends that call, which takes it
+     * off the list, or starts a compaction, which sets compacting_index and so ends the loop. This function runs again
+     * when the compaction is written. A call may need several compactions, because their size is limited. */
     while (!list_is_empty(&upkeep->compact_calls) && upkeep->compacting_index == 0) {
         struct node_call *call = CALL_OF(list_first(&upkeep->compact_calls));
         if (is_being_reset(group)) {

@@ -29,7 +29,8 @@
 #include "node/state/clock.h"
 #include "node/upkeep/state.h"
 
-/* After this many commands, the sweep waits until they are applied. A send then waits behind no more than these. */
+/* After this many commands, the sweep waits until they are applied, so that clients' commands queue behind only a
+ * few. */
 enum { PROPOSALS_PER_WAIT = 4 };
 
 struct swept_slot {
@@ -37,7 +38,7 @@ struct swept_slot {
      * are not due together, and a node that restarts at the same time each day does not always miss the same one. */
     uint64_t period_shift;
     uint64_t period;           /* in which the last complete sweep began, or in which this node started */
-    raft_index swept_at_index; /* when that sweep began; 0: there was none, or it has met damage */
+    raft_index swept_at_index; /* the applied index when that sweep began; 0: no sweep, or it has met damage */
 };
 
 struct sender_sweep {
@@ -193,8 +194,8 @@ static void propose(struct sender_sweep *sweep, struct group *group)
         return;
     }
 
-    /* Let the sweep move on. After PROPOSALS_PER_WAIT commands, it waits until they are applied, so that clients'
-     * commands queue behind only a few. */
+    /* Confirm the command, so that the next step searches beyond these names. After PROPOSALS_PER_WAIT commands, pause
+     * until they are applied, so that clients' commands queue behind only a few. */
     msg_sweep_confirm(sweep->search);
     sweep->proposed_since_wait++;
     if (sweep->proposed_since_wait == PROPOSALS_PER_WAIT) {
@@ -218,14 +219,16 @@ static void step_done(struct node_background_job *job)
         return;
     }
 
-    /* Any other error means damaged rows. The sweep may then have missed names, and must be repeated when the slot is
-     * next due. A slot is normally skipped if it has applied nothing since result.swept_at_index. The value 0 prevents
-     * that. */
+    /* Any other error means that damaged rows have stopped the sweep. has_damage means that it has met some, but can go
+     * on. In both cases it may miss names, so the slot must be swept in the next period, even if it applies nothing
+     * until then. A swept_at_index of 0 has that effect. */
     if (sweep->err != OK || sweep->found.has_damage) {
         sweep->slot_when_done.swept_at_index = 0;
         damage_found(job->node, group->slot);
     }
 
+    /* A sweep that damage has stopped also counts as done for this period, or it would begin again at once. If the
+     * sweep is not done, sender_sweep_turn starts its next step. */
     if (sweep->err != OK || sweep->found.is_done) {
         sweep->slots[sweep->slot] = sweep->slot_when_done;
         end_sweep(sweep);

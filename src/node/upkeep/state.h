@@ -70,8 +70,8 @@ static inline struct slot_upkeep *upkeep_of(const struct group *group)
 
 bool upkeep_leads_any(const struct node *node); /* whether this node leads a slot */
 
-/* Below, a function *_second does the periodic work of its file, and is called once a second. A function *_offer
- * reports the file's late work to *ret, for the metrics (health/overdue.h). */
+/* Below, a function *_each_second does the periodic work of its file. A function *_offer reports the file's late work
+ * to *ret, for the metrics (health/overdue.h). */
 
 struct flush *flush_new(void);
 void flush_free(struct flush *flush); /* no background work may be open */

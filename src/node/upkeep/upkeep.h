@@ -11,7 +11,7 @@
  * flush.c writes rows from memory to SST files. consumer_lag.c measures the lag of consumers. rule_copies.c copies the
  * retention rules to all slots. current.c records when each replica was last up to date.
  *
- * The loop calls a function *_turn in each turn, *_tick at each tick, and *_second once a second. Thread: loop. */
+ * The loop calls a function *_turn in each turn, *_tick at each tick, and *_each_second once a second. Thread: loop. */
 #ifndef NODE_UPKEEP_H
 #define NODE_UPKEEP_H
 
