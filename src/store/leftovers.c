@@ -32,9 +32,9 @@ static enum err remove_unused_tables(struct rocks *rocks, struct why *why)
     struct file_names names = {0};
     const rocksdb_livefiles_t *tables = rocksdb_livefiles(rocks->db);
 
-    enum err err = file_list(rocks->path, &names, why);
+    enum err err = file_list(rocks->db_dir, &names, why);
     for (size_t i = 0; err == OK && i < names.count; i++) {
-        char *path = store_path_in(rocks->path, names.items[i]);
+        char *path = store_path_in(rocks->db_dir, names.items[i]);
         if (is_unused_table(tables, names.items[i]))
             err = file_remove_tree(path, why);
         free(path);

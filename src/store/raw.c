@@ -53,12 +53,12 @@ static enum err decode_slot_value(struct bytes key, struct bytes value, struct s
     if (key.len != SLOT_VALUE_KEY_BYTES)
         return ERR_CORRUPT;
     ret->slot = (uint32_t)key.data[1] << 8 | key.data[2];
-    ret->number = key.data[3]; /* which slot value it is */
+    ret->slot_key = key.data[3];
 
     /* The family has other kinds of rows too. To reject them, build the key of this slot value, and compare. */
     struct store_key built_key;
     key_slot_value(&built_key, ret->slot, key.data[3]);
-    if (!key_is(key, &built_key) || !store_is_replicated_key(ret->number))
+    if (!key_is(key, &built_key) || !store_is_replicated_key(ret->slot_key))
         return ERR_CORRUPT;
 
     return record_opaque_decode(STORE_SLOTS, key, value, &ret->small);
@@ -69,14 +69,14 @@ static enum err decode_slot_value(struct bytes key, struct bytes value, struct s
 static enum err decode_delete_record(struct bytes key, struct bytes value, struct buf *extra, struct store_row *ret)
 {
     /* The key is: be16 slot, u8 kind of row, be64 log index. */
-    if (key.len < sizeof(uint16_t) || !key_delete_record_parse(key, &ret->number))
+    if (key.len < sizeof(uint16_t) || !key_delete_record_parse(key, &ret->log_index))
         return ERR_CORRUPT;
     ret->slot = slot_of_key(key);
 
     /* The indexes of the delete log are in the same family. To reject their keys, build the key of the record with this
-     * slot and log index (ret->number), and compare. */
+     * slot and log index, and compare. */
     struct store_key built_key;
-    key_delete_record(&built_key, ret->slot, ret->number);
+    key_delete_record(&built_key, ret->slot, ret->log_index);
     if (!key_is(key, &built_key))
         return ERR_CORRUPT;
 
@@ -88,17 +88,17 @@ static enum err decode_delete_record(struct bytes key, struct bytes value, struc
 }
 
 /* Decodes a row of the family STORE_USERS, whose key shows what it is: a proof, a delete job, or a user row
- * (STORE_USERS_CHANNEL). ret->number gets the log index up to which the proof holds, or that of the job. */
+ * (STORE_USERS_CHANNEL). ret->log_index gets the index up to which the proof holds, or that of the job. */
 static enum err decode_users_family_row(struct bytes key, struct bytes value, struct store_row *ret)
 {
     ret->slot = slot_of_key(key);
 
     uint8_t unused_scope = 0;
-    if (key_proof_parse(key, &unused_scope, &ret->number)) {
+    if (key_proof_parse(key, &unused_scope, &ret->log_index)) {
         ret->kind = STORE_USERS_PROOF;
         return record_proof_decode(key, value, &ret->proof);
     }
-    if (key_delete_job_parse(key, &ret->number)) {
+    if (key_delete_job_parse(key, &ret->log_index)) {
         ret->kind = STORE_USERS_JOB;
         return record_delete_job_decode(key, value, &ret->delete_job);
     }
@@ -132,7 +132,7 @@ enum err store_row_decode(enum store_family family, struct bytes key, struct byt
         err = decode_slot_value(key, value, &row);
         break;
     case STORE_MESSAGES:
-        is_key_valid = key_channel_seq_parse(key, &row.slot, &row.channel, &row.number);
+        is_key_valid = key_channel_seq_parse(key, &row.slot, &row.channel, &row.seq);
         err = record_message_decode(key, value, &row.message);
         break;
     case STORE_CHANNELS:
@@ -140,14 +140,14 @@ enum err store_row_decode(enum store_family family, struct bytes key, struct byt
         err = record_channel_decode(key, value, &row.channel_row);
         break;
     case STORE_DELETED:
-        is_key_valid = key_channel_seq_parse(key, &row.slot, &row.channel, &row.number);
+        is_key_valid = key_channel_seq_parse(key, &row.slot, &row.channel, &row.seq);
         err = record_deleted_decode(key, value, &row.deleted);
         break;
     case STORE_DELETE_LOG:
         err = decode_delete_record(key, value, extra, &row);
         break;
     case STORE_DEDUP:
-        is_key_valid = key_dedup_parse(key, &row.number, &row.channel, &row.dedup_id);
+        is_key_valid = key_dedup_parse(key, &row.generation, &row.channel, &row.dedup_id);
         err = record_dedup_decode(key, value, &row.dedup);
         row.slot = slot_of_key(key);
         break;
@@ -175,36 +175,35 @@ enum err store_edit_decode(uint32_t slot, struct bytes key, struct bytes value, 
     /* store_row_encode writes `edit` only for a message that counts as edited. The index does not have the number of
      * edits, so use 1. */
     ret->message.body.edits = 1;
-    if (!key_edit_parse(key, &ret->channel, &ret->number) || !has_valid_names(ret))
+    if (!key_edit_parse(key, &ret->channel, &ret->seq) || !has_valid_names(ret))
         return ERR_CORRUPT;
     return record_edit_decode(key, value, &ret->message.edit);
 }
 
-/* Builds the key of a decoded row. What row->number means depends on the family (struct store_row). */
 static void make_key(const struct store_row *row, struct store_key *ret)
 {
     switch (row->family) {
     case STORE_SLOTS:
-        key_slot_value(ret, row->slot, (uint8_t)row->number);
+        key_slot_value(ret, row->slot, (uint8_t)row->slot_key);
         break;
     case STORE_MESSAGES:
     case STORE_DELETED:
-        key_channel_seq(ret, row->slot, row->channel, row->number);
+        key_channel_seq(ret, row->slot, row->channel, row->seq);
         break;
     case STORE_CHANNELS:
         key_channel(ret, row->slot, row->channel);
         break;
     case STORE_DELETE_LOG:
-        key_delete_record(ret, row->slot, row->number);
+        key_delete_record(ret, row->slot, row->log_index);
         break;
     case STORE_DEDUP:
-        key_dedup(ret, row->slot, row->number, row->channel, row->dedup_id);
+        key_dedup(ret, row->slot, row->generation, row->channel, row->dedup_id);
         break;
     case STORE_USERS:
         if (row->kind == STORE_USERS_PROOF)
             key_proof(ret, row->slot, row->proof.scope, row->proof.purged);
         else if (row->kind == STORE_USERS_JOB)
-            key_delete_job(ret, row->slot, row->number);
+            key_delete_job(ret, row->slot, row->log_index);
         else
             key_user_channel(ret, row->slot, row->from_uid, row->channel);
         break;

@@ -35,9 +35,14 @@ struct store_row {
     enum store_family family;
     uint32_t slot;
     struct channel channel; /* not for slot values */
-    /* Depends on the family. Messages: the seq. Deleted: the first seq of the range. Delete log: the log index.
-     * Dedup: the generation. Slots: an enum store_slot_key. A job: its log index. */
-    uint64_t number;
+    /* The number in the row's key. Its meaning depends on the family. */
+    union {
+        uint64_t number;     /* for code that handles any family */
+        uint64_t seq;        /* of a message, or the first seq of a deleted range */
+        uint64_t log_index;  /* of a delete record or a job; for a proof, the index up to which it holds */
+        uint64_t generation; /* of a dedup row */
+        uint64_t slot_key;   /* of a slot value: an enum store_slot_key */
+    };
     enum store_users_row kind; /* STORE_USERS only */
     struct bytes from_uid;     /* STORE_USERS_CHANNEL only */
     struct hash128 dedup_id;

@@ -33,8 +33,8 @@ void store_value_done(struct store_value *value)
 }
 
 /* A *section* lasts from a call of store_forbid_waiting(true) to the thread's next call of that function.
- * no_wait_sections counts them. no_wait_section is the number of the current one, or 0 if the thread may wait. */
-static _Thread_local uint64_t no_wait_section, no_wait_sections;
+ * sections_count counts them. no_wait_section is the number of the current one, or 0 if the thread may wait. */
+static _Thread_local uint64_t no_wait_section, sections_count;
 static _Thread_local bool would_have_waited;
 static _Thread_local atomic_uint *reads_count;
 
@@ -70,7 +70,7 @@ bool store_forbid_waiting(bool is_forbidden)
     bool was_forbidden = no_wait_section != 0;
 
     /* Each call that forbids waiting begins a section with a new number. 0 means that the thread may wait. */
-    no_wait_section = is_forbidden ? ++no_wait_sections : 0;
+    no_wait_section = is_forbidden ? ++sections_count : 0;
     would_have_waited = false;
     return was_forbidden;
 }
@@ -252,9 +252,9 @@ enum err store_get_delete_job(struct store *store, const struct store_snapshot *
 
 /* Finds the channel's last row at or before `seq`, in a family whose keys end with a seq. Copies its value to raw
  * and its key to ret_key. */
-static enum err find_before(struct store *store, const struct store_snapshot *snapshot, enum store_family family,
-                            uint32_t slot, struct channel channel, uint64_t seq, struct store_key *ret_key,
-                            struct buf *raw)
+static enum err find_at_or_before(struct store *store, const struct store_snapshot *snapshot, enum store_family family,
+                                  uint32_t slot, struct channel channel, uint64_t seq, struct store_key *ret_key,
+                                  struct buf *raw)
 {
     const struct engine_ops *ops = store->engine->ops;
     struct store_key lower, upper;
@@ -293,16 +293,16 @@ enum err store_find_message_at_or_before(struct store *store, const struct store
                                          uint64_t *ret_seq, struct row_message *ret)
 {
     struct store_key key;
-    enum err err = find_before(store, snapshot, STORE_MESSAGES, slot, channel, seq, &key, &value->raw);
+    enum err err = find_at_or_before(store, snapshot, STORE_MESSAGES, slot, channel, seq, &key, &value->raw);
     if (err == OK)
         err = record_message_decode(key_bytes(&key), buf_bytes(&value->raw), ret);
     if (err != OK)
         return err;
 
     /* The seq of the message is only in its key. */
-    struct channel found;
-    uint32_t found_slot;
-    return key_channel_seq_parse(key_bytes(&key), &found_slot, &found, ret_seq) ? OK : ERR_CORRUPT;
+    struct channel unused_channel;
+    uint32_t unused_slot;
+    return key_channel_seq_parse(key_bytes(&key), &unused_slot, &unused_channel, ret_seq) ? OK : ERR_CORRUPT;
 }
 
 enum err store_find_deleted_at_or_before(struct store *store, const struct store_snapshot *snapshot, uint32_t slot,
@@ -310,7 +310,7 @@ enum err store_find_deleted_at_or_before(struct store *store, const struct store
 {
     struct store_key key;
     struct buf raw = BUF_INIT;
-    enum err err = find_before(store, snapshot, STORE_DELETED, slot, channel, seq, &key, &raw);
+    enum err err = find_at_or_before(store, snapshot, STORE_DELETED, slot, channel, seq, &key, &raw);
     if (err == OK)
         err = record_deleted_decode(key_bytes(&key), buf_bytes(&raw), ret);
     buf_done(&raw);

@@ -268,7 +268,7 @@ void record_message_encode(struct buf *value, struct bytes key, uint32_t slot, c
     struct row_message stored = *row;
 
     /* Some bits of a message id are its slot. The key has the slot already, so clear them for a shorter varint. */
-    stored.message_id ^= message_id_of(slot, 0, 0);
+    stored.message_id ^= message_id_of(slot, /* log_index */ 0, /* position */ 0);
     encode_row(value, STORE_MESSAGES, key, message_row_fields, &stored);
 }
 
@@ -283,7 +283,7 @@ enum err record_message_decode(struct bytes key, struct bytes value, struct row_
      * be16 slot. */
     if (key.len < 2)
         return ERR_CORRUPT;
-    ret->message_id ^= message_id_of((uint32_t)key.data[0] << 8 | key.data[1], 0, 0);
+    ret->message_id ^= message_id_of((uint32_t)key.data[0] << 8 | key.data[1], /* log_index */ 0, /* position */ 0);
     return OK;
 }
 

@@ -47,8 +47,9 @@ struct rocks_iter {
      * 8.5.2, an iterator can lose the error of one table, and continue without the rows of that table. */
     rocksdb_iterator_t *cache_probe;
     rocksdb_readoptions_t *cache_probe_options;
-    enum err err;         /* the first error; saved here because a seek resets RocksDB's status */
-    size_t untimed_bytes; /* bytes stepped over since the last rocks_time_reads; see watch_for_slow_moves */
+    enum err err; /* the first error; saved here because a seek resets RocksDB's status */
+    size_t
+        bytes_since_check; /* bytes stepped over since the last rocks_check_for_slow_reads; see watch_for_slow_moves */
 };
 
 /* Converts to the pointer type of RocksDB's API. The bytes do not end with a zero. */
@@ -62,7 +63,7 @@ enum { SAMPLE_EVERY = 61 };
 
 /* Disables RocksDB's performance counters for this thread; there is no global setting. The counters cost an eighth
  * to a fifth of the time of adding a row. */
-static void tune_thread_once(void)
+static void disable_perf_counters_once(void)
 {
     static _Thread_local bool is_disabled;
     if (!is_disabled) {
@@ -71,19 +72,19 @@ static void tune_thread_once(void)
     }
 }
 
-/* The measurement of one read, from sample_begin to sample_end. */
+/* The measurement of one read, from begin_counting_blocks to end_counting_blocks. */
 struct sample {
     rocksdb_perfcontext_t *counters; /* NULL: this read is not counted */
     /* is_sampled: the read counts for the cache statistics. is_timed: rocks_wait.c times the read. */
     bool is_sampled, is_timed;
 };
 
-/* Starts counting the blocks that the next read takes from the cache and from files. Call sample_end after the read.
+/* Starts counting the blocks that the next read takes from the cache and from files. Call end_counting_blocks after the read.
  * Counting is slow, so it is done only in two cases:
  * - is_sampled: one lookup in SAMPLE_EVERY serves to estimate the hit rate of the cache.
  * - is_timed: reads have been slow, and rocks_wait.c wants to know whether files are the cause.
  * is_lookup is true for a get or a seek, and false for a step to an adjacent row. */
-static struct sample sample_begin(bool is_lookup)
+static struct sample begin_counting_blocks(bool is_lookup)
 {
     static _Thread_local unsigned lookups;
     struct sample sample = {.is_timed = rocks_begin_timed_read()};
@@ -100,9 +101,9 @@ static struct sample sample_begin(bool is_lookup)
     return sample;
 }
 
-/* Ends what sample_begin has begun: disables the counters, and reports the blocks that the read took from files and
+/* Ends what begin_counting_blocks has begun: disables the counters, and reports the blocks that the read took from files and
  * from the cache. A sampled read stands for SAMPLE_EVERY reads. */
-static void sample_end(struct rocks *rocks, struct sample sample)
+static void end_counting_blocks(struct rocks *rocks, struct sample sample)
 {
     if (sample.counters == NULL)
         return;
@@ -156,7 +157,7 @@ static bool is_corruption(const char *error)
  * `damage`. Returns false if that write has failed. */
 static bool mark_damaged(struct rocks *rocks, const char *error)
 {
-    bool is_new = !atomic_exchange(&rocks->is_damaged, true);
+    bool is_first_damage = !atomic_exchange(&rocks->is_damaged, true);
     if (rocks->is_read_only)
         return true;
 
@@ -169,12 +170,12 @@ static bool mark_damaged(struct rocks *rocks, const char *error)
     free(path);
 
     /* A compaction that meets the damage would stop all writes, so switch compactions off. */
-    if (is_new)
-        rocks_switch_compactions(rocks);
+    if (is_first_damage)
+        rocks_update_auto_compactions(rocks);
     return is_saved;
 }
 
-enum err rocks_found_damage(struct rocks *rocks, const char *error)
+enum err rocks_record_damage(struct rocks *rocks, const char *error)
 {
     /* If the file `damage` cannot be written, store_poll reports a failure. */
     if (!mark_damaged(rocks, error))
@@ -182,7 +183,7 @@ enum err rocks_found_damage(struct rocks *rocks, const char *error)
     return ERR_CORRUPT;
 }
 
-enum err rocks_read_error(struct rocks *rocks, char *error)
+enum err rocks_convert_read_error(struct rocks *rocks, char *error)
 {
     /* These two errors mean that a read which was restricted to the block cache (restrict_to_cache) would need a
      * file. */
@@ -191,7 +192,7 @@ enum err rocks_read_error(struct rocks *rocks, char *error)
         return engine_would_wait();
     }
 
-    enum err err = is_corruption(error) ? rocks_found_damage(rocks, error) : ERR_DISK_FAILED;
+    enum err err = is_corruption(error) ? rocks_record_damage(rocks, error) : ERR_DISK_FAILED;
     rocksdb_free(error);
     return err;
 }
@@ -204,7 +205,7 @@ static enum err convert_write_error(struct rocks *rocks, char *error, struct why
     bool can_reopen = false;
     if (is_corruption(error)) {
         bool is_saved = mark_damaged(rocks, error);
-        can_reopen = is_saved && !rocks->was_damaged;
+        can_reopen = is_saved && !rocks->was_damaged_at_open;
     }
 
     enum err err = why_set(why, can_reopen ? ERR_REOPEN : ERR_DISK_FAILED, "%s", error);
@@ -321,7 +322,7 @@ static enum err rocks_write(struct engine *engine, struct engine_batch *batch, b
 {
     struct rocks *rocks = rocks_of(engine);
     size_t bytes;
-    tune_thread_once();
+    disable_perf_counters_once();
 
     /* Count the written bytes, from which rocks_levels.c chooses the sizes of tables. */
     (void)rocksdb_writebatch_data(writebatch_of(batch), &bytes);
@@ -389,31 +390,31 @@ static enum err rocks_get(struct engine *engine, const struct engine_snapshot *s
 
     /* Most reads use the default options. A read from a snapshot, or only from the cache, needs options of its own. */
     rocksdb_readoptions_t *special_options = NULL;
-    if (rocks_avoids_files(rocks))
+    if (rocks_must_use_cache_only(rocks))
         special_options = restrict_to_cache(read_options_new(snapshot));
     else if (snapshot != NULL)
         special_options = read_options_new(snapshot);
 
     struct rocks_key full_key;
     char *error = NULL;
-    tune_thread_once();
+    disable_perf_counters_once();
     rocks_key(&full_key, family, key);
 
-    /* Make the read. sample_begin and sample_end measure its use of the cache. engine_begin_read and engine_end_read
-     * mark its beginning and end, so that other threads can see if it hangs. rocks_time_reads detects a slow disk. */
-    struct sample sample = sample_begin(/* is_lookup */ true);
+    /* Make the read. begin_counting_blocks and end_counting_blocks measure its use of the cache. engine_begin_read and engine_end_read
+     * mark its beginning and end, so that other threads can see if it hangs. rocks_check_for_slow_reads detects a slow disk. */
+    struct sample sample = begin_counting_blocks(/* is_lookup */ true);
     engine_begin_read();
     rocksdb_pinnableslice_t *found =
         rocksdb_get_pinned_cf(rocks->db, special_options != NULL ? special_options : rocks->default_read_options,
                               handle_of(engine, family), chars_of_key(&full_key), full_key.len, &error);
-    sample_end(rocks, sample);
+    end_counting_blocks(rocks, sample);
     engine_end_read();
-    rocks_time_reads();
+    rocks_check_for_slow_reads();
 
     if (special_options != NULL)
         rocksdb_readoptions_destroy(special_options);
     if (error != NULL)
-        return rocks_read_error(rocks, error);
+        return rocks_convert_read_error(rocks, error);
     if (found == NULL)
         return ERR_NOT_FOUND;
 
@@ -449,11 +450,11 @@ static struct engine_iter *rocks_iter_new(struct engine *engine, const struct en
 {
     struct rocks *rocks = rocks_of(engine);
     struct rocks_iter *it = alloc(sizeof(*it));
-    tune_thread_once();
+    disable_perf_counters_once();
 
     it->iter = (struct engine_iter){0};
     it->err = OK;
-    it->untimed_bytes = 0;
+    it->bytes_since_check = 0;
     it->rocks = rocks;
 
     rocks_key(&it->lower, family, lower);
@@ -464,7 +465,7 @@ static struct engine_iter *rocks_iter_new(struct engine *engine, const struct en
     /* The disk may be slow while this thread must not wait. Then open a second iterator, which reads only the block
      * cache. iter_move tries each move on it first, to learn whether the move would need the disk. */
     it->cache_probe = NULL;
-    if (rocks_avoids_files(rocks)) {
+    if (rocks_must_use_cache_only(rocks)) {
         it->cache_probe_options = restrict_to_cache(iter_options_new(it, snapshot, is_scan));
         it->cache_probe = rocksdb_create_iterator_cf(rocks->db, it->cache_probe_options, handle_of(engine, family));
     }
@@ -476,12 +477,12 @@ static enum err iter_error(const struct rocks_iter *it, rocksdb_iterator_t *rows
 {
     char *error = NULL;
     rocksdb_iter_get_error(rows, &error);
-    return error == NULL ? OK : rocks_read_error(it->rocks, error);
+    return error == NULL ? OK : rocks_convert_read_error(it->rocks, error);
 }
 
 /* Copies the key and value at RocksDB's iterator to it->iter. If there is no row, it fetches the status, because an
  * error looks like the end of the rows. */
-static void copy_position(struct rocks_iter *it)
+static void load_row_or_error(struct rocks_iter *it)
 {
     it->iter.valid = it->err == OK && rocksdb_iter_valid(it->raw);
     if (it->iter.valid) {
@@ -522,20 +523,20 @@ static void move_raw_iter(rocksdb_iterator_t *raw, enum move move, const struct 
         rocksdb_iter_prev(raw);
 }
 
-/* Called after each move of an iterator, to notice a slow disk. rocks_time_reads does that by reading the clock,
+/* Called after each move of an iterator, to notice a slow disk. rocks_check_for_slow_reads does that by reading the clock,
  * which would make a scan a tenth slower if it ran for every row. So it runs after each seek, but for steps only once
- * per TIMED_BYTES. That is half a block of a table, so it rarely spans more than one file read. */
+ * per CHECK_EVERY_BYTES. That is half a block of a table, so it rarely spans more than one file read. */
 static void watch_for_slow_moves(struct rocks_iter *it, enum move move)
 {
-    enum { TIMED_BYTES = 4096, ROW_BYTES = 128 }; /* ROW_BYTES: counted for each row, besides its value */
+    enum { CHECK_EVERY_BYTES = 4096, ROW_BYTES = 128 }; /* ROW_BYTES: counted for each row, besides its value */
     if (is_step(move) && it->iter.valid)
-        it->untimed_bytes += it->iter.value.len + ROW_BYTES;
+        it->bytes_since_check += it->iter.value.len + ROW_BYTES;
     else
-        it->untimed_bytes += TIMED_BYTES; /* a seek, or the end of the rows, is timed at once */
+        it->bytes_since_check += CHECK_EVERY_BYTES; /* a seek, or the end of the rows, is timed at once */
 
-    if (it->untimed_bytes >= TIMED_BYTES) {
-        it->untimed_bytes = 0;
-        rocks_time_reads();
+    if (it->bytes_since_check >= CHECK_EVERY_BYTES) {
+        it->bytes_since_check = 0;
+        rocks_check_for_slow_reads();
     }
 }
 
@@ -551,21 +552,21 @@ static void iter_move(struct engine_iter *iter, enum move move, const struct roc
     if (it->err == OK && it->cache_probe != NULL) {
         move_raw_iter(it->cache_probe, move, seek_key);
         it->err = iter_error(it, it->cache_probe);
-    } else if (it->err == OK && rocks_avoids_files(it->rocks)) {
+    } else if (it->err == OK && rocks_must_use_cache_only(it->rocks)) {
         it->err = engine_would_wait();
     }
 
     /* Make the real move. The sample measures its use of the cache. The two engine_* calls mark its beginning and its
      * end, so that other threads can see a read that hangs. */
     if (it->err == OK) {
-        struct sample sample = sample_begin(/* is_lookup */ !is_step(move));
+        struct sample sample = begin_counting_blocks(/* is_lookup */ !is_step(move));
         engine_begin_read();
         move_raw_iter(it->raw, move, seek_key);
-        sample_end(it->rocks, sample);
+        end_counting_blocks(it->rocks, sample);
         engine_end_read();
     }
 
-    copy_position(it);
+    load_row_or_error(it);
     watch_for_slow_moves(it, move);
 }
 
@@ -612,14 +613,14 @@ static enum err rocks_iter_close(struct engine_iter *iter)
 {
     struct rocks_iter *it = iter_of(iter);
 
-    /* The position is not needed, but copy_position also sets it->err if RocksDB's last move has failed. */
-    copy_position(it);
+    /* The position is not needed, but load_row_or_error also sets it->err if RocksDB's last move has failed. */
+    load_row_or_error(it);
     enum err err = it->err;
 
     /* A thread that must not wait times its reads, so that it can avoid a slow disk in later ones. watch_for_slow_moves
      * does that only every few rows. Time the rest here, or a short iteration would go unnoticed. */
-    if (it->untimed_bytes > 0)
-        rocks_time_reads();
+    if (it->bytes_since_check > 0)
+        rocks_check_for_slow_reads();
 
     if (it->cache_probe != NULL) {
         rocksdb_iter_destroy(it->cache_probe);
@@ -658,14 +659,14 @@ enum err rocks_flush(struct engine *engine, bool wait, struct why *why)
     enum err err = check_no_failed_write(rocks, why);
     if (err != OK)
         return err;
-    if (!rocks_may_flush(rocks))
+    if (!rocks_has_space_for_flush(rocks))
         return rocks_fail_no_space(why);
 
     /* A flush adds a table, and can trigger a compaction. So first update three settings: whether compactions may run
      * (depends on free space), the size of tables (on the amount written), and the size of the block cache (on the
      * memory that open tables use). */
-    rocks_switch_compactions(rocks);
-    rocks_levels_follow_writes(rocks);
+    rocks_update_auto_compactions(rocks);
+    rocks_levels_revert_if_many_writes(rocks);
     set_cache_capacity(rocks);
 
     /* The column families share the write-ahead log, so RocksDB can delete a log file only after both are flushed. The
@@ -775,7 +776,7 @@ static enum err rocks_compact(struct engine *engine, enum store_family family, s
     uint64_t errors_before = rocks_background_errors(rocks);
     enum err err = rocks_check_damage(rocks, why);
     if (err == OK)
-        err = rocks_flush_or_fail(rocks, why);
+        err = rocks_flush_keeping_reserve(rocks, why);
     if (err != OK)
         return err;
 
@@ -891,7 +892,7 @@ static enum err rocks_sync_promise(struct engine *engine, struct why *why)
 /* Tests for the file CURRENT, which RocksDB writes last when it creates a database. */
 static bool rocks_has_database(struct engine *engine)
 {
-    char *current = store_path_in(rocks_of(engine)->path, "CURRENT");
+    char *current = store_path_in(rocks_of(engine)->db_dir, "CURRENT");
     bool is_there = file_is_there(current);
     free(current);
     return is_there;
@@ -904,17 +905,17 @@ static enum err open_db(struct rocks *rocks, bool read_only, struct why *why)
     const rocksdb_options_t *const *cf_options = (const rocksdb_options_t *const *)rocks->options.column_families;
 
     if (read_only)
-        rocks->db = rocksdb_open_for_read_only_column_families(rocks->options.db, rocks->path, ROCKS_COLUMN_FAMILIES,
+        rocks->db = rocksdb_open_for_read_only_column_families(rocks->options.db, rocks->db_dir, ROCKS_COLUMN_FAMILIES,
                                                                rocks_column_family_names, cf_options, rocks->handles,
                                                                /* error_if_wal_file_exists */ 0, &error);
     else
-        rocks->db = rocksdb_open_column_families(rocks->options.db, rocks->path, ROCKS_COLUMN_FAMILIES,
+        rocks->db = rocksdb_open_column_families(rocks->options.db, rocks->db_dir, ROCKS_COLUMN_FAMILIES,
                                                  rocks_column_family_names, cf_options, rocks->handles, &error);
 
     if (error == NULL)
         return OK;
     rocks->db = NULL;
-    return convert_open_error(error, rocks->path, why);
+    return convert_open_error(error, rocks->db_dir, why);
 }
 
 static void close_db(struct rocks *rocks)
@@ -969,8 +970,8 @@ static enum err test_purge_at_start(struct rocks *rocks, struct why *why)
 static void load_damage_flag(struct rocks *rocks)
 {
     char *damage_path = store_path_in(rocks->dir, "damage");
-    rocks->has_damage_file = rocks->was_damaged = file_is_there(damage_path);
-    atomic_store(&rocks->is_damaged, rocks->was_damaged);
+    rocks->has_damage_file = rocks->was_damaged_at_open = file_is_there(damage_path);
+    atomic_store(&rocks->is_damaged, rocks->was_damaged_at_open);
     free(damage_path);
 }
 
@@ -990,8 +991,7 @@ static enum err rocks_open(struct engine *engine, const struct store_options *op
 
     load_damage_flag(rocks);
 
-    /* `dir` is the node's data directory, and `path` is RocksDB's directory in it. */
-    enum err err = create ? file_make_dirs(rocks->dir, 0700, why) : file_check_dir(rocks->path, why);
+    enum err err = create ? file_make_dirs(rocks->dir, 0700, why) : file_check_dir(rocks->db_dir, why);
     if (err == OK)
         err = rocks_options_init(&rocks->options, options, why);
     if (err == OK && !create && !options->read_only)
@@ -1044,7 +1044,7 @@ static void rocks_close(struct engine *engine)
     mutex_done(&rocks->write_lock);
 
     free(rocks->promise_path);
-    free(rocks->path);
+    free(rocks->db_dir);
     free(rocks->dir);
     free(rocks);
 }
@@ -1093,7 +1093,7 @@ struct engine *rocks_new(const char *dir)
 {
     struct rocks *rocks = alloc_zero(sizeof(*rocks));
     rocks->dir = alloc_string(dir);
-    rocks->path = store_path_in(dir, "db");
+    rocks->db_dir = store_path_in(dir, "db");
     rocks->promise_path = store_path_in(dir, "promise");
     rocks->promise_fd = -1;
 

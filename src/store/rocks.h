@@ -28,8 +28,8 @@ struct rocks_space {
     /* Guarded by `lock`. must_end: the thread must exit. has_manual_compaction: a manual compaction is running, which
      * the thread aborts if space runs out. has_aborted: the thread has aborted that compaction. */
     bool must_end, has_manual_compaction, has_aborted;
-    struct mutex switching;               /* if both mutexes are needed, take `lock` first */
-    bool compacts[ROCKS_COLUMN_FAMILIES]; /* automatic compactions are on; guarded by `switching` */
+    struct mutex options_lock; /* for changing RocksDB's options; if both are needed, take `lock` first */
+    bool is_auto_compaction_on[ROCKS_COLUMN_FAMILIES]; /* guarded by `options_lock` */
 };
 
 /* Where the write-ahead log is to end (rocks_wal_files.c). */
@@ -55,7 +55,8 @@ struct rocks {
     rocksdb_readoptions_t *default_read_options; /* for reads without a snapshot */
     uint64_t cache_bytes;
     atomic_uint_fast64_t block_hits, block_misses;
-    char *dir, *path;   /* owned; path of the database */
+    char *dir;          /* owned; the node's data directory */
+    char *db_dir;       /* owned; RocksDB's directory in `dir` */
     char *promise_path; /* owned; path of the promise file */
     int promise_fd;     /* owned; -1 until open_promise, or if read-only */
     bool is_read_only;
@@ -64,17 +65,17 @@ struct rocks {
     struct rocks_wal_cut gap_cut;
     /* A table is damaged, so nothing is compacted. The file `damage` preserves this flag across restarts. */
     atomic_bool is_damaged;
-    bool was_damaged; /* the value of is_damaged when the database was opened */
+    bool was_damaged_at_open;
     struct mutex damage_lock;
     bool has_damage_file; /* guarded by damage_lock */
     struct rocks_space space;
     atomic_bool is_compacting_over;     /* see store_stop_compacting */
-    struct rocks_levels levels;         /* the sizes in use; guarded by space.switching */
+    struct rocks_levels levels;         /* the sizes in use; guarded by space.options_lock */
     _Atomic uint64_t bytes_since_purge; /* the size of the batches written since a purge last began */
     atomic_bool has_background_failure; /* writing the file `damage`, or changing a RocksDB option, has failed */
     /* The monotonic time at which the debt for slow reads is paid off; 0: there is none. While it is far ahead, threads
      * that must not wait (store_forbid_waiting) read only the block cache. See rocks_wait.c. */
-    _Atomic uint64_t slow_reads_paid_us;
+    _Atomic uint64_t debt_paid_off_at_us;
     /* For rocks_selftest.c. is_scratch: this is the database of the test, which has no automatic compactions. */
     struct store_options scratch_options; /* only the sizes of the real database */
     bool is_scratch;
@@ -120,8 +121,8 @@ uint64_t rocks_bytes_between(struct rocks *rocks, enum rocks_column_family cf, s
 /* Returns ERR_CORRUPT if a table is known to be damaged. Call it before a compaction, which must not run then. */
 MUST_USE enum err rocks_check_damage(struct rocks *rocks, struct why *why);
 /* Records that a table is damaged, and returns ERR_CORRUPT. */
-enum err rocks_found_damage(struct rocks *rocks, const char *error);
-enum err rocks_read_error(struct rocks *rocks, char *error); /* converts and frees RocksDB's error of a read */
+enum err rocks_record_damage(struct rocks *rocks, const char *error);
+enum err rocks_convert_read_error(struct rocks *rocks, char *error); /* converts and frees RocksDB's error of a read */
 /* Returns new read options for an iterator. The caller owns them. */
 rocksdb_readoptions_t *rocks_scan_options_new(const struct engine_snapshot *snapshot); /* snapshot may be NULL */
 enum { ROCKS_PERF_DISABLE = 1, ROCKS_PERF_COUNT = 2 };                                 /* for rocksdb_set_perf_level */
@@ -182,11 +183,11 @@ MUST_USE enum err rocks_space_start(struct rocks *rocks, struct why *why);
 /* Ends the thread that watches the free space, and frees its locks. Call it before the database is closed. */
 void rocks_space_stop(struct rocks_space *space);
 /* Changes options of a column family. Returns false and changes nothing if the disk is too full for that. The caller
- * holds space.switching. */
+ * holds space.options_lock. */
 bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t count, const char *const *names,
                        const char *const *values);
 /* Switches automatic compactions on if no table is damaged and the disk has enough space, and off otherwise. */
-void rocks_switch_compactions(struct rocks *rocks);
+void rocks_update_auto_compactions(struct rocks *rocks);
 /* Returns whether `bytes` are free in addition to the reserve: the disk space that store_keep_free protects. */
 bool rocks_has_space(struct rocks *rocks, uint64_t bytes);
 enum err rocks_fail_no_space(struct why *why); /* sets why, and returns ERR_DISK_FULL */
@@ -194,10 +195,10 @@ enum err rocks_fail_no_space(struct why *why); /* sets why, and returns ERR_DISK
  * compaction that is running. */
 bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes);
 /* Returns whether the disk has space for a flush. A flush may use the reserve, because it frees the write-ahead log. */
-bool rocks_may_flush(struct rocks *rocks);
+bool rocks_has_space_for_flush(struct rocks *rocks);
 uint64_t rocks_flush_bytes(struct rocks *rocks); /* returns the most bytes that a flush would write now */
 /* Flushes and waits, but only if the reserve stays free. Errors: ERR_DISK_FULL, and as rocks_flush */
-MUST_USE enum err rocks_flush_or_fail(struct rocks *rocks, struct why *why);
+MUST_USE enum err rocks_flush_keeping_reserve(struct rocks *rocks, struct why *why);
 /* Runs a manual compaction of the tables with keys from start to end, both included, and waits for it. One compaction
  * does not always drop all deleted rows, so a caller that needs them gone must check, and repeat it.
  * Thread: one at a time.
@@ -221,7 +222,7 @@ struct rocks_garbage {
     struct rocks_span keys; /* around all garbage */
     /* Around the pieces of range tombstones that are newer than the purge's snapshot, and whose bounds may be keys of
      * garbage. That snapshot keeps a compaction from removing them. */
-    struct rocks_span later_pieces;
+    struct rocks_span later_tombstones;
 };
 void rocks_garbage_done(struct rocks_garbage *garbage);
 /* Searches a range, and replaces *ret. The rows of purge->snapshot must be flushed. After store_stop_compacting, it
@@ -257,17 +258,17 @@ void rocks_levels_init(struct rocks *rocks);
 void rocks_levels_begin_purge(struct rocks *rocks, bool takes_steps); /* call it before a purge flushes */
 uint64_t rocks_levels_step_bytes(struct rocks *rocks); /* how much of a long range a purge compacts at a time */
 /* Returns to the sizes for writes once much has been written since the last purge. Call it regularly. */
-void rocks_levels_follow_writes(struct rocks *rocks);
+void rocks_levels_revert_if_many_writes(struct rocks *rocks);
 
 /* Call it before a read. Returns true if the read must use only RocksDB's block cache, because this thread must not
  * wait and the disk has recently been slow. Otherwise it may start the thread's timer (rocks_wait.c), so call
- * rocks_time_reads after the read. */
-bool rocks_avoids_files(struct rocks *rocks);
+ * rocks_check_for_slow_reads after the read. */
+bool rocks_must_use_cache_only(struct rocks *rocks);
 
 /* A cheap first check for a slow disk. Call it after one or a few reads. If they took long and the thread has slept in
  * them, the thread's next reads are timed one by one (rocks_begin_timed_read). */
-void rocks_time_reads(void);
-/* Once rocks_time_reads has seen slow reads, single reads are timed, to tell whether files are the cause. Call
+void rocks_check_for_slow_reads(void);
+/* Once rocks_check_for_slow_reads has seen slow reads, single reads are timed, to tell whether files are the cause. Call
  * rocks_begin_timed_read just before each read. If it returns true, count the blocks that the read takes from files,
  * and pass the count to rocks_end_timed_read. */
 bool rocks_begin_timed_read(void);

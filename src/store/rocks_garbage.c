@@ -60,9 +60,9 @@ static bool family_can_span_names(struct bytes start)
  * A tombstone that was written before the purge's snapshot is garbage. Its keys go to found->keys.
  *
  * A later tombstone is not garbage, but it may have picked up a name that must be purged. For example, RocksDB may cut
- * [ann, zoe) at the removed key "bob", and then both pieces have "bob" as a bound. Its keys go to found->later_pieces.
+ * [ann, zoe) at the removed key "bob", and then both pieces have "bob" as a bound. Its keys go to found->later_tombstones.
  * A later tombstone within a single channel cannot pick up another name, and is ignored. */
-static void note_range_tombstone(void *arg, struct bytes start, struct bytes end, uint64_t sequence)
+static void collect_range_tombstone(void *arg, struct bytes start, struct bytes end, uint64_t sequence)
 {
     struct garbage_search *search = arg;
     bool overlaps = bytes_compare(end, search->range->start) > 0 && bytes_compare(start, search->range->end) < 0;
@@ -74,12 +74,12 @@ static void note_range_tombstone(void *arg, struct bytes start, struct bytes end
      * first and last key. */
     struct bytes first = bytes_compare(start, search->table_first) > 0 ? start : search->table_first;
     struct bytes last = bytes_compare(end, search->table_last) < 0 ? end : search->table_last;
-    struct rocks_span *span = is_later ? &search->found->later_pieces : &search->found->keys;
+    struct rocks_span *span = is_later ? &search->found->later_tombstones : &search->found->keys;
     rocks_span_include(span, first);
     rocks_span_include(span, last);
 }
 
-/* Reads the range tombstones of table i of `files`, and passes each to note_range_tombstone, which fills search->found.
+/* Reads the range tombstones of table i of `files`, and passes each to collect_range_tombstone, which fills search->found.
  * Skips a table that lies outside search->range: in another column family, or before or after its keys. */
 static enum err search_table(struct garbage_search *search, const rocksdb_livefiles_t *files, int i, struct why *why)
 {
@@ -94,11 +94,11 @@ static enum err search_table(struct garbage_search *search, const rocksdb_livefi
         return OK;
 
     /* The + 1 skips the slash with which RocksDB begins the name of a table. */
-    char *path = store_path_in(search->rocks->path, rocksdb_livefiles_name(files, i) + 1);
+    char *path = store_path_in(search->rocks->db_dir, rocksdb_livefiles_name(files, i) + 1);
     enum err err =
-        rocks_visit_range_tombstones(path, rocksdb_livefiles_size(files, i), note_range_tombstone, search, why);
+        rocks_visit_range_tombstones(path, rocksdb_livefiles_size(files, i), collect_range_tombstone, search, why);
     free(path);
-    return err == ERR_CORRUPT ? rocks_found_damage(search->rocks, "cannot read the range tombstones of a table") : err;
+    return err == ERR_CORRUPT ? rocks_record_damage(search->rocks, "cannot read the range tombstones of a table") : err;
 }
 
 /* Searches all tables for range tombstones.
@@ -211,7 +211,7 @@ static enum err find_hidden_rows(struct garbage_search *search, struct why *why)
     if (error == NULL)
         return OK;
     (void)why_set(why, ERR_DISK_FAILED, "%s", error); /* saves the text, which the next call frees */
-    return rocks_read_error(search->rocks, error);
+    return rocks_convert_read_error(search->rocks, error);
 }
 
 /* The rows under a range tombstone need no search of their own: RocksDB drops the tombstone only after them, so
@@ -230,6 +230,6 @@ void rocks_garbage_done(struct rocks_garbage *garbage)
 {
     buf_done(&garbage->keys.first);
     buf_done(&garbage->keys.last);
-    buf_done(&garbage->later_pieces.first);
-    buf_done(&garbage->later_pieces.last);
+    buf_done(&garbage->later_tombstones.first);
+    buf_done(&garbage->later_tombstones.last);
 }

@@ -17,7 +17,7 @@
  *
  * Terms: A *purge* removes the bytes of deleted rows from the files. A *table* is one of RocksDB's data files.
  * RocksDB keeps its tables in *levels*: new ones enter level 0, and compactions merge them into the levels below. A
- * purge that *takes steps* pauses after each part of its work. rocks->options.levels has the sizes for writes, and
+ * purge that *takes steps* pauses after each part of its work. rocks->options.levels_for_writes has the sizes for writes, and
  * rocks->levels those in use. */
 #include <inttypes.h>
 #include <stdio.h>
@@ -26,7 +26,7 @@
 
 enum {
     /* With more writes than this between two purges, merging the new rows costs more than small levels save. */
-    FEW_WRITES_BYTES = 32 << 20,
+    MANY_WRITES_BYTES = 32 << 20,
     PURGE_BASE_BYTES = 2 << 20,
     PURGE_TABLE_LEAST_BYTES = 1 << 20,
     /* Small tables are cheap to rewrite, but each compaction also writes a MANIFEST that lists all tables. The sum of
@@ -75,7 +75,7 @@ uint64_t rocks_levels_step_bytes(struct rocks *rocks)
 }
 
 /* Switches the running database to the sizes in `levels`. If the disk is too full to change options, the old sizes
- * stay. The caller holds the mutex rocks->space.switching. */
+ * stay. The caller holds the mutex rocks->space.options_lock. */
 static void set_levels(struct rocks *rocks, struct rocks_levels levels)
 {
     static const char *const names[] = {"max_bytes_for_level_base", "target_file_size_base",
@@ -100,30 +100,31 @@ static void set_levels(struct rocks *rocks, struct rocks_levels levels)
 /* Returns whether so much was written since the last purge that the sizes for writes are the better choice. */
 static bool has_many_writes(const struct rocks *rocks)
 {
-    return atomic_load(&rocks->bytes_since_purge) >= FEW_WRITES_BYTES;
+    return atomic_load(&rocks->bytes_since_purge) >= MANY_WRITES_BYTES;
 }
 
 void rocks_levels_init(struct rocks *rocks)
 {
-    rocks->levels = rocks->options.levels;
+    rocks->levels = rocks->options.levels_for_writes;
 
     /* The small sizes pay off only if level 0 has few rows, and the last run may have left many there. So begin as if
      * much had been written. */
-    atomic_store(&rocks->bytes_since_purge, FEW_WRITES_BYTES);
+    atomic_store(&rocks->bytes_since_purge, MANY_WRITES_BYTES);
 }
 
 void rocks_levels_begin_purge(struct rocks *rocks, bool takes_steps)
 {
-    mutex_lock(&rocks->space.switching);
-    set_levels(rocks, has_many_writes(rocks) ? rocks->options.levels : levels_for_purges(rocks, takes_steps));
+    mutex_lock(&rocks->space.options_lock);
+    set_levels(rocks,
+               has_many_writes(rocks) ? rocks->options.levels_for_writes : levels_for_purges(rocks, takes_steps));
     atomic_store(&rocks->bytes_since_purge, 0);
-    mutex_unlock(&rocks->space.switching);
+    mutex_unlock(&rocks->space.options_lock);
 }
 
-void rocks_levels_follow_writes(struct rocks *rocks)
+void rocks_levels_revert_if_many_writes(struct rocks *rocks)
 {
-    mutex_lock(&rocks->space.switching);
+    mutex_lock(&rocks->space.options_lock);
     if (has_many_writes(rocks))
-        set_levels(rocks, rocks->options.levels);
-    mutex_unlock(&rocks->space.switching);
+        set_levels(rocks, rocks->options.levels_for_writes);
+    mutex_unlock(&rocks->space.options_lock);
 }

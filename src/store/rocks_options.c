@@ -89,8 +89,8 @@ enum { BLOOM_BITS = 16, BLOCK_BYTES = 8192 };
  * used more CPU time than the commands (docs/performance.md). But each file in level 0 slows reads. Level 0 is not
  * compressed, because its files are soon read and written again.
  *
- * LEVEL0_SLOW_FILES, LEVEL0_STOP_FILES: number of additional files at which writes are slowed and stopped. */
-enum { LEVEL0_FILES = 8, LEVEL0_SLOW_FILES = 16, LEVEL0_STOP_FILES = 32, LEVELS = 7 };
+ * LEVEL0_EXTRA_FILES_TO_SLOW, LEVEL0_EXTRA_FILES_TO_STOP: number of additional files at which writes are slowed and stopped. */
+enum { LEVEL0_FILES = 8, LEVEL0_EXTRA_FILES_TO_SLOW = 16, LEVEL0_EXTRA_FILES_TO_STOP = 32, LEVELS = 7 };
 
 /* The lowest size limit for the level below level 0. RocksDB also merges level 0 when it is larger than that limit,
  * even with few files. So the limit must be larger than a level 0 of full memtables. */
@@ -170,7 +170,7 @@ static void set_indexes(rocksdb_block_based_table_options_t *table)
 }
 
 /* Sets the format of tables, their cache and their filters. */
-static void set_table(rocksdb_options_t *options, rocksdb_cache_t *cache)
+static void set_table_options(rocksdb_options_t *options, rocksdb_cache_t *cache)
 {
     rocksdb_block_based_table_options_t *table = rocksdb_block_based_options_create();
     rocksdb_block_based_options_set_checksum(table, ROCKS_XXH3_CHECKSUM);
@@ -232,8 +232,8 @@ static void set_levels(rocksdb_options_t *options, struct rocks_levels sizes)
 
     rocksdb_options_set_max_bytes_for_level_base(options, sizes.base_bytes);
     rocksdb_options_set_level0_file_num_compaction_trigger(options, LEVEL0_FILES);
-    rocksdb_options_set_level0_slowdown_writes_trigger(options, LEVEL0_FILES + LEVEL0_SLOW_FILES);
-    rocksdb_options_set_level0_stop_writes_trigger(options, LEVEL0_FILES + LEVEL0_STOP_FILES);
+    rocksdb_options_set_level0_slowdown_writes_trigger(options, LEVEL0_FILES + LEVEL0_EXTRA_FILES_TO_SLOW);
+    rocksdb_options_set_level0_stop_writes_trigger(options, LEVEL0_FILES + LEVEL0_EXTRA_FILES_TO_STOP);
     rocksdb_options_set_target_file_size_base(options, sizes.table_bytes);
     rocksdb_options_set_target_file_size_multiplier(options, (int)sizes.table_factor);
     rocksdb_options_set_max_compaction_bytes(options, sizes.overlap_bytes);
@@ -247,7 +247,7 @@ static rocksdb_options_t *column_family_new(const struct rocks_options *shared, 
     rocksdb_options_set_write_buffer_size(options, write_buffer_bytes);
     rocksdb_options_set_disable_auto_compactions(options, 1);
     set_levels(options, levels);
-    set_table(options, shared->cache);
+    set_table_options(options, shared->cache);
     return options;
 }
 
@@ -276,13 +276,14 @@ enum err rocks_options_init(struct rocks_options *ret, const struct store_option
     uint64_t write_buffer_bytes = options->memtable_bytes / 4;
 
     /* The level below level 0 (base_bytes) has room for the LEVEL0_FILES tables that are compacted into it. */
-    ret->levels = (struct rocks_levels){.base_bytes = MAX(LEVEL0_FILES * write_buffer_bytes, LEVEL_BASE_LEAST_BYTES),
-                                        .table_bytes = TABLE_LEAST_BYTES,
-                                        .table_factor = TABLE_FACTOR,
-                                        .overlap_bytes = OVERLAP_BYTES};
-    ret->column_families[ROCKS_DEFAULT] = column_family_new(ret, write_buffer_bytes, ret->levels);
+    ret->levels_for_writes =
+        (struct rocks_levels){.base_bytes = MAX(LEVEL0_FILES * write_buffer_bytes, LEVEL_BASE_LEAST_BYTES),
+                              .table_bytes = TABLE_LEAST_BYTES,
+                              .table_factor = TABLE_FACTOR,
+                              .overlap_bytes = OVERLAP_BYTES};
+    ret->column_families[ROCKS_DEFAULT] = column_family_new(ret, write_buffer_bytes, ret->levels_for_writes);
 
-    struct rocks_levels small_levels = ret->levels;
+    struct rocks_levels small_levels = ret->levels_for_writes;
     small_levels.base_bytes = DELETE_LOG_BASE_BYTES;
     ret->column_families[ROCKS_DELETE_LOG] = column_family_new(ret, options->memtable_bytes / 12, small_levels);
     return OK;

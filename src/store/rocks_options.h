@@ -29,7 +29,7 @@ struct rocks_options {
     rocksdb_cache_t *cache;                                    /* owned */
     rocksdb_options_t *db;                                     /* owned */
     rocksdb_options_t *column_families[ROCKS_COLUMN_FAMILIES]; /* owned */
-    struct rocks_levels levels; /* of ROCKS_DEFAULT: the sizes for writes, with which it is opened */
+    struct rocks_levels levels_for_writes;                     /* the sizes with which ROCKS_DEFAULT is opened */
 };
 
 /* Creates the block cache and the options. Automatic compactions are off until rocks_space.c switches them on.

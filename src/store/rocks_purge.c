@@ -113,26 +113,26 @@ static bool is_in_last_level(struct rocks *rocks, const rocksdb_livefiles_t *fil
     return rocks_table_is_in(files, i, cf) && rocksdb_livefiles_level(files, i) == last_level;
 }
 
-/* Appends `range` to `parts`, split into parts of about part_bytes. Each split is at the first key of a table. For
- * example, if tables of 2 MiB begin at c, f and k, and part_bytes is 4 MiB, [a, z) becomes [a, k) and [k, z).
+/* Appends `range` to `parts`, split into parts of about target_bytes. Each split is at the first key of a table. For
+ * example, if tables of 2 MiB begin at c, f and k, and target_bytes is 4 MiB, [a, z) becomes [a, k) and [k, z).
  *
  * `starts` has the first keys and sizes of the `count` tables that begin after range->start, in order. Returns how many
  * of them begin inside the range, so that the caller can skip them for its next range. */
 static uint32_t append_parts(const struct store_purge_range *range, const struct table_start *starts, uint32_t count,
-                             uint64_t part_bytes, struct store_purge *parts)
+                             uint64_t target_bytes, struct store_purge *parts)
 {
-    struct bytes from = range->start;
-    uint64_t bytes = 0; /* of the part that begins at `from` */
+    struct bytes part_start = range->start;
+    uint64_t bytes = 0; /* of the part that begins at `part_start` */
     uint32_t inside_count = 0;
     for (; inside_count < count && bytes_compare(starts[inside_count].key, range->end) < 0; inside_count++) {
-        if (bytes >= part_bytes) {
-            store_purge_add_engine_keys(parts, from, starts[inside_count].key);
-            from = starts[inside_count].key;
+        if (bytes >= target_bytes) {
+            store_purge_add_engine_keys(parts, part_start, starts[inside_count].key);
+            part_start = starts[inside_count].key;
             bytes = 0;
         }
         bytes += starts[inside_count].bytes;
     }
-    store_purge_add_engine_keys(parts, from, range->end);
+    store_purge_add_engine_keys(parts, part_start, range->end);
     return inside_count;
 }
 
@@ -191,7 +191,7 @@ static enum err find_newest_file(struct rocks *rocks, const char *prefix, const 
 {
     struct file_names names = {0};
     uint64_t number;
-    enum err err = file_list(rocks->path, &names, why);
+    enum err err = file_list(rocks->db_dir, &names, why);
 
     *ret = 0;
     for (size_t i = 0; i < names.count; i++)
@@ -243,7 +243,7 @@ enum cleaning {
 
 /* Gives the purge a new snapshot of the store, and frees its old one. Only what was removed before the snapshot
  * counts as garbage. purge->change gets RocksDB's sequence number of that moment. */
-static void take_snapshot(struct rocks *rocks, struct store_purge *purge)
+static void renew_snapshot(struct rocks *rocks, struct store_purge *purge)
 {
     store_purge_free_snapshot(purge);
     purge->change = rocksdb_get_latest_sequence_number(rocks->db);
@@ -273,7 +273,8 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
     enum rocks_column_family cf = rocks_column_family_of_range(range);
     struct rocks_garbage found = {0};
     struct rocks_span *garbage = &found.keys;
-    struct rocks_span *pieces = &found.later_pieces; /* of range tombstones that are newer than the snapshot */
+    struct rocks_span *later_tombstones =
+        &found.later_tombstones; /* of range tombstones that are newer than the snapshot */
     *ret = CLEAN_WITHOUT_REWRITE;
 
     enum err err = rocks_find_garbage(rocks, purge, range, &found, why);
@@ -285,7 +286,7 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
      * Skip this if a reader has a snapshot, because the purge must wait for all snapshots older than its own (stage
      * 1). */
     if (err == OK && purge->takes_steps && !rocks_span_is_empty(garbage) && has_no_other_snapshot(rocks))
-        take_snapshot(rocks, purge);
+        renew_snapshot(rocks, purge);
 
     for (int i = 0; err == OK && i < COMPACTIONS_MAX && !rocks_span_is_empty(garbage); i++) {
         *ret = CLEAN_BY_REWRITE;
@@ -300,13 +301,13 @@ static enum err clean_range(struct rocks *rocks, struct store_purge *purge, stru
 
     if (err != OK || !rocks_span_is_empty(garbage)) {
         *ret = CLEAN_NOT_YET;
-    } else if (!rocks_span_is_empty(pieces)) {
+    } else if (!rocks_span_is_empty(later_tombstones)) {
         /* The garbage is gone, but one of its keys may survive in a range tombstone that was written after the purge's
          * snapshot. For example, RocksDB may have cut [ann, zoe) into two pieces at the removed key "bob", so that name
          * is still in a file. A compaction cannot drop the pieces while an older snapshot exists, so the next call must
          * clean them with a new one. */
         *ret = CLEAN_NEEDS_NEW_SNAPSHOT;
-        store_purge_set_range(range, buf_bytes(&pieces->first), buf_bytes(&pieces->last));
+        store_purge_set_range(range, buf_bytes(&later_tombstones->first), buf_bytes(&later_tombstones->last));
     }
     rocks_garbage_done(&found);
     return err;
@@ -359,7 +360,7 @@ static enum err force_flush(struct rocks *rocks, struct why *why)
     struct engine_batch *batch = ops->batch_new(&rocks->engine);
     enum err err = ops->write(&rocks->engine, batch, /* sync */ false, why);
     ops->batch_free(batch);
-    return err == OK ? rocks_flush_or_fail(rocks, why) : err;
+    return err == OK ? rocks_flush_keeping_reserve(rocks, why) : err;
 }
 
 /* Does stage 4: notes the number of the current MANIFEST, and makes RocksDB begin one that lists none of the old
@@ -402,7 +403,7 @@ static enum err rewrite_tables(struct rocks *rocks, struct store_purge *purge, e
      * gone. */
     enum err err = find_newest_file(rocks, "", ".log", &purge->log, why);
     if (err == OK)
-        err = rocks_flush_or_fail(rocks, why);
+        err = rocks_flush_keeping_reserve(rocks, why);
     if (err != OK)
         return err;
 
@@ -475,7 +476,7 @@ static enum err try_rewrite(struct rocks *rocks, struct store_purge *purge, cons
 {
     /* The purge's own snapshot fixes what it must erase: all that was deleted before the snapshot. */
     if (purge->snapshot == NULL)
-        take_snapshot(rocks, purge);
+        renew_snapshot(rocks, purge);
 
     /* Stage 1. RocksDB numbers all writes, and purge->change is the sequence number at the purge's own snapshot. A
      * snapshot with a lower number may still see the deleted rows, so a compaction would keep them. The property is 0
@@ -515,19 +516,19 @@ enum err rocks_purge(struct engine *engine, struct store_purge *purge, const cha
         return err;
 
     /* Stage 5: the purge is complete only when the old files are gone. */
-    err = file_list(rocks->path, &names, why);
+    err = file_list(rocks->db_dir, &names, why);
     if (err == OK)
         *ret_kept = find_reason_for_old_files(rocks, purge, &names);
     file_names_done(&names);
     /* RocksDB does not sync its removals, and a power cut must not bring back the old files. */
     if (err == OK && *ret_kept == NULL)
-        err = file_sync_dir(rocks->path, why);
+        err = file_sync_dir(rocks->db_dir, why);
 
     /* RocksDB can be late in deleting a file that nothing needs: an old write-ahead log, or a replaced table
      * (kept_by_iterator) whose readers have all finished. Prompt it, so that a later call finds the file gone. The
      * kept_by_* strings are unique constants, so comparing the pointers is enough. */
-    bool is_unused = *ret_kept == kept_by_log || (*ret_kept == kept_by_iterator && !has_old_reader(rocks));
-    if (err == OK && is_unused)
+    bool is_old_file_unused = *ret_kept == kept_by_log || (*ret_kept == kept_by_iterator && !has_old_reader(rocks));
+    if (err == OK && is_old_file_unused)
         err = prompt_removal_of_unused_files(rocks, purge, why);
     return err;
 }

@@ -27,7 +27,7 @@ enum {
     IDLE_MS = 500, /* interval between checks at other times */
     RESERVE_LEAST_BYTES = 8 << 20,
     FLUSH_SPARE_BYTES = 2 << 20,
-    SWITCH_BYTES = 1 << 20 /* free space needed to change an option, because RocksDB then writes to two files */
+    OPTION_CHANGE_BYTES = 1 << 20 /* free space needed to change an option, because RocksDB then writes to two files */
 };
 
 /* Returns the free space on the disk of the data directory. If that is unknown, it returns UINT64_MAX, so nothing
@@ -51,7 +51,7 @@ uint64_t rocks_flush_bytes(struct rocks *rocks)
     return rocks_property_sum(rocks, "rocksdb.cur-size-all-mem-tables");
 }
 
-bool rocks_may_flush(struct rocks *rocks)
+bool rocks_has_space_for_flush(struct rocks *rocks)
 {
     return free_bytes(rocks) >= rocks_flush_bytes(rocks) + FLUSH_SPARE_BYTES;
 }
@@ -91,7 +91,7 @@ static uint64_t compaction_space_needed(struct rocks *rocks, enum rocks_column_f
 
     /* The largest compaction writes a new copy of the two top levels. They can grow until it starts, so assume at
      * least base_bytes for each: the highest size limit that is ever set for them. */
-    uint64_t full_top_bytes = 2 * rocks->options.levels.base_bytes;
+    uint64_t full_top_bytes = 2 * rocks->options.levels_for_writes.base_bytes;
     uint64_t top_bytes = top_levels_bytes(rocks, cf);
     uint64_t estimate = MAX(top_bytes, full_top_bytes);
 
@@ -120,7 +120,7 @@ bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t 
                        const char *const *values)
 {
     char *error = NULL;
-    if (free_bytes(rocks) < SWITCH_BYTES)
+    if (free_bytes(rocks) < OPTION_CHANGE_BYTES)
         return false;
 
     rocksdb_set_options_cf(rocks->db, rocks->handles[cf], (int)count, names, values, &error);
@@ -131,18 +131,19 @@ bool rocks_set_options(struct rocks *rocks, enum rocks_column_family cf, size_t 
     return true; /* also after an error: false means only that the disk is too full to try */
 }
 
-void rocks_switch_compactions(struct rocks *rocks)
+void rocks_update_auto_compactions(struct rocks *rocks)
 {
     struct rocks_space *space = &rocks->space;
-    mutex_lock(&space->switching);
+    mutex_lock(&space->options_lock);
     bool should_compact = may_compact(rocks);
 
-    /* compacts[cf] is the setting that RocksDB has. If changing it fails, the next call tries again. */
+    /* is_auto_compaction_on[cf] is the setting that RocksDB has. If changing it fails, the next call tries again. */
     const char *const name = "disable_auto_compactions", *const value = should_compact ? "false" : "true";
     for (enum rocks_column_family cf = 0; cf < ROCKS_COLUMN_FAMILIES; cf++)
-        if (should_compact != space->compacts[cf] && rocks_set_options(rocks, cf, /* count */ 1, &name, &value))
-            space->compacts[cf] = should_compact;
-    mutex_unlock(&space->switching);
+        if (should_compact != space->is_auto_compaction_on[cf] &&
+            rocks_set_options(rocks, cf, /* count */ 1, &name, &value))
+            space->is_auto_compaction_on[cf] = should_compact;
+    mutex_unlock(&space->options_lock);
 }
 
 bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes)
@@ -155,7 +156,7 @@ bool rocks_has_space_for_rows(struct engine *engine, uint64_t bytes)
     /* The rows and an automatic compaction do not both fit. The rows alone may, but only if no compaction runs. The
      * watching thread switches compactions off when space gets short, but a bulk write can fill the disk between two
      * of its checks. So make that check now. */
-    rocks_switch_compactions(rocks);
+    rocks_update_auto_compactions(rocks);
     bool is_compacting = rocks_property(rocks, "rocksdb.num-running-compactions") > 0;
     return !is_compacting && rocks_has_space(rocks, needed_bytes);
 }
@@ -180,8 +181,8 @@ static void watch_free_space(void *arg)
         /* The loop runs every IDLE_MS, but every WATCH_MS during a manual compaction. The next two calls are needed
          * only every IDLE_MS, so most of the fast rounds skip them. */
         if (!space->has_manual_compaction || checks % (IDLE_MS / WATCH_MS) == 0) {
-            rocks_switch_compactions(rocks);
-            rocks_levels_follow_writes(rocks);
+            rocks_update_auto_compactions(rocks);
+            rocks_levels_revert_if_many_writes(rocks);
         }
 
         cond_wait_for(&space->changed, &space->lock, space->has_manual_compaction ? WATCH_MS : IDLE_MS);
@@ -237,7 +238,7 @@ enum err rocks_compact_keys(struct rocks *rocks, enum rocks_column_family cf, st
     return was_aborted ? rocks_fail_no_space(why) : OK;
 }
 
-enum err rocks_flush_or_fail(struct rocks *rocks, struct why *why)
+enum err rocks_flush_keeping_reserve(struct rocks *rocks, struct why *why)
 {
     if (!rocks_has_space(rocks, rocks_flush_bytes(rocks)))
         return rocks_fail_no_space(why);
@@ -249,13 +250,13 @@ enum err rocks_flush_or_fail(struct rocks *rocks, struct why *why)
 void rocks_space_init(struct rocks_space *space)
 {
     mutex_init(&space->lock);
-    mutex_init(&space->switching);
+    mutex_init(&space->options_lock);
     cond_init(&space->changed);
 }
 
 enum err rocks_space_start(struct rocks *rocks, struct why *why)
 {
-    rocks_switch_compactions(rocks);
+    rocks_update_auto_compactions(rocks);
     enum err err = thread_start(&rocks->space.thread, "lethe-space", watch_free_space, rocks);
     return err == OK ? OK : why_set(why, err, "cannot start a thread");
 }
@@ -269,6 +270,6 @@ void rocks_space_stop(struct rocks_space *space)
     thread_join(&space->thread);
 
     cond_done(&space->changed);
-    mutex_done(&space->switching);
+    mutex_done(&space->options_lock);
     mutex_done(&space->lock);
 }

@@ -29,18 +29,18 @@ static const uint64_t table_magic = UINT64_C(0x88e241b785f4cff7);
 struct table_file {
     int fd;
     uint64_t bytes;
-    struct buf read; /* the result of the last read */
+    struct buf buffer; /* the result of the last read */
 };
 
-/* Reads `len` bytes at `offset` into file->read. Returns ERR_CORRUPT if the file does not have them. */
+/* Reads `len` bytes at `offset` into file->buffer. Returns ERR_CORRUPT if the file does not have them. */
 static enum err read_at(struct table_file *file, uint64_t offset, uint64_t len, struct why *why)
 {
     size_t got;
     if (len > file->bytes || offset > file->bytes - len)
         return ERR_CORRUPT;
 
-    buf_clear(&file->read);
-    enum err err = file_pread(file->fd, buf_extend(&file->read, len), len, offset, &got, why);
+    buf_clear(&file->buffer);
+    enum err err = file_pread(file->fd, buf_extend(&file->buffer, len), len, offset, &got, why);
     return err == OK && got != len ? ERR_CORRUPT : err;
 }
 
@@ -62,15 +62,15 @@ static enum err read_block(struct table_file *file, struct bytes handle, struct 
      * trailer follows: u8 compression, and le32 checksum, the low half of the block's hash.
      *
      * Read from the count on. The offsets are not used, but their size tells where the entries end. */
-    struct reader end = reader_of(bytes_of(file->read.data + len - LE32_BYTES, LE32_BYTES + TRAILER_BYTES));
+    struct reader end = reader_of(bytes_of(file->buffer.data + len - LE32_BYTES, LE32_BYTES + TRAILER_BYTES));
     uint64_t offsets_count = reader_le32(&end);
     uint64_t array_bytes = LE32_BYTES * (offsets_count + 1); /* with the count itself */
     bool is_compressed = reader_u8(&end) != 0;
-    bool is_intact = reader_le32(&end) == (uint32_t)hash64_of(bytes_of(file->read.data, len), 0);
+    bool is_intact = reader_le32(&end) == (uint32_t)hash64_of(bytes_of(file->buffer.data, len), 0);
 
     if (is_compressed || !is_intact || array_bytes > len)
         return ERR_CORRUPT;
-    *ret_entries = reader_of(bytes_of(file->read.data, len - array_bytes));
+    *ret_entries = reader_of(bytes_of(file->buffer.data, len - array_bytes));
     return OK;
 }
 
@@ -101,7 +101,7 @@ static enum err read_metaindex(struct table_file *file, struct reader *ret_entri
     if (err != OK)
         return err;
 
-    struct reader footer = reader_of(buf_bytes(&file->read));
+    struct reader footer = reader_of(buf_bytes(&file->buffer));
     uint8_t checksum_type = reader_u8(&footer);
     struct bytes handles = reader_bytes(&footer, HANDLES_BYTES);
     uint32_t format = reader_le32(&footer);
@@ -146,7 +146,7 @@ static enum err visit_entries(struct reader *entries, rocks_tombstone_visitor *v
 enum err rocks_visit_range_tombstones(const char *path, uint64_t bytes, rocks_tombstone_visitor *visit, void *arg,
                                       struct why *why)
 {
-    struct table_file file = {.bytes = bytes, .read = BUF_INIT};
+    struct table_file file = {.bytes = bytes, .buffer = BUF_INIT};
     struct reader entries;
     enum err err = file_open(path, O_RDONLY, /* mode */ 0, &file.fd, why);
     if (err != OK)
@@ -157,6 +157,6 @@ enum err rocks_visit_range_tombstones(const char *path, uint64_t bytes, rocks_to
         err = visit_entries(&entries, visit, arg);
 
     close(file.fd);
-    buf_done(&file.read);
+    buf_done(&file.buffer);
     return err == ERR_CORRUPT ? why_set(why, err, "cannot read the range tombstones of '%s'", path) : err;
 }

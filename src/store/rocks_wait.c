@@ -11,7 +11,7 @@
  * from files.
  *
  * Terms: The *debt* measures recent slow reads: each adds DEBT_FACTOR times its duration, and the debt shrinks as
- * time passes. It is stored as the time at which it will be paid off (slow_reads_paid_us). A *section* lasts from a
+ * time passes. It is stored as the time at which it will be paid off (debt_paid_off_at_us). A *section* lasts from a
  * thread's store_forbid_waiting(true) to its next call of that function. Each thread has a *timer* for its reads. */
 #include "store/rocks.h"
 #include "sys/clock.h"
@@ -38,14 +38,14 @@ static _Thread_local struct {
  * later calls need not read the clock. */
 static bool is_debt_too_high(struct rocks *rocks)
 {
-    uint64_t paid_off_at_us = atomic_load_explicit(&rocks->slow_reads_paid_us, memory_order_relaxed);
+    uint64_t paid_off_at_us = atomic_load_explicit(&rocks->debt_paid_off_at_us, memory_order_relaxed);
     if (paid_off_at_us == 0) /* no debt */
         return false;
 
     uint64_t now_us = clock_mono_us();
     if (paid_off_at_us <= now_us) {
         /* The exchange does nothing if another thread has just added a new debt. */
-        atomic_compare_exchange_strong(&rocks->slow_reads_paid_us, &paid_off_at_us, 0);
+        atomic_compare_exchange_strong(&rocks->debt_paid_off_at_us, &paid_off_at_us, 0);
         return false;
     }
 
@@ -53,7 +53,7 @@ static bool is_debt_too_high(struct rocks *rocks)
     return debt_us > DEBT_ALLOWED_US;
 }
 
-bool rocks_avoids_files(struct rocks *rocks)
+bool rocks_must_use_cache_only(struct rocks *rocks)
 {
     uint64_t section = engine_no_wait_section();
     if (section == 0) /* store_forbid_waiting is not in effect, so the thread may wait for the disk */
@@ -74,13 +74,13 @@ bool rocks_avoids_files(struct rocks *rocks)
     return false;
 }
 
-/* Returns whether rocks_avoids_files has started the timer since this thread's last store_forbid_waiting. */
+/* Returns whether rocks_must_use_cache_only has started the timer since this thread's last store_forbid_waiting. */
 static bool is_timer_running(void)
 {
     return timer.section != 0 && timer.section == engine_no_wait_section();
 }
 
-void rocks_time_reads(void)
+void rocks_check_for_slow_reads(void)
 {
     if (!is_timer_running())
         return;
@@ -114,11 +114,11 @@ void rocks_add_slow_read(struct rocks *rocks, uint64_t took_us, uint64_t now_us)
 {
     /* Add the debt for this read, up to DEBT_MAX_US. For example, a read of 1 ms moves the time of payoff 100 ms
      * ahead. The loop repeats if another thread has changed the debt meanwhile. */
-    uint64_t old_us = atomic_load(&rocks->slow_reads_paid_us), paid_us;
+    uint64_t old_paid_off_at_us = atomic_load(&rocks->debt_paid_off_at_us), paid_off_at_us;
     do {
-        paid_us = MAX(old_us, now_us) + took_us * DEBT_FACTOR;
-        paid_us = MIN(paid_us, now_us + DEBT_MAX_US);
-    } while (!atomic_compare_exchange_weak(&rocks->slow_reads_paid_us, &old_us, paid_us));
+        paid_off_at_us = MAX(old_paid_off_at_us, now_us) + took_us * DEBT_FACTOR;
+        paid_off_at_us = MIN(paid_off_at_us, now_us + DEBT_MAX_US);
+    } while (!atomic_compare_exchange_weak(&rocks->debt_paid_off_at_us, &old_paid_off_at_us, paid_off_at_us));
 }
 
 void rocks_end_timed_read(struct rocks *rocks, uint64_t file_blocks)

@@ -107,7 +107,7 @@ static enum err read_markers(struct rocks *rocks, enum rocks_column_family cf, s
     rocksdb_iter_get_error(rows, &error);
     rocksdb_iter_destroy(rows);
     rocksdb_readoptions_destroy(options);
-    return error == NULL ? err : rocks_read_error(rocks, error);
+    return error == NULL ? err : rocks_convert_read_error(rocks, error);
 }
 
 /* Returns whether a column family lacks a batch before its last one. Without a gap, it has marker 0 and one other. */

@@ -64,7 +64,7 @@ static enum err list_files(const char *db_path, struct file_names *ret, struct w
 uint64_t rocks_wal_bytes(const struct rocks *rocks)
 {
     struct file_names files = {0};
-    if (list_files(rocks->path, &files, NULL) != OK)
+    if (list_files(rocks->db_dir, &files, NULL) != OK)
         return 0;
 
     uint64_t sum = 0;
@@ -103,7 +103,7 @@ enum err rocks_prepare_recovery(struct rocks *rocks, struct why *why)
      * previous process may have left their ends unsynced, and RocksDB will sync only its new files. So sync the old
      * ones now. Otherwise a power cut could lose old batches and keep newer ones. */
     struct file_names files = {0};
-    enum err err = list_files(rocks->path, &files, why);
+    enum err err = list_files(rocks->db_dir, &files, why);
     for (size_t i = 0; err == OK && i < files.count; i++)
         err = sync_file(files.items[i], why);
     file_names_done(&files);
@@ -205,7 +205,7 @@ static enum err measure_kept_prefix(const char *path, uint64_t last_batch, uint6
 enum err rocks_plan_cut(const struct rocks *rocks, uint64_t last_batch, struct rocks_wal_cut *ret, struct why *why)
 {
     *ret = (struct rocks_wal_cut){0};
-    enum err err = list_files(rocks->path, &ret->files, why);
+    enum err err = list_files(rocks->db_dir, &ret->files, why);
 
     /* Go from the newest file to the oldest, and stop at the first one that has a batch to keep (last_file_bytes > 0).
      * The cut falls in that file. If there is none, the cut falls at the start of the oldest file.

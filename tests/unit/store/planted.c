@@ -77,9 +77,9 @@ void write_noise(struct fixture *f, struct rng *rng, uint32_t kib)
 void set_option(struct fixture *f, const char *name, const char *value)
 {
     struct rocks *rocks = rocks_of(f->store->engine);
-    mutex_lock(&rocks->space.switching);
+    mutex_lock(&rocks->space.options_lock);
     ck_assert(rocks_set_options(rocks, ROCKS_DEFAULT, 1, &name, &value));
-    mutex_unlock(&rocks->space.switching);
+    mutex_unlock(&rocks->space.options_lock);
 }
 
 int count_tables(struct fixture *f, int level)

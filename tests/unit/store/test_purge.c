@@ -569,7 +569,7 @@ START_TEST(purges_beside_few_writes_rewrite_little)
     }
     write_noise(&f, &rng, 33 << 10);
     assert_ok(store_flush(f.store, &f.why));
-    ck_assert_uint_eq(rocks->levels.base_bytes, rocks->options.levels.base_bytes);
+    ck_assert_uint_eq(rocks->levels.base_bytes, rocks->options.levels_for_writes.base_bytes);
     fixture_done(&f);
 }
 END_TEST

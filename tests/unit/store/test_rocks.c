@@ -378,7 +378,7 @@ START_TEST(a_thread_that_must_not_wait_reads_only_what_is_in_memory)
     put_messages(&f, 0, fresh, 1, 1);
     fixture_write(&f, false);
     store_forget_cached(f.store);
-    atomic_store(&rocks_of(f.store->engine)->slow_reads_paid_us, UINT64_MAX);
+    atomic_store(&rocks_of(f.store->engine)->debt_paid_off_at_us, UINT64_MAX);
 
     ck_assert(!store_forbid_waiting(true));
     assert_ok(get_message(&f, fresh, 1));
@@ -399,7 +399,7 @@ START_TEST(a_thread_that_must_not_wait_reads_only_what_is_in_memory)
     assert_err(store_iter_done(iter), ERR_WOULD_WAIT);
     ck_assert(count >= 2 && count < 2000);
 
-    atomic_store(&rocks_of(f.store->engine)->slow_reads_paid_us, 1); /* long ago */
+    atomic_store(&rocks_of(f.store->engine)->debt_paid_off_at_us, 1); /* long ago */
     assert_ok(get_message(&f, old, 2000));
     store_forbid_waiting(false);
     fixture_done(&f);
@@ -419,7 +419,7 @@ START_TEST(a_sleep_between_reads_is_no_slow_disk)
         usleep(1000); /* as for a lock */
     }
     store_forbid_waiting(false);
-    ck_assert_uint_eq(atomic_load(&rocks_of(f.store->engine)->slow_reads_paid_us), 0);
+    ck_assert_uint_eq(atomic_load(&rocks_of(f.store->engine)->debt_paid_off_at_us), 0);
     fixture_done(&f);
 }
 END_TEST
@@ -433,19 +433,19 @@ START_TEST(files_are_avoided_only_while_slow_reads_take_much_of_the_time)
     store_forbid_waiting(true);
     for (int i = 0; i < 100; i++) { /* 5 ms in each second */
         rocks_add_slow_read(rocks, 5000, clock_mono_us());
-        ck_assert(!rocks_avoids_files(rocks));
+        ck_assert(!rocks_must_use_cache_only(rocks));
         unit_clock_add(1000);
     }
     for (int i = 0; i < 25; i++)
         rocks_add_slow_read(rocks, 1000, clock_mono_us());
-    ck_assert(rocks_avoids_files(rocks));
+    ck_assert(rocks_must_use_cache_only(rocks));
     unit_clock_add(1000);
-    ck_assert(!rocks_avoids_files(rocks));
+    ck_assert(!rocks_must_use_cache_only(rocks));
     rocks_add_slow_read(rocks, 60000000, clock_mono_us()); /* a disk that has hung */
     unit_clock_add(9000);
-    ck_assert(rocks_avoids_files(rocks));
+    ck_assert(rocks_must_use_cache_only(rocks));
     unit_clock_add(2000);
-    ck_assert(!rocks_avoids_files(rocks));
+    ck_assert(!rocks_must_use_cache_only(rocks));
     store_forbid_waiting(false);
     fixture_done(&f);
 }
@@ -465,7 +465,7 @@ START_TEST(a_thread_that_must_not_wait_reads_no_index)
     }
     rocksdb_compact_range(rocks->db, NULL, 0, NULL, 0);
     store_forget_cached(f.store);
-    atomic_store(&rocks->slow_reads_paid_us, UINT64_MAX);
+    atomic_store(&rocks->debt_paid_off_at_us, UINT64_MAX);
     size_t cached = rocksdb_cache_get_usage(rocks->options.cache);
 
     store_forbid_waiting(true);
